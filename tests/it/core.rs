@@ -1,9 +1,13 @@
 //! The core alone, fed with frames that no honest peer would send.
 
+mod amplification;
 mod claims;
 mod events;
 mod examining;
+mod fuzzing;
+mod invalid_names;
 mod limits;
+mod sync_limits;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -6,8 +6,6 @@
     reason = "shared with the benchmark, which uses other parts"
 )]
 mod agent;
-mod agents;
-mod amplifying;
 #[cfg(feature = "tower")]
 #[path = "../../examples/balance.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
@@ -17,9 +15,8 @@ mod captured;
 #[path = "../../fuzz/src/lib.rs"]
 #[allow(dead_code, reason = "shared with fuzzing, which uses more of it")]
 mod cases;
-mod config_files;
-mod conflicts;
-mod contract;
+mod cli;
+mod cluster;
 mod core;
 #[path = "../../examples/core.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
@@ -27,51 +24,19 @@ mod core_alone;
 #[path = "../../examples/debit.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
 mod debit;
-mod debiting;
-mod describing;
-mod developing;
-mod discovering;
-mod doctoring;
-mod embedding;
-mod enduring;
-mod eventing;
-mod examples;
-mod explaining;
 #[path = "../support/flood.rs"]
 mod flood;
-#[cfg(feature = "follower")]
-mod following;
-mod forgetting;
-mod fuzzing;
-mod handling;
-mod hostile;
-mod joining;
-mod killing;
-mod manners;
-mod measuring;
+mod http;
+mod library;
 #[path = "../../examples/members.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
 mod members;
-mod nodes;
-mod odd_names;
-mod once;
-mod owning;
 mod packaging;
-mod program;
-mod reloading;
-mod sealing;
-mod securing;
-mod serving;
 #[path = "../../examples/shards.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
 mod shards;
-mod slow_peers;
-mod starting;
-mod stores;
-mod supervising;
+mod support;
 #[path = "../support/terminal.rs"]
 mod terminal;
 mod tidy;
 mod tools;
-mod topping;
-mod watching;

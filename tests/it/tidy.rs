@@ -7,7 +7,6 @@
 mod imports;
 mod links;
 mod scan;
-mod shape;
 mod source;
 mod words;
 

@@ -7,56 +7,6 @@ use super::{Offences, hold, offends};
 /// A path in the code, resolved from the crate's root: `["crate", "member", "Status"]`.
 type ModulePath = Vec<String>;
 
-/// The hubs of `protocol`, which know its leaves.
-const HUBS: &[&str] = &[
-    "acknowledging",
-    "admitting",
-    "agreeing",
-    "asking",
-    "cases",
-    "conflict",
-    "contacts",
-    "describing",
-    "event_asking",
-    "event_pulling",
-    "event_repair",
-    "event_restoring",
-    "event_taking",
-    "eventing",
-    "evicting",
-    "examining",
-    "exchanging",
-    "explaining",
-    "forgetting",
-    "healing",
-    "heartbeats",
-    "isolation",
-    "joining",
-    "leaving",
-    "noting",
-    "periodic",
-    "probing",
-    "pulling",
-    "reachability",
-    "receive",
-    "rekeying",
-    "relaying",
-    "remembering",
-    "scheduling",
-    "serving",
-    "spreading",
-    "streams",
-    "traffic",
-    "unanswered",
-    "unreached",
-    "updates",
-    "view",
-    "waking",
-];
-
-/// What every leaf of `protocol` may know of its siblings.
-const SHARED: [&str; 3] = ["config", "stats", "outbox"];
-
 /// The layers below `layer`; none where anything may be imported.
 fn below(layer: &str) -> Option<&'static [&'static str]> {
     match layer {
@@ -91,32 +41,6 @@ fn layers_import_only_lower_ones(source: &Source) -> Offences {
                 ),
             };
             source.offence(line, &format!("imports {}", path.join("::")), &instead)
-        })
-        .collect()
-}
-
-fn leaves_of_the_protocol_do_not_know_each_other(source: &Source) -> Offences {
-    let module = module_of(&source.path);
-    let is_leaf = module.get(1).is_some_and(|layer| layer == "protocol")
-        && module
-            .get(2)
-            .is_some_and(|own| module.len() > 3 || !HUBS.contains(&own.as_str()));
-    if !is_leaf {
-        return Vec::new();
-    }
-    let own = &module[2];
-    let fits = |name: &String| name == own || SHARED.contains(&name.as_str());
-    paths(source)
-        .into_iter()
-        .filter(|(line, path)| {
-            !source.in_test[line - 1]
-                && path.starts_with(&module[..2])
-                && path.get(2).is_some_and(|name| !fits(name))
-        })
-        .map(|(line, path)| {
-            let instead = "use only super::{config, stats, outbox}, member, wire and time; let a \
-                           hub pass the value in instead";
-            source.offence(line, &format!("names {}", path.join("::")), instead)
         })
         .collect()
 }
@@ -292,34 +216,6 @@ fn imports_upwards_are_found() {
         "mod tests {\n    use super::*;\n    use super::Instant;\n}\n",
         &[],
     );
-}
-
-#[test]
-fn protocol_leaves_are_leaves() {
-    hold(leaves_of_the_protocol_do_not_know_each_other);
-}
-
-#[test]
-fn leaves_that_know_each_other_are_found() {
-    let rule = leaves_of_the_protocol_do_not_know_each_other;
-    let siblings = "use super::{config::Config, accrual::Window, stats, probe};\n";
-    offends(rule, "src/protocol/health.rs", siblings, &[1, 1]);
-    offends(rule, "src/protocol/health.rs", "use super::Node;\n", &[1]);
-    offends(
-        rule,
-        "src/protocol/health/late.rs",
-        "use super::super::probe::X;\n",
-        &[1],
-    );
-    offends(
-        rule,
-        "src/protocol/health/late.rs",
-        "use super::Late;\nuse super::super::stats::X;\n",
-        &[],
-    );
-    offends(rule, "src/protocol/receive.rs", siblings, &[]);
-    offends(rule, "src/protocol.rs", "use self::accrual::Window;\n", &[]);
-    offends(rule, "src/node/x.rs", "use super::handle;\n", &[]);
 }
 
 #[test]

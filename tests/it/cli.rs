@@ -1,0 +1,11 @@
+//! The commands and settings of the `rumord` binary.
+
+mod config_files;
+mod dev;
+mod doctor;
+mod explain;
+mod output;
+mod ring;
+mod top;
+mod usage;
+mod watch;

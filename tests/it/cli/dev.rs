@@ -1,0 +1,64 @@
+//! `rumord dev`: from one command to a live page.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::agent::poll;
+use crate::support::Dir;
+
+/// A cluster that ends with the test.
+struct Cluster(Child);
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // Its nodes end when their parent does.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A program in `dir` that notes what the browser was to open.
+fn write_opener(dir: &Path) {
+    let path = dir.join("xdg-open");
+    let script = "#!/bin/sh\nprintf %s \"$1\" > \"$0.new\" && mv \"$0.new\" \"$0.opened\"\n";
+    fs::write(&path, script).expect("the folder is writable");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("it is ours");
+}
+
+#[test]
+fn one_command_starts_a_cluster_and_opens_its_page() {
+    let dir = Dir::new();
+    let folder = dir.data("path");
+    let folder = Path::new(&folder);
+    fs::create_dir_all(folder).expect("the folder is writable");
+    write_opener(folder);
+    let path = std::env::var("PATH").unwrap_or_default();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
+    command
+        .args(["dev", "--nodes", "2", "--http", "127.0.0.1:0", "--open"])
+        .env("PATH", format!("{}:{path}", folder.display()))
+        .stdout(Stdio::piped());
+    let mut cluster = Cluster(command.spawn().expect("the program runs"));
+    let stdout = cluster.0.stdout.take().expect("it is piped");
+    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+    let page = lines.find_map(|line| line.strip_prefix("see it live: ").map(str::to_owned));
+    let page = page.expect("it names the page");
+
+    let opened = folder.join("xdg-open.opened");
+    let opened = poll("a browser", || fs::read_to_string(&opened).ok());
+    assert_eq!(opened, page);
+    let mut answer = ureq::get(&page).call().expect("the page is there");
+    let html = answer.body_mut().read_to_string().expect("text");
+    assert!(html.starts_with("<!doctype html>"), "{html}");
+
+    let pid = i32::try_from(cluster.0.id()).ok().and_then(Pid::from_raw);
+    kill_process(pid.expect("a process number"), Signal::INT).expect("it is ours and runs");
+    assert_eq!(lines.last().as_deref(), Some("all nodes have left"));
+    let status = poll("its end", || cluster.0.try_wait().expect("it is ours"));
+    assert!(status.success(), "{status}");
+}

@@ -1,0 +1,119 @@
+//! `rumord top` on a real terminal, which tmux provides, with real agents of which one is killed.
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::agent::{Agent, count};
+use crate::support::Dir;
+use crate::terminal::{self, Terminal};
+
+/// The lines of the screen about `member`.
+fn row(screen: &str, member: &str) -> String {
+    let mut rows = screen.lines();
+    let row = rows.find(|line| line.split_whitespace().next() == Some(member));
+    row.unwrap_or_default().to_owned()
+}
+
+/// Shows `top`, and then how it left the terminal: with echo and lines, as a shell needs it.
+fn script(http: &str, pid_file: &str) -> String {
+    let program = env!("CARGO_BIN_EXE_rumord");
+    let top = format!("echo $$ > {pid_file}; exec {program} top --http http://{http}");
+    format!("sh -c '{top}'; echo \"ended with $?\"; stty -a; exec cat")
+}
+
+/// Whether the terminal is as it was before.
+fn is_restored(screen: &str) -> bool {
+    terminal::is_restored(screen) && !screen.contains("members, by")
+}
+
+#[test]
+fn a_kill_shows_and_the_terminal_is_given_back() {
+    let dir = Dir::new();
+    let pid_file = dir.data("pid");
+    let mut n1 = Agent::start("n1", &["--profile", "local"]);
+    let join = ["--profile", "local", "--join", n1.gossip.as_str()];
+    let (n2, mut n3) = (Agent::start("n2", &join), Agent::start("n3", &join));
+    n1.wait_for("three alive", |table| count(table, "alive") == 3);
+    let Some(terminal) = Terminal::open(&script(&n1.http, &pid_file), (120, 40)) else {
+        return;
+    };
+    // What is seen of it may be half of a picture: each is waited for whole.
+    terminal.wait_for("three alive", |screen| {
+        let rows = ["n1", "n2", "n3"].map(|name| row(screen, name).contains("alive"));
+        screen.contains("3 alive") && screen.contains("SERVICES AND TAGS") && rows == [true; 3]
+    });
+    n3.kill();
+    terminal.wait_for("n3 dead", |screen| row(screen, "n3").contains("dead"));
+    terminal.wait_for("the event", |screen| screen.contains("member-dead      n3"));
+    // The dead are first, so n3 is chosen by `Home`.
+    terminal.keys(&["Home", "Enter"]);
+    terminal.wait_for("why", |screen| screen.contains("n3 is dead"));
+    terminal.keys(&["Escape"]);
+
+    // It gets smaller, and too small.
+    terminal.tmux(&["resize-window", "-x", "44", "-y", "12"]);
+    let screen = terminal.wait_for("fewer columns", |screen| {
+        !screen.contains("ADDRESS") && row(screen, "n3").contains("dead")
+    });
+    assert!(
+        screen.lines().all(|line| line.chars().count() <= 44),
+        "{screen}"
+    );
+    terminal.tmux(&["resize-window", "-x", "30", "-y", "5"]);
+    terminal.wait_for("too small", |screen| screen.contains("too small"));
+    terminal.tmux(&["resize-window", "-x", "120", "-y", "40"]);
+
+    // The daemon goes, and comes back.
+    let (http, gossip) = (n1.http.clone(), n1.gossip.clone());
+    n1.kill();
+    terminal.wait_for("the loss, and what was known", |screen| {
+        screen.contains("LOST for") && row(screen, "n3").contains("dead")
+    });
+    let again = [
+        "--bind",
+        gossip.as_str(),
+        "--http",
+        &http,
+        "--profile",
+        "local",
+    ];
+    let _n1 = Agent::start("n1", &[&again[..], &["--join", &n2.gossip]].concat());
+    terminal.wait_for("the return", |screen| {
+        !screen.contains("LOST") && row(screen, "n2").contains("alive")
+    });
+    terminal.keys(&["q"]);
+    terminal.wait_for("its end", |screen| {
+        screen.contains("ended with 0") && is_restored(screen)
+    });
+}
+
+#[test]
+fn a_signal_gives_the_terminal_back_and_a_daemon_that_never_was_is_no_view() {
+    let dir = Dir::new();
+    let pid_file = dir.data("pid");
+    let n1 = Agent::start("n1", &[]);
+    let http = n1.http.clone();
+    let Some(terminal) = Terminal::open(&script(&http, &pid_file), (100, 30)) else {
+        return;
+    };
+    terminal.wait_for("the members", |screen| row(screen, "n1").contains("alive"));
+    let pid = std::fs::read_to_string(&pid_file).expect("it was written");
+    let pid = pid
+        .trim()
+        .parse()
+        .ok()
+        .and_then(Pid::from_raw)
+        .expect("a number");
+    kill_process(pid, Signal::TERM).expect("it is ours");
+    terminal.wait_for("its end", |screen| {
+        screen.contains("ended with 0") && is_restored(screen)
+    });
+    drop(terminal);
+
+    drop(n1);
+    let terminal = Terminal::open(&script(&http, &pid_file), (90, 30)).expect("tmux is here");
+    terminal.wait_for("its end", |screen| {
+        screen.contains("ended with 69")
+            && is_restored(screen)
+            && screen.contains("no daemon answers")
+    });
+}

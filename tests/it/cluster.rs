@@ -1,0 +1,14 @@
+//! Clusters of agent processes on loopback.
+
+mod conflicts;
+mod crashes;
+mod encryption;
+mod events;
+mod forget;
+mod handlers;
+mod hostile;
+mod join;
+mod membership;
+mod metadata;
+mod reload;
+mod store;

@@ -1,0 +1,322 @@
+//! Sealed clusters: keys that fit, keys that do not, and how they are changed.
+
+use std::fs;
+use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Output, Stdio};
+
+use serde_json::Value;
+
+use crate::agent::{Agent, count, member, own_address, poll};
+use crate::support::{Dir, key_file, keygen, kinds, unstartable};
+
+fn info(agent: &Agent) -> Value {
+    let body = agent.get("/v1/self").expect("it serves").body;
+    serde_json::from_str(&body).expect("JSON")
+}
+
+fn keys(agent: &Agent) -> Value {
+    let body = agent.get("/v1/keys").expect("it serves").body;
+    serde_json::from_str(&body).expect("JSON")
+}
+
+/// The stranger at `address`, once `agent` names one.
+fn stranger(agent: &Agent, address: &str) -> Value {
+    poll("a stranger is named", || {
+        let info = info(agent);
+        let strangers = info["sealing"]["strangers"].as_array().expect("a list");
+        strangers
+            .iter()
+            .find(|it| it["address"] == address)
+            .cloned()
+    })
+}
+
+fn no_strangers(agent: &Agent) {
+    poll("no stranger is left", || {
+        let info = info(agent);
+        let strangers = info["sealing"]["strangers"].as_array().expect("a list");
+        strangers.is_empty().then_some(())
+    });
+}
+
+fn wait_alive(agents: &[&Agent]) {
+    let all = agents.len() as u64;
+    for agent in agents {
+        agent.wait_for("all alive", |table| count(table, "alive") == all);
+    }
+}
+
+fn done(output: &Output) -> String {
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{error}");
+    String::from_utf8(output.stdout.clone()).expect("text")
+}
+
+fn refused(output: &Output) -> String {
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    String::from_utf8(output.stderr.clone()).expect("text")
+}
+
+/// The id of the only key of a file, as its agent shows it.
+fn primary(agent: &Agent) -> String {
+    let info = info(agent);
+    info["sealing"]["primary"]
+        .as_str()
+        .expect("an id")
+        .to_owned()
+}
+
+/// hashicorp/consul#719, #8129, #4163: who joined once with a wrong key could never join with the
+/// right one. Both sides name the other, and it is in the moment its key is right.
+#[test]
+fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
+    let dir = Dir::new();
+    let right = key_file(&dir, "right", &[&keygen()]);
+    let wrong = key_file(&dir, "wrong", &[&keygen()]);
+    let data = dir.data("n2");
+    let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &right]);
+    let start = |key: &str, bind: &str| {
+        let flags = [
+            "--profile",
+            "local",
+            "--data-dir",
+            &data,
+            "--join",
+            &n1.gossip,
+            "--key-file",
+            key,
+            "--bind",
+            bind,
+        ];
+        Agent::start("n2", &flags)
+    };
+    let mut n2 = start(&wrong, &own_address().to_string());
+    let address = n2.gossip.clone();
+    for (at, of) in [(&n1, &address), (&n2, &n1.gossip)] {
+        let named = stranger(at, of);
+        assert_eq!(named["reason"], "key");
+        assert!(named["frames"].as_u64().is_some_and(|frames| frames > 0));
+    }
+    assert_eq!(n2.get("/readyz").expect("it serves").status, 503);
+    let output = n2.command(&["join", &n1.gossip]);
+    refused(&output);
+    let reasons = String::from_utf8_lossy(&output.stdout);
+    assert!(reasons.contains("--key-file"), "{reasons}");
+    assert!(n1.metric("rumord_rejected_total", &["reason=\"sealing\""]) > 0.0);
+    n2.kill();
+
+    let mut n2 = start(&right, &address);
+    wait_alive(&[&n1, &n2]);
+    no_strangers(&n1);
+    assert_eq!(primary(&n1), primary(&n2));
+    n2.kill();
+    n1.wait_for("n2 is dead", |table| {
+        member(table, "n2")["status"] == "dead"
+    });
+
+    // A member that comes back with another key is named.
+    let n2 = start(&wrong, &address);
+    assert_eq!(stranger(&n1, &address)["member"], "n2");
+    stranger(&n2, &n1.gossip);
+}
+
+#[test]
+fn who_does_not_seal_and_who_does_name_each_other() {
+    let dir = Dir::new();
+    let file = key_file(&dir, "keys", &[&keygen()]);
+    let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &file]);
+    let n2 = Agent::start("n2", &["--profile", "local", "--join", &n1.gossip]);
+    assert_eq!(stranger(&n1, &n2.gossip)["reason"], "plain");
+    assert_eq!(stranger(&n2, &n1.gossip)["reason"], "no-key");
+    assert_eq!(info(&n2)["sealing"]["mode"], "off");
+    for agent in [&n1, &n2] {
+        agent.wait_for("it is alone", |table| count(table, "alive") == 1);
+    }
+    let error = refused(&n2.command(&["keys", "list"]));
+    assert!(
+        error.contains("start the members with --key-file"),
+        "{error}"
+    );
+}
+
+#[test]
+fn the_keys_of_a_running_cluster_are_rotated() {
+    let dir = Dir::new();
+    let (old, new) = (keygen(), keygen());
+    let file = key_file(&dir, "keys", &[&old]);
+    let mut agents: Vec<Agent> = Vec::new();
+    for name in ["n1", "n2", "n3"] {
+        let data = dir.data(name);
+        let mut flags = vec!["--key-file", &file, "--data-dir", &data];
+        let join = agents.first().map(|first| first.gossip.clone());
+        if let Some(join) = &join {
+            flags.extend(["--join", join]);
+        }
+        agents.push(Agent::start(name, &flags));
+    }
+    wait_alive(&agents.iter().collect::<Vec<_>>());
+    let old_id = primary(&agents[0]);
+    assert_eq!(info(&agents[0])["sealing"]["source"], "key-file");
+
+    done(&agents[0].command(&["keys", "install", &new]));
+    let ring = keys(&agents[1]);
+    assert_eq!(ring["keys"].as_array().map(Vec::len), Some(2));
+    let all_hold = |key: &Value| key["held_by"] == 3;
+    assert!(
+        ring["keys"]
+            .as_array()
+            .is_some_and(|keys| keys.iter().all(all_hold)),
+        "{ring}"
+    );
+    let error = refused(&agents[2].command(&["keys", "remove", &old_id]));
+    assert!(error.contains("in use"), "{error}");
+
+    let shown = done(&agents[1].command(&["keys", "use", &new]));
+    assert!(shown.contains("3 of 3"), "{shown}");
+    // Repeated, through another member, and after the fact, a step is no error.
+    done(&agents[2].command(&["keys", "use", &new]));
+    done(&agents[2].command(&["keys", "remove", &old_id]));
+    done(&agents[0].command(&["keys", "remove", &old_id]));
+    for agent in &agents {
+        assert_ne!(primary(agent), old_id);
+        assert_eq!(info(agent)["sealing"]["keys"], 1);
+        assert_eq!(info(agent)["sealing"]["source"], "ring");
+        no_strangers(agent);
+        for name in ["n1", "n2", "n3"] {
+            let wrong = ["member-dead", "member-left"];
+            let seen = kinds(agent, 0, name);
+            assert!(
+                !seen.iter().any(|kind| wrong.contains(&kind.as_str())),
+                "{name}: {seen:?}"
+            );
+        }
+    }
+
+    // The key file now contradicts the ring, which is said; without it the ring counts.
+    let (data, join) = (dir.data("n3"), agents[0].gossip.clone());
+    let mut n3 = agents.pop().expect("three");
+    n3.kill();
+    let flags = ["--data-dir", &data, "--join", &join];
+    let error = unstartable(&[&flags[..], &["--key-file", &file]].concat());
+    assert!(
+        error.contains("keyring.json") && error.contains(&old_id),
+        "{error}"
+    );
+    let n3 = Agent::start("n3", &flags);
+    wait_alive(&[&agents[0], &agents[1], &n3]);
+}
+
+/// hashicorp/serf#194, hashicorp/memberlist#11: a member that was down during a rotation could not
+/// decrypt afterwards. It gets the new key as long as its own is in the ring; else it is named.
+#[test]
+fn a_member_that_was_away_gets_the_new_key() {
+    let dir = Dir::new();
+    let (first, second, third) = (keygen(), keygen(), keygen());
+    let file = key_file(&dir, "keys", &[&first]);
+    let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &file]);
+    let data = dir.data("n2");
+    let join = n1.gossip.clone();
+    let flags = ["--profile", "local", "--join", &join, "--data-dir", &data];
+    let with_file = [&flags[..], &["--key-file", &file]].concat();
+    let mut n2 = Agent::start("n2", &with_file);
+    let address = n2.gossip.clone();
+    wait_alive(&[&n1, &n2]);
+    n2.kill();
+    n1.wait_for("n2 is dead", |table| {
+        member(table, "n2")["status"] == "dead"
+    });
+    done(&n1.command(&["keys", "install", &second]));
+    done(&n1.command(&["keys", "use", &second]));
+
+    let at = [&with_file[..], &["--bind", &address]].concat();
+    let mut n2 = Agent::start("n2", &at);
+    wait_alive(&[&n1, &n2]);
+    poll("n2 has the ring", || {
+        (primary(&n2) == primary(&n1)).then_some(())
+    });
+    assert_eq!(info(&n2)["sealing"]["source"], "ring");
+    poll("both hold it", || {
+        (keys(&n1)["keys"][0]["held_by"] == 2).then_some(())
+    });
+
+    n2.kill();
+    n1.wait_for("n2 is dead", |table| {
+        member(table, "n2")["status"] == "dead"
+    });
+    let ids: Vec<String> = keys(&n1)["keys"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|key| key["id"].as_str().expect("an id").to_owned())
+        .collect();
+    done(&n1.command(&["keys", "install", &third]));
+    done(&n1.command(&["keys", "use", &third]));
+    for id in ids {
+        done(&n1.command(&["keys", "remove", &id]));
+    }
+    let at = [&flags[..], &["--bind", &address]].concat();
+    let n2 = Agent::start("n2", &at);
+    assert_eq!(stranger(&n1, &address)["member"], "n2");
+    stranger(&n2, &n1.gossip);
+    assert_eq!(count(&n1.members(0).expect("it serves"), "alive"), 1);
+}
+
+/// Sealing is switched on in a running cluster, one member after the other and in three steps,
+/// without anybody's being taken for dead.
+#[test]
+fn sealing_is_switched_on_in_three_steps() {
+    let dir = Dir::new();
+    let file = key_file(&dir, "keys", &[&keygen()]);
+    let start = |name: &str, data: &str, bind: &str, join: &str, more: &[&str]| {
+        let flags = ["--data-dir", data, "--bind", bind, "--join", join];
+        Agent::start(name, &[&flags[..], more].concat())
+    };
+    let (data1, data2) = (dir.data("n1"), dir.data("n2"));
+    let n1 = Agent::start("n1", &["--data-dir", &data1]);
+    let address1 = n1.gossip.clone();
+    let n2 = start("n2", &data2, &own_address().to_string(), &address1, &[]);
+    let address2 = n2.gossip.clone();
+    wait_alive(&[&n1, &n2]);
+    let (mut n1, mut n2) = (n1, n2);
+    for mode in ["accept", "send", "require"] {
+        let more = ["--key-file", &file, "--sealing", mode];
+        n1.kill();
+        n1 = start("n1", &data1, &address1, &address2, &more);
+        wait_alive(&[&n1, &n2]);
+        n2.kill();
+        n2 = start("n2", &data2, &address2, &address1, &more);
+        wait_alive(&[&n1, &n2]);
+        assert_eq!(info(&n1)["sealing"]["mode"], mode);
+        let plain = n1.metric("rumord_plain_accepted_total", &[]);
+        // The last step comes when nobody sends plain messages any more.
+        assert_eq!(plain > 0.0, mode != "require", "{mode}: {plain}");
+        no_strangers(&n1);
+    }
+    for event in ["member-dead", "member-left"] {
+        let seen = kinds(&n1, 0, "n2");
+        assert!(!seen.iter().any(|kind| kind == event), "{seen:?}");
+    }
+}
+
+/// Keys that others may read, and files that hold no key, stop the start with the remedy.
+#[test]
+fn unusable_key_files_stop_the_start() {
+    let dir = Dir::new();
+    let exposed = key_file(&dir, "exposed", &[&keygen()]);
+    fs::set_permissions(&exposed, fs::Permissions::from_mode(0o644)).expect("set");
+    let empty = key_file(&dir, "empty", &[]);
+    let absent = dir.data("absent");
+    for (file, part) in [
+        (&exposed, "chmod 600"),
+        (&empty, "0 keys"),
+        (&absent, "cannot be read"),
+    ] {
+        let error = unstartable(&["--key-file", file]);
+        assert!(
+            error.contains(part) && error.contains(file.as_str()),
+            "{error}"
+        );
+        assert_eq!(error.lines().count(), 1, "{error}");
+    }
+}

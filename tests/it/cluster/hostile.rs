@@ -1,0 +1,110 @@
+//! Peers that break off, floods, and names written another way: what sockets and tables must bear.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
+
+use crate::agent::{Agent, count, member, poll};
+use crate::captured::Captured;
+use crate::flood::{Flood, Shown, What, asked_during, p99};
+use crate::support::three;
+
+/// Less than the agent grants a request that is under way, so that an agent that waits for
+/// nothing is told from one that closes.
+const BEFORE_PATIENCE_ENDS: Duration = Duration::from_secs(9);
+
+/// How long an agent that is flooded may take for an answer, on a machine that is busy besides.
+const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Sends `bytes`, says that nothing follows, and reads until the agent closes.
+fn converse(agent: &Agent, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect(&agent.gossip)?;
+    stream.set_read_timeout(Some(BEFORE_PATIENCE_ENDS))?;
+    stream.write_all(bytes)?;
+    stream.shutdown(Shutdown::Write)?;
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).map(|_| answer)
+}
+
+/// Every health check of the port held one of the places for streams for ten seconds.
+#[test]
+fn a_stream_that_deserves_no_answer_is_closed() {
+    let agent = Agent::start("n1", &[]);
+    let nothing = converse(&agent, b"").expect("closed, not timed out");
+    assert_eq!(nothing, b"");
+    let garbage = converse(&agent, b"\0\0\0\x08garbage!").expect("closed, not timed out");
+    assert_eq!(garbage, b"");
+    poll("the garbage counted", || {
+        (agent.metric("rumord_rejected_total", &["reason=\"not-ours\""]) >= 1.0).then_some(())
+    });
+}
+
+/// The first spelling stuck everywhere but at the node itself.
+#[test]
+fn a_name_written_another_way_after_a_restart_is_shown_that_way_by_all() {
+    let first = Agent::start("n1", &[]);
+    let mut second = Agent::start("N2", &["--join", &first.gossip]);
+    first.wait_for("N2", |table| count(table, "alive") == 2);
+    second.kill();
+    let second = Agent::start("n2", &["--join", &first.gossip]);
+    for agent in [&first, &second] {
+        // The second lists itself before it has joined.
+        let joined = |table: &serde_json::Value| count(table, "alive") == 2;
+        let table = agent.wait_for("n2", |table| {
+            joined(table) && !member(table, "n2").is_null()
+        });
+        assert_eq!(table["members"].as_array().map(Vec::len), Some(2));
+    }
+}
+
+/// hashicorp/memberlist#236, hashicorp/consul#206, #3700: a short form of `cargo bench --bench
+/// hostile`, which also says how fast all of it is. Mutated messages come from many hosts, so that
+/// the rate of strangers stops none of them, and garbage from one, so that it does.
+#[test]
+fn a_flood_changes_nothing_and_kills_nobody() {
+    let agents = three("lan");
+    let to = agents[0].gossip.parse().expect("it says where it is");
+    let flood = |what, hosts| Flood {
+        to,
+        what,
+        packets: 50_000,
+        per_second: 25_000,
+        hosts,
+        seed: 1,
+    };
+    let before = Shown::by(&agents[0]);
+    let captured = Captured::from(&agents[0], None);
+    let mut mutated = flood(What::Mutated(captured), 250);
+    let mut garbage = flood(What::Garbage, 1);
+    // What a starved agent does not read in time is lost on the way.
+    let ((), lengths) = asked_during(&agents[0], || {
+        poll("enough has arrived", || {
+            mutated.run();
+            garbage.run();
+            (Shown::by(&agents[0]).dropped() > before.dropped() + 10_000).then_some(())
+        });
+    });
+    let after = Shown::by(&agents[0]);
+    assert_eq!(after.members, before.members);
+    for agent in &agents {
+        assert_eq!(Shown::by(agent).accused[1], 0, "nobody is dead");
+    }
+    let of = |shown: &Shown, word: &str| {
+        let found = shown.rejected.iter().find(|(reason, _)| *reason == word);
+        found.map_or(0, |(_, count)| *count)
+    };
+    for reason in [
+        "not-ours",
+        "malformed",
+        "version",
+        "cluster",
+        "unknown-type",
+        "limit",
+    ] {
+        assert!(of(&after, reason) > of(&before, reason), "{reason}");
+    }
+    let growth = after.resident_kib.saturating_sub(before.resident_kib);
+    assert!(growth < 8192, "{growth} KiB more");
+    let p99 = p99(&lengths);
+    assert!(p99 < ANSWERED_WITHIN, "p99 {p99:?} of {}", lengths.len());
+}

@@ -1,0 +1,338 @@
+//! SIGHUP: what changes in a running agent when its files do.
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use rustix::fs::{CWD, Mode, mkfifoat};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::agent::{Agent, Starting, count, poll};
+use crate::support::Dir;
+
+/// An agent with a settings file and a log.
+struct Configured {
+    agent: Agent,
+    settings: String,
+    log: String,
+}
+
+impl Configured {
+    fn start(dir: &Dir, name: &str, text: &str) -> Self {
+        let settings = dir.data(&format!("{name}.toml"));
+        let log = dir.data(&format!("{name}.log"));
+        fs::write(&settings, text).expect("a fresh directory");
+        let redirect = format!("exec \"$@\" 2>{log}");
+        let wrapper = ["sh", "-c", &redirect, "sh"];
+        let agent = Starting::spawn_by(&wrapper, name, &["--config", &settings]).ready();
+        Configured {
+            agent,
+            settings,
+            log,
+        }
+    }
+
+    /// Writes another settings file, and has it read.
+    fn reload(&self, text: &str) {
+        fs::write(&self.settings, text).expect("it is ours");
+        self.agent.signal(Signal::HUP);
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(&self.log).expect("it logs")
+    }
+
+    fn wait_for_log(&self, wanted: &str) {
+        poll(wanted, || self.log().contains(wanted).then_some(()));
+    }
+
+    fn own(&self) -> Value {
+        let body = self.agent.get("/v1/self").expect("it serves").body;
+        serde_json::from_str(&body).expect("JSON")
+    }
+
+    /// Waits until the field `key` of the node itself is `wanted`.
+    fn wait_for(&self, key: &str, wanted: &Value) {
+        poll(&format!("{key} = {wanted}"), || {
+            let own = self.own();
+            (own.pointer(key) == Some(wanted)).then_some(())
+        });
+    }
+}
+
+fn json(text: &str) -> Value {
+    serde_json::from_str(text).expect("JSON")
+}
+
+#[test]
+fn tags_and_services_follow_the_file_and_what_clients_set_stays() {
+    let dir = Dir::new();
+    let old = "tags = [\"zone=a\", \"old=1\"]\nservices = [\"web=80\", \"ssh=22\"]\n";
+    let node = Configured::start(&dir, "n1", old);
+    let set = node.agent.command(&["tags", "set", "client=1"]);
+    assert!(set.status.success());
+    let added = node
+        .agent
+        .command(&["service", "add", "extra", "--port", "9"]);
+    assert!(added.status.success());
+    node.reload("tags = [\"zone=b\"]\nservices = [\"web=8080\"]\nbind = \"127.0.0.1:1\"\n");
+    node.wait_for("/tags", &json(r#"{"client": "1", "zone": "b"}"#));
+    let services = r#"[{"name": "extra", "port": 9, "tags": {}},
+                       {"name": "web", "port": 8080, "tags": {}}]"#;
+    node.wait_for("/services", &json(services));
+}
+
+/// The flags of the command line stay above the file, and what cannot change is named, each time.
+#[test]
+fn what_needs_a_restart_is_named() {
+    let dir = Dir::new();
+    let node = Configured::start(&dir, "n1", "leave_timeout = \"5s\"\n");
+    let changed = "leave_timeout = \"6s\"\ncluster = \"other\"\nprobe_period = \"2s\"\n\
+                   name = \"not-this\"\n";
+    node.reload(changed);
+    let named = "cluster leave_timeout probe_period";
+    node.wait_for_log("need a restart");
+    assert!(node.log().contains(named), "{}", node.log());
+    node.reload(changed);
+    let twice = || (node.log().matches(named).count() == 2).then_some(());
+    poll("named again", twice);
+    assert_eq!(node.own()["cluster"], "default");
+    node.reload("log_level = \"info\"\n");
+    let read = "the settings were read again";
+    poll("read three times", || {
+        (node.log().matches(read).count() == 3).then_some(())
+    });
+    assert_eq!(node.log().matches("need a restart").count(), 2);
+}
+
+#[test]
+fn a_wrong_file_changes_nothing_and_is_named() {
+    let dir = Dir::new();
+    let node = Configured::start(&dir, "n1", "tags = [\"zone=a\"]\n");
+    for (text, problem) in [
+        ("tags = [\"zone=b\"]\njoim = [\"x\"]\n", "n1.toml:2: "),
+        ("tags = [\"zone=b\"]\nlog_level = \"loud\"\n", "n1.toml:2: "),
+        ("tags = \"", "n1.toml:1: "),
+        ("", "is empty"),
+    ] {
+        let before = node.log().matches("nothing was changed").count();
+        node.reload(text);
+        poll("a refusal", || {
+            (node.log().matches("nothing was changed").count() > before).then_some(())
+        });
+        assert!(node.log().contains(problem), "{problem} in {}", node.log());
+        assert_eq!(node.own()["tags"], json(r#"{"zone": "a"}"#));
+    }
+    fs::remove_file(&node.settings).expect("it is there");
+    node.agent.signal(Signal::HUP);
+    node.wait_for_log("cannot be read");
+    // Nobody writes to it, and whoever opens it waits for that.
+    let mode = Mode::RUSR | Mode::WUSR;
+    mkfifoat(CWD, &node.settings, mode).expect("a free name");
+    node.agent.signal(Signal::HUP);
+    node.wait_for_log("no regular file");
+    fs::remove_file(&node.settings).expect("it is there");
+    node.reload("tags = [\"zone=c\"]\n");
+    node.wait_for("/tags", &json(r#"{"zone": "c"}"#));
+}
+
+/// One that is sent before there is anything to reload ended the agent.
+#[test]
+fn a_signal_that_comes_before_the_settings_are_read_ends_nothing() {
+    let dir = Dir::new();
+    let settings = dir.data("settings");
+    mkfifoat(CWD, &settings, Mode::RUSR | Mode::WUSR).expect("a free name");
+    let starting = Starting::spawn("n1", &["--config", &settings]);
+    // Open as soon as the agent waits for its settings.
+    let mut pipe = fs::File::create(&settings).expect("somebody reads");
+    starting.signal(Signal::HUP);
+    pipe.write_all(b"tags = [\"zone=a\"]\n").expect("it reads");
+    drop(pipe);
+    let own = starting.ready().get("/v1/self").expect("it serves").body;
+    assert_eq!(json(&own)["tags"], json(r#"{"zone": "a"}"#));
+}
+
+#[test]
+fn join_addresses_follow_the_file() {
+    let dir = Dir::new();
+    let other = Agent::start("n2", &[]);
+    let node = Configured::start(&dir, "n1", "");
+    node.reload(&format!("join = [\"{}\"]\n", other.gossip));
+    other.wait_for("two alive", |table| count(table, "alive") == 2);
+}
+
+#[test]
+fn the_log_level_follows_the_file() {
+    let dir = Dir::new();
+    let node = Configured::start(&dir, "n1", "log_level = \"info\"\n");
+    let debug = || node.log().matches("\"DEBUG\"").count();
+    assert_eq!(debug(), 0);
+    // A line of debug for each event that a handler is told of.
+    let handler = "[[handler]]\nname = \"h\"\ncommand = [\"true\"]\n";
+    let tell = || {
+        assert!(node.agent.command(&["event", "x"]).status.success());
+        poll("the handler was told", || {
+            let outbox = node.agent.get("/v1/outbox")?.body;
+            (json(&outbox)["calls"] == json("[]")).then_some(())
+        });
+    };
+    node.reload(&format!("log_level = \"rumord=debug\"\n{handler}"));
+    poll("a line of debug", || {
+        tell();
+        (debug() > 0).then_some(())
+    });
+    node.reload(&format!(
+        "log_level = \"error\"\ntags = [\"b=1\"]\n{handler}"
+    ));
+    node.wait_for("/tags", &json(r#"{"b": "1"}"#));
+    // Errors are still logged, and what was logged before stands before them.
+    let mark = |times: usize| {
+        node.reload("nonsense");
+        poll("an error", || {
+            let log = node.log();
+            (log.matches("nothing was changed").count() == times).then_some(())
+        });
+    };
+    mark(1);
+    let before = debug();
+    tell();
+    mark(2);
+    assert_eq!(debug(), before);
+}
+
+#[test]
+fn handlers_come_change_and_go() {
+    let dir = Dir::new();
+    let node = Configured::start(&dir, "n1", "");
+    let handler = |file: &str| {
+        format!(
+            "[[handler]]\nname = \"note\"\nkinds = [\"user\"]\n\
+             command = [\"sh\", \"-c\", \"echo $RUMORD_EVENT_NAME >> {file}\"]\n"
+        )
+    };
+    let said = |file: &str| fs::read_to_string(file).unwrap_or_default();
+    let (first, second) = (dir.data("first"), dir.data("second"));
+    let reloads = |times: usize| {
+        poll("a reload", || {
+            let log = node.log();
+            (log.matches("the settings were read again").count() == times).then_some(())
+        });
+    };
+    node.reload(&handler(&first));
+    reloads(1);
+    assert!(node.agent.command(&["event", "one"]).status.success());
+    poll("the handler", || (said(&first) == "one\n").then_some(()));
+    node.reload(&handler(&second));
+    reloads(2);
+    assert!(node.agent.command(&["event", "two"]).status.success());
+    poll("its successor", || (said(&second) == "two\n").then_some(()));
+    node.reload(&format!("{}# the same\n", handler(&second)));
+    reloads(3);
+    assert!(node.agent.command(&["event", "three"]).status.success());
+    poll("it goes on", || {
+        (said(&second) == "two\nthree\n").then_some(())
+    });
+    assert_eq!(said(&first), "one\n");
+    let calls = || json(&node.agent.get("/v1/outbox").expect("it serves").body)["calls"].clone();
+    // A call whose outcome is not kept yet when its handler goes would stay.
+    poll("all is settled", || (calls() == json("[]")).then_some(()));
+    node.reload("# No handler any more.\n");
+    reloads(4);
+    assert!(node.agent.command(&["event", "four"]).status.success());
+    assert_eq!(calls(), json("[]"), "nobody is to be told");
+}
+
+fn keygen() -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_rumord"))
+        .arg("keygen")
+        .output()
+        .expect("the program runs");
+    String::from_utf8(output.stdout)
+        .expect("text")
+        .trim_end()
+        .to_owned()
+}
+
+fn write_keys(path: &str, keys: &[&str]) {
+    fs::write(path, keys.join("\n") + "\n").expect("written");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
+}
+
+/// The ids of the ring, the one that seals first.
+fn ring(agent: &Agent) -> Vec<String> {
+    let answer = agent.get("/v1/keys").expect("it serves");
+    let keys = json(&answer.body);
+    let mut ids: Vec<(bool, String)> = keys["keys"]
+        .as_array()
+        .map(Vec::as_slice)
+        .unwrap_or_default()
+        .iter()
+        .map(|key| {
+            let id = key["id"].as_str().expect("an id").to_owned();
+            (key["primary"] != true, id)
+        })
+        .collect();
+    ids.sort();
+    ids.into_iter().map(|(_, id)| id).collect()
+}
+
+#[test]
+fn keys_that_are_added_to_the_file_reach_all_and_the_first_is_used() {
+    let dir = Dir::new();
+    let (one, two) = (keygen(), keygen());
+    let (keys, others) = (dir.data("keys"), dir.data("others"));
+    write_keys(&keys, &[&one]);
+    write_keys(&others, &[&one]);
+    let node = Configured::start(&dir, "n1", &format!("key_file = \"{keys}\"\n"));
+    let join = node.agent.gossip.as_str();
+    let other = Agent::start("n2", &["--key-file", &others, "--join", join]);
+    other.wait_for("two alive", |table| count(table, "alive") == 2);
+    let old = ring(&node.agent);
+    write_keys(&keys, &[&one, &two]);
+    node.agent.signal(Signal::HUP);
+    poll("both keys at the other", || {
+        let ring = ring(&other);
+        (ring.len() == 2 && ring[0] == old[0]).then_some(())
+    });
+    write_keys(&keys, &[&two, &one]);
+    node.agent.signal(Signal::HUP);
+    poll("the other key seals", || {
+        let ring = ring(&other);
+        (ring.len() == 2 && ring[0] != old[0]).then_some(())
+    });
+    // Turned back by a client: a file that has not changed does not undo it.
+    let back = node.agent.command(&["keys", "use", &old[0]]);
+    assert!(back.status.success());
+    node.agent.signal(Signal::HUP);
+    let read = "the settings were read again";
+    poll("read again", || {
+        (node.log().matches(read).count() == 3).then_some(())
+    });
+    assert!(!node.log().contains("stays in the ring"), "{}", node.log());
+    write_keys(&keys, &[&two]);
+    node.agent.signal(Signal::HUP);
+    // Members may still seal with it, so that it is not the file that takes it away.
+    node.wait_for_log(&format!("`rumord keys remove {}` removes it", old[0]));
+    write_keys(&keys, &["nonsense"]);
+    node.agent.signal(Signal::HUP);
+    node.wait_for_log("the old keys stay in force");
+    assert_eq!(ring(&node.agent)[0], old[0]);
+    assert_eq!(ring(&node.agent).len(), 2);
+}
+
+#[test]
+fn sealing_follows_the_file() {
+    let dir = Dir::new();
+    let keys = dir.data("keys");
+    write_keys(&keys, &[&keygen()]);
+    let text = |mode: &str| format!("key_file = \"{keys}\"\nsealing = \"{mode}\"\n");
+    let node = Configured::start(&dir, "n1", &text("accept"));
+    node.wait_for("/sealing/mode", &"accept".into());
+    node.reload(&text("send"));
+    node.wait_for("/sealing/mode", &"send".into());
+    node.reload(&text("require"));
+    node.wait_for("/sealing/mode", &"require".into());
+    node.wait_for_log("\"changed\":\"sealing\"");
+}

@@ -1,0 +1,7 @@
+//! The HTTP and DNS interfaces of running agents.
+
+mod contract;
+mod discovery;
+mod idempotency;
+mod metrics;
+mod security;

@@ -1,0 +1,373 @@
+//! The API's description against a live node: every route, every status that can be provoked, the
+//! type and the shape of each answer, and the examples.
+
+mod document;
+mod wire;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use serde_json::Value;
+
+use self::document::Document;
+use self::wire::{Answer, Request};
+use crate::agent::{Agent, count, poll};
+use crate::support::Dir;
+
+/// Statuses that need a queue to be full, a first request that still runs, a disk that fails or a
+/// client that dawdles: tests with a fake node show them, next to the code.
+const ELSEWHERE: [&str; 5] = ["408", "409", "410", "429", "503"];
+
+/// The agents of one walk, and what was seen.
+struct Walk {
+    document: Document,
+    agent: Agent,
+    /// Demands a token for every change.
+    guarded: Agent,
+    seen: BTreeSet<(String, String, String)>,
+}
+
+impl Walk {
+    fn start(dir: &Dir) -> Self {
+        let keys = dir.data("keys");
+        let key = Command::new(env!("CARGO_BIN_EXE_rumord"))
+            .arg("keygen")
+            .output()
+            .expect("the program runs");
+        secret(&keys, &String::from_utf8_lossy(&key.stdout));
+        let tokens = dir.data("tokens");
+        secret(&tokens, "alice:0123456789abcdef0123\n");
+        let settings = dir.data("rumord.toml");
+        let handler = "[[handler]]\nname = \"bad\"\ncommand = [\"false\"]\nattempts = 1\n\
+                       kinds = [\"user\"]\n";
+        fs::write(&settings, handler).expect("a fresh directory");
+        let own = [
+            "--key-file",
+            &keys,
+            "--config",
+            &settings,
+            "--log-level",
+            "error",
+            "--service",
+            "api=9000",
+        ];
+        let agent = Agent::start("n1", &own);
+        let text = agent.get("/openapi.json").expect("it serves").body;
+        Walk {
+            document: Document::parse(&text),
+            agent,
+            guarded: Agent::start("guarded", &["--http-token-file", &tokens]),
+            seen: BTreeSet::new(),
+        }
+    }
+
+    /// Sends `request` to `address`, and checks the answer against the description of `route`.
+    fn send(&mut self, address: &str, route: &str, request: &Request) -> Answer {
+        let answer = request.send(address);
+        let status = answer.status.to_string();
+        self.document.check(request.method, route, &answer);
+        let seen = (request.method.to_owned(), route.to_owned(), status);
+        self.seen.insert(seen);
+        answer
+    }
+
+    /// As [`Walk::send`], to the first agent, whose answer must have `status`.
+    fn expect(&mut self, status: u16, route: &str, request: &Request) -> Answer {
+        let address = self.agent.http.clone();
+        let answer = self.send(&address, route, request);
+        assert_eq!(answer.status, status, "{request:?}: {}", answer.body);
+        answer
+    }
+
+    fn get(&mut self, route: &str, path: &str) -> Answer {
+        self.expect(200, route, &Request::new("GET", path))
+    }
+
+    fn reads(&mut self) {
+        for route in [
+            "/v1/members",
+            "/v1/events",
+            "/v1/self",
+            "/v1/self/tags",
+            "/v1/outbox",
+            "/v1/keys",
+            "/v1/agreement",
+            "/v1/reachability",
+            "/v1/paths",
+            "/v1/sd/prometheus",
+            "/v1/agent/self",
+            "/v1/agent/members",
+            "/v1/catalog/datacenters",
+            "/v1/catalog/nodes",
+            "/v1/catalog/services",
+            "/",
+            "/livez",
+            "/readyz",
+            "/metrics",
+            "/openapi.json",
+        ] {
+            self.get(route, route);
+        }
+        self.get("/v1/members/{name}", "/v1/members/n2");
+        self.get("/v1/members/{name}/explain", "/v1/members/n3/explain");
+        self.get("/v1/ring/{key}", "/v1/ring/user-42?n=2");
+        for (route, path) in [
+            ("/v1/catalog/service/{name}", "/v1/catalog/service/api"),
+            ("/v1/catalog/node/{name}", "/v1/catalog/node/n1"),
+            ("/v1/health/service/{name}", "/v1/health/service/api"),
+            ("/v1/health/node/{name}", "/v1/health/node/n1"),
+            ("/v1/health/checks/{name}", "/v1/health/checks/api"),
+            ("/v1/health/state/{state}", "/v1/health/state/any"),
+        ] {
+            let answer = self.get(route, path);
+            assert!(answer.body.len() > 10, "{path}: {}", answer.body);
+        }
+        for file in ["app.js", "style.css", "icon.svg"] {
+            self.get("/page/{file}", &format!("/page/{file}"));
+        }
+        for (route, path) in [
+            ("/v1/members", "/v1/members"),
+            ("/", "/"),
+            ("/page/{file}", "/page/app.js"),
+        ] {
+            let held = Request::new("GET", path).header("If-None-Match", "*");
+            self.expect(304, route, &held);
+        }
+        let stream = Request::new("GET", "/v1/events").header("Accept", "text/event-stream");
+        let answer = self.expect(200, "/v1/events", &stream);
+        assert_eq!(answer.content_type.as_deref(), Some("text/event-stream"));
+        self.get("/livez", "/livez?verbose");
+        self.get("/readyz", "/readyz?verbose");
+    }
+
+    fn describing(&mut self) {
+        let tags = Request::new("PUT", "/v1/self/tags").json("{\"zone\": \"a\"}");
+        self.expect(200, "/v1/self/tags", &tags);
+        let (route, path) = ("/v1/self/services/{name}", "/v1/self/services/web");
+        let service = Request::new("PUT", path).json("{\"port\": 8080}");
+        self.expect(201, route, &service);
+        self.expect(200, route, &service);
+        self.get(route, path);
+        self.expect(204, route, &Request::new("DELETE", path));
+        let lease = Request::new("POST", "/v1/maintenance").json("{\"for\": \"60s\"}");
+        self.expect(200, "/v1/maintenance", &lease);
+        let end = Request::new("DELETE", "/v1/maintenance");
+        self.expect(204, "/v1/maintenance", &end);
+    }
+
+    fn events(&mut self) {
+        let event = Request::new("POST", "/v1/events")
+            .json("{\"name\": \"deploy\", \"payload\": \"v1\"}")
+            .header("Idempotency-Key", "once");
+        let published = self.expect(201, "/v1/events", &event).json();
+        self.expect(200, "/v1/events", &event);
+        let path = format!("/v1/events/{}", published["id"]);
+        self.get("/v1/events/{id}", &path);
+        let parked = poll("a parked call", || {
+            let calls = self.agent.get("/v1/outbox")?.body;
+            let calls: Value = serde_json::from_str(&calls).ok()?;
+            let parked = calls["calls"][0]["state"] == "parked";
+            parked.then(|| calls["calls"][0]["id"].to_string())
+        });
+        self.get("/v1/outbox", "/v1/outbox");
+        let path = format!("/v1/outbox/{parked}/redrive");
+        let redrive = Request::new("POST", &path).json("{}");
+        self.expect(202, "/v1/outbox/{id}/redrive", &redrive);
+        // Where it has been made and parked again, or before.
+        let discard = Request::new("DELETE", &format!("/v1/outbox/{parked}"));
+        self.expect(204, "/v1/outbox/{id}", &discard);
+    }
+
+    fn control(&mut self, other: &str) {
+        let join = |address: &str| {
+            let body = format!("{{\"addresses\": [\"{address}\"]}}");
+            Request::new("POST", "/v1/join").json(&body)
+        };
+        self.expect(200, "/v1/join", &join(other));
+        self.expect(502, "/v1/join", &join("127.0.0.1:1"));
+        let key = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+        let body = format!("{{\"op\": \"install\", \"key\": \"{key}\"}}");
+        let install = Request::new("POST", "/v1/keys").json(&body);
+        self.expect(202, "/v1/keys", &install);
+        let unknown = "{\"op\": \"use\", \"key\": \"0123456789abcdef\"}";
+        let unknown = Request::new("POST", "/v1/keys").json(unknown);
+        self.expect(404, "/v1/keys", &unknown);
+        let route = "/v1/members/{name}";
+        let forget = |name: &str| Request::new("DELETE", &format!("/v1/members/{name}"));
+        self.expect(202, route, &forget("n3"));
+        self.expect(202, route, &forget("n2"));
+        let address = self.agent.http.clone();
+        poll("the refusal of one that runs", || {
+            (self.send(&address, route, &forget("n2")).status == 409).then_some(())
+        });
+        let leave = Request::new("POST", "/v1/leave").json("{}");
+        self.expect(202, "/v1/leave", &leave);
+    }
+
+    /// Every status of mistakes that a client can make, on every route that describes it.
+    fn mistakes(&mut self) {
+        for (method, route, statuses) in self.document.operations() {
+            let path = filled(&route, false);
+            let plain = || {
+                let request = Request::new(&method, &path);
+                match method.as_str() {
+                    "GET" => request,
+                    _ => request.json("{}"),
+                }
+            };
+            for status in statuses {
+                let own_key = format!("{method}-{route}-{status}");
+                let wrong = match status.as_str() {
+                    "400" => {
+                        let nonsense = match is_of_consul(&route) {
+                            true => "filter=x",
+                            false => "nonsense=1",
+                        };
+                        let path = match route.starts_with("/page/") {
+                            // A browser may add what it likes.
+                            true => "/page/%ff".to_owned(),
+                            false => format!("{path}?{nonsense}"),
+                        };
+                        Request::new(&method, &path).body_of(&plain())
+                    }
+                    "403" => plain().header("Host", "elsewhere.example"),
+                    "404" if route.contains('{') => {
+                        Request::new(&method, &filled(&route, true)).body_of(&plain())
+                    }
+                    "412" => plain_change(&method, &path).header("If-Match", "\"1-1\""),
+                    "413" => Request::new(&method, &path)
+                        .json(&"x".repeat(2 << 20))
+                        // Without a key, not all routes look at their body.
+                        .header("Idempotency-Key", &own_key),
+                    "500" => Request::new(&method, &format!("{path}?dc=elsewhere")),
+                    "415" => Request::new(&method, &path).text("{}"),
+                    _ => continue,
+                };
+                let number = status.parse().expect("a number");
+                self.expect(number, &route, &wrong);
+            }
+        }
+    }
+
+    /// Changes without the token that is demanded.
+    fn strangers(&mut self) {
+        let address = self.guarded.http.clone();
+        for (method, route, statuses) in self.document.operations() {
+            if statuses.iter().any(|status| status == "401") {
+                let path = filled(&route, false);
+                let request = Request::new(&method, &path).json("{}");
+                let answer = self.send(&address, &route, &request);
+                assert_eq!(answer.status, 401, "{request:?}");
+            }
+        }
+    }
+
+    /// One key for two requests.
+    fn keys_used_twice(&mut self) {
+        for (method, route, statuses) in self.document.operations() {
+            if statuses.iter().any(|status| status == "422") {
+                let key = format!("{method} {route}").replace(' ', "-");
+                let event = Request::new("POST", "/v1/events").json("{\"name\": \"x\"}");
+                let event = event.header("Idempotency-Key", &key);
+                self.expect(201, "/v1/events", &event);
+                let path = filled(&route, false);
+                let other = Request::new(&method, &path).json("{\"name\": \"y\"}");
+                self.expect(422, &route, &other.header("Idempotency-Key", &key));
+            }
+        }
+    }
+
+    fn assert_complete(&self) {
+        for (method, route, statuses) in self.document.operations() {
+            for status in statuses {
+                let seen = (method.clone(), route.clone(), status.clone());
+                let shown = self.seen.contains(&seen) || ELSEWHERE.contains(&status.as_str());
+                assert!(
+                    shown,
+                    "no request here is answered {status} to {method} {route}"
+                );
+            }
+        }
+    }
+}
+
+/// The path of `route` with something in its places: what there is, or what there is not.
+fn filled(route: &str, unknown: bool) -> String {
+    let [name, id, file] = match unknown {
+        true => ["nobody", "9000000000000000000", "nothing"],
+        false => ["n1", "1", "app.js"],
+    };
+    let places = [("{name}", name), ("{id}", id), ("{file}", file)];
+    let others = [("{key}", "user-42"), ("{state}", "any")];
+    let fill = |path: String, (place, text): (&str, &str)| path.replace(place, text);
+    places
+        .into_iter()
+        .chain(others)
+        .fold(route.to_owned(), fill)
+}
+
+/// Whether it is one of those that pass over most of what they do not know, as Consul does.
+fn is_of_consul(route: &str) -> bool {
+    ["/v1/agent/", "/v1/catalog/", "/v1/health/"]
+        .iter()
+        .any(|prefix| route.starts_with(prefix))
+}
+
+/// A change that says all that its route needs.
+fn plain_change(method: &str, path: &str) -> Request {
+    match path.contains("services") {
+        true => Request::new(method, path).json("{\"port\": 1}"),
+        false => Request::new(method, path).json("{}"),
+    }
+}
+
+fn secret(path: &str, text: &str) {
+    fs::write(path, text).expect("a fresh directory");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
+}
+
+#[test]
+fn every_answer_is_as_described() {
+    let dir = Dir::new();
+    let mut walk = Walk::start(&dir);
+    let join = walk.agent.gossip.clone();
+    let keys = dir.data("keys");
+    let arguments = ["--key-file", &keys, "--join", &join];
+    let other = Agent::start("n2", &arguments);
+    let mut lost = Agent::start("n3", &arguments);
+    walk.agent
+        .wait_for("three alive", |table| count(table, "alive") == 3);
+    lost.kill();
+    walk.agent
+        .wait_for("one dead", |table| count(table, "dead") == 1);
+    walk.mistakes();
+    walk.strangers();
+    walk.keys_used_twice();
+    walk.events();
+    walk.reads();
+    walk.describing();
+    walk.control(&other.gossip);
+    walk.assert_complete();
+}
+
+/// An example that was made up would be wrong one day.
+#[test]
+fn examples_are_as_described() {
+    let agent = Agent::start("n1", &[]);
+    let text = agent.get("/openapi.json").expect("it serves").body;
+    Document::parse(&text).check_examples();
+}
+
+#[test]
+fn a_node_that_waits_for_its_first_member_is_not_ready_as_described() {
+    let agent = Agent::start("n1", &["--join", "127.0.0.1:1"]);
+    let text = agent.get("/openapi.json").expect("it serves").body;
+    let document = Document::parse(&text);
+    for path in ["/readyz", "/readyz?verbose"] {
+        let answer = Request::new("GET", path).send(&agent.http);
+        assert_eq!(answer.status, 503, "{}", answer.body);
+        document.check("GET", "/readyz", &answer);
+    }
+}

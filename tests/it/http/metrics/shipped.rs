@@ -1,0 +1,140 @@
+//! The dashboard and the alerts of the repository, against a live agent and promtool.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use serde_json::Value;
+
+use super::{metrics, series};
+use crate::agent::Agent;
+use crate::support::Dir;
+use crate::tools::{clean, has, repository, run};
+
+const ALERTS: &str = "config/prometheus/alerts.yml";
+const ALERTS_TEST: &str = "config/prometheus/alerts_test.yml";
+const DASHBOARD: &str = "config/grafana/rumord.json";
+
+fn dashboard() -> Value {
+    let text = fs::read_to_string(repository(DASHBOARD)).expect("readable");
+    serde_json::from_str(&text).expect("JSON")
+}
+
+fn panels(dashboard: &Value) -> &Vec<Value> {
+    dashboard["panels"].as_array().expect("panels")
+}
+
+/// Every query of the dashboard, with the panel that it belongs to.
+fn queries(dashboard: &Value) -> Vec<(&str, &str)> {
+    let mut queries = Vec::new();
+    for panel in panels(dashboard) {
+        let title = panel["title"].as_str().expect("a title");
+        for target in panel["targets"].as_array().into_iter().flatten() {
+            queries.push((title, target["expr"].as_str().expect("a query")));
+        }
+    }
+    queries
+}
+
+/// The queries of the alerts: each stands in one line.
+fn alerts() -> Vec<String> {
+    let text = fs::read_to_string(repository(ALERTS)).expect("readable");
+    let queries = text
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("expr: "));
+    queries.map(str::to_owned).collect()
+}
+
+/// The metrics that a query names.
+fn names(query: &str) -> impl Iterator<Item = &str> {
+    let words = query.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    words.filter(|word| word.starts_with("rumord_") || word.starts_with("process_"))
+}
+
+#[test]
+fn dashboard_and_alerts_ask_for_what_an_agent_serves() {
+    let agent = Agent::start("n1", &[]);
+    let text = metrics(&agent);
+    let served: BTreeSet<String> = series(&text)
+        .iter()
+        .map(|series| series.split('{').next().expect("a name").to_owned())
+        .collect();
+    let dashboard = dashboard();
+    let alerts = alerts();
+    let of_alerts = alerts.iter().map(|query| ("alert", query.as_str()));
+    let queries: Vec<(&str, &str)> = queries(&dashboard).into_iter().chain(of_alerts).collect();
+    assert!(queries.len() > 40, "{}", queries.len());
+    for (title, query) in queries {
+        assert!(names(query).next().is_some(), "{title}: {query}");
+        for name in names(query) {
+            assert!(served.contains(name), "{title}: no agent serves {name}");
+        }
+    }
+}
+
+#[test]
+fn the_dashboard_can_be_imported() {
+    let dashboard = dashboard();
+    assert_eq!(dashboard["uid"], "rumord");
+    assert_eq!(dashboard["title"], "rumord");
+    assert!(dashboard["schemaVersion"].as_u64() >= Some(36));
+    let variables = dashboard["templating"]["list"].as_array().expect("a list");
+    assert_eq!(variables[0]["type"], "datasource");
+    let mut ids = BTreeSet::new();
+    let mut taken = BTreeSet::new();
+    for panel in panels(&dashboard) {
+        let title = &panel["title"];
+        assert!(ids.insert(panel["id"].as_u64()), "{title}: its id is taken");
+        let place = |key: &str| panel["gridPos"][key].as_u64().expect("a number");
+        assert!(place("x") + place("w") <= 24, "{title} is too wide");
+        for x in place("x")..place("x") + place("w") {
+            for y in place("y")..place("y") + place("h") {
+                assert!(taken.insert((x, y)), "{title} lies on another panel");
+            }
+        }
+        if panel["type"] != "row" {
+            assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
+            assert!(!panel["description"].as_str().expect("text").is_empty());
+        }
+    }
+}
+
+#[test]
+fn promtool_understands_every_query_of_the_dashboard() {
+    if !has("promtool", "prometheus") {
+        return;
+    }
+    let dashboard = dashboard();
+    let mut rules = String::from("groups:\n  - name: dashboard\n    rules:\n");
+    for (number, (_, query)) in queries(&dashboard).into_iter().enumerate() {
+        let query = query.replace("$__rate_interval", "5m");
+        let quoted = Value::from(query).to_string();
+        rules += &format!("      - record: panel:{number}\n        expr: {quoted}\n");
+    }
+    let dir = Dir::new();
+    let path = dir.data("rules.yml");
+    fs::write(&path, rules).expect("a fresh directory");
+    clean(&run("promtool", &["check", "rules", &path], ""));
+}
+
+#[test]
+fn promtool_finds_nothing_wrong_with_the_alerts_and_they_fire_as_told() {
+    if !has("promtool", "prometheus") {
+        return;
+    }
+    clean(&run(
+        "promtool",
+        &["check", "rules", &repository(ALERTS)],
+        "",
+    ));
+    let test = repository(ALERTS_TEST);
+    clean(&run("promtool", &["test", "rules", &test], ""));
+    let tested = fs::read_to_string(test).expect("readable");
+    let text = fs::read_to_string(repository(ALERTS)).expect("readable");
+    let alerts = text
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: "));
+    for alert in alerts {
+        let named = format!("alertname: {alert}\n        exp_alerts:");
+        assert!(tested.contains(&named), "nothing shows that {alert} fires");
+    }
+}

@@ -1,0 +1,11 @@
+//! Embedded nodes, the follower and the examples.
+
+mod consumer;
+mod embedding;
+mod examples;
+#[cfg(feature = "follower")]
+mod follower;
+mod nodes;
+mod resources;
+mod slow_peers;
+mod startup;

@@ -1,0 +1,415 @@
+//! Nodes inside a program: many in one process, started and stopped without a trace.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use rustix::time::{ClockId, clock_gettime};
+
+use rumord::member::{Service, Status, Tags};
+use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription};
+use rumord::protocol::{Config, EventKind};
+use tokio::runtime::{Handle, Runtime};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::agent::own_address;
+use crate::support::BOUND;
+
+/// Nodes that converge in one process.
+const NODES: usize = 50;
+/// How much processor time that may take: the same whatever else runs on the machine.
+const CONVERGENCE: Duration = Duration::from_secs(2);
+/// How often a pair of nodes is started and stopped.
+const ROUNDS: u16 = 200;
+
+async fn node(name: &str, join: &[&Node]) -> Node {
+    let builder = Node::builder().name(name).bind(own_address());
+    let builder = builder.config(Config::local());
+    let addresses = join
+        .iter()
+        .map(|node| node.snapshot().node.bound.to_string());
+    let spawned = builder.join(addresses).spawn().await;
+    spawned.expect("loopback sockets are free")
+}
+
+async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    let outcome = timeout(BOUND, future).await;
+    outcome.unwrap_or_else(|_| panic!("never: {what}"))
+}
+
+/// Runs an ignored test of this program alone in a process of its own: what it counts is the whole
+/// process's.
+fn alone(test: &str) -> String {
+    let program = std::env::current_exe().expect("it runs");
+    let output = Command::new(program)
+        .args(["--exact", test, "--ignored", "--nocapture"])
+        .output()
+        .expect("it starts");
+    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{said}\n{error}");
+    assert!(said.contains("1 passed"), "{said}");
+    said
+}
+
+/// Open files, sockets among them.
+fn files() -> usize {
+    let open = std::fs::read_dir("/proc/self/fd").expect("there is /proc");
+    open.count()
+}
+
+/// Waits until no task is left: one that has done its last step is counted until its thread has
+/// looked.
+async fn all_tasks_end() {
+    let metrics = Handle::current().metrics();
+    let ended = async {
+        while metrics.num_alive_tasks() > 0 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    soon("no task is left", ended).await;
+}
+
+#[test]
+fn fifty_nodes_converge_in_one_process() {
+    let said = alone("library::embedding::the_fifty_nodes");
+    print!("{said}");
+}
+
+#[test]
+#[ignore = "counts its whole process: the other test runs it"]
+fn the_fifty_nodes() {
+    let runtime = Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let own = sockets();
+        let began = Instant::now();
+        let first = node("n0", &[]).await;
+        let mut starting = JoinSet::new();
+        for n in 1..NODES {
+            let first = first.clone();
+            starting.spawn(async move { node(&format!("n{n}"), &[&first]).await });
+        }
+        let mut nodes = starting.join_all().await;
+        nodes.push(first);
+        for node in &nodes {
+            soon("all are alive", node.wait_for(NODES))
+                .await
+                .expect("it runs");
+        }
+        let (known, worked) = (began.elapsed(), processor_time());
+        let snapshot = soon("all agree", nodes[0].wait_converged())
+            .await
+            .expect("it runs");
+        let agreed = began.elapsed();
+        assert_eq!(snapshot.agreement.agree, NODES);
+        // One that was starved of its processor for a while has refuted something since.
+        let same = async {
+            let shown = |node: &Node| node.snapshot().fingerprint;
+            while nodes.iter().map(shown).collect::<BTreeSet<_>>().len() > 1 {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        soon("all hold one table", same).await;
+        println!(
+            "{NODES} nodes: all known to all after {known:?} and {worked:?} of processor time, \
+             known to agree after {agreed:?}"
+        );
+        assert!(worked < CONVERGENCE, "{worked:?}");
+        for node in &nodes {
+            soon("it stops", node.stop()).await;
+        }
+        all_tasks_end().await;
+        assert_eq!(sockets(), own, "a socket is left");
+    });
+}
+
+/// What this process has used.
+fn processor_time() -> Duration {
+    let used = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::try_from(used).expect("it only grows")
+}
+
+/// Open sockets; the runtime has some of its own.
+fn sockets() -> usize {
+    let open = std::fs::read_dir("/proc/self/fd").expect("there is /proc");
+    let links = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+    links
+        .filter(|link| link.to_string_lossy().starts_with("socket:"))
+        .count()
+}
+
+#[test]
+fn starting_and_stopping_leaves_nothing_behind() {
+    alone("library::embedding::the_rounds");
+}
+
+#[test]
+#[ignore = "counts its whole process: the other test runs it"]
+fn the_rounds() {
+    let runtime = Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let (own, mut before) = (sockets(), None);
+        for round in 0..ROUNDS {
+            let first = node("n1", &[]).await;
+            let second = node("n2", &[&first]).await;
+            soon("they meet", first.wait_for(2)).await.expect("it runs");
+            let mut subscription = second.subscribe();
+            match round % 3 {
+                0 => {
+                    soon("it leaves", second.leave()).await.expect("it runs");
+                    soon("it stops", first.stop()).await;
+                }
+                1 => {
+                    soon("it stops", second.stop()).await;
+                    soon("it stops", first.stop()).await;
+                }
+                _ => {
+                    let (mut one, mut other) = (first.changes(), second.changes());
+                    drop((first, second));
+                    let gone = async {
+                        while one.changed().await.is_ok() {}
+                        while other.changed().await.is_ok() {}
+                    };
+                    soon("they stop with their handles", gone).await;
+                }
+            }
+            soon("the stream ends", async {
+                while subscription.next().await.is_some() {}
+            })
+            .await;
+            all_tasks_end().await;
+            assert_eq!(sockets(), own, "round {round}: a socket is left");
+            let open = files();
+            assert_eq!(
+                *before.get_or_insert(open),
+                open,
+                "round {round}: a file is left"
+            );
+        }
+    });
+}
+
+#[tokio::test]
+async fn a_program_describes_itself_and_finds_others() {
+    let first = Node::builder()
+        .name("n1")
+        .bind(own_address())
+        .config(Config::local())
+        .tag("zone", "a")
+        .service("web", 8080)
+        .spawn()
+        .await
+        .expect("free sockets");
+    let second = node("n2", &[&first]).await;
+    soon("they meet", second.wait_for(2))
+        .await
+        .expect("it runs");
+    let told = |it: &rumord::node::MemberView| it.metadata.is_some();
+    let described = second.wait_until(|snapshot| snapshot.member("n1").is_some_and(told));
+    soon("it is described", described).await.expect("it runs");
+    let in_a = second.alive_with_tag("zone", "a");
+    assert_eq!(in_a.len(), 1);
+    let web = in_a[0].service_address("web").expect("it offers it");
+    assert_eq!(web.port(), 8080);
+    assert_eq!(second.member("N1").map(|it| it.status), Some(Status::Alive));
+    assert_eq!(second.members().len(), 2);
+    let db = Service {
+        name: "db".parse().expect("valid"),
+        port: 5432,
+        tags: Tags::new(),
+    };
+    second
+        .register_service(db.clone())
+        .await
+        .expect("it is valid");
+    second
+        .set_tags(Tags::from([("zone".into(), "b".into())]))
+        .await
+        .expect("valid");
+    let offers = Selection::all().with_service("db").with_tag("zone", "b");
+    let seen = first.wait_until(|snapshot| snapshot.alive(&offers).count() == 1);
+    soon("n1 sees it", seen).await.expect("it runs");
+    let ring = first.ring(&offers);
+    assert_eq!(ring.owner("any").map(|it| it.as_str()), Some("n2"));
+    second.remove_service(db.name).await.expect("it runs");
+    let seen = first.wait_until(|snapshot| snapshot.alive(&offers).count() == 0);
+    soon("n1 sees it", seen).await.expect("it runs");
+    let agreed = soon("they agree", first.wait_converged())
+        .await
+        .expect("it runs");
+    assert_eq!(agreed.agreement.agree, 2);
+    assert_eq!(first.agreement().laggards.len(), 0);
+}
+
+/// The next transition of `kind`, skipping others.
+async fn transition(subscription: &mut Subscription, kind: EventKind) -> String {
+    let found = async {
+        while let Some(notice) = subscription.next().await {
+            if let Notice::Event(entry) = notice
+                && let Logged::Member(event) = &entry.what
+                && event.kind == kind
+            {
+                return event.member.to_string();
+            }
+        }
+        panic!("the node has stopped");
+    };
+    soon(kind.as_str(), found).await
+}
+
+/// Like an agent without a data directory: one that crashed in the same second had the same name.
+#[tokio::test]
+async fn a_node_that_keeps_nothing_sends_events_after_its_first_second() {
+    let node = node("n1", &[]).await;
+    soon("it is ready", node.wait_for(1))
+        .await
+        .expect("it runs");
+    let sent = node.send_event("early", "").await.expect("ready");
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.expect("after 1970").as_secs();
+    assert!(sent.generation.0 < now, "{sent:?}");
+}
+
+#[tokio::test]
+async fn a_subscription_tells_the_table_transitions_and_events() {
+    let first = node("n1", &[]).await;
+    let mut subscription = first.subscribe();
+    let table = soon("the table", subscription.next()).await;
+    let Some(Notice::Table(snapshot)) = table else {
+        panic!("not the table first: {table:?}");
+    };
+    assert_eq!(snapshot.members.len(), 1);
+    let second = node("n2", &[&first]).await;
+    assert_eq!(
+        transition(&mut subscription, EventKind::MemberUp).await,
+        "n2"
+    );
+    soon("it is ready", second.wait_for(2))
+        .await
+        .expect("it runs");
+    second.send_event("deploy", "v1").await.expect("ready");
+    let told = async {
+        loop {
+            if let Some(Notice::Event(entry)) = subscription.next().await
+                && let Logged::User(event) = &entry.what
+            {
+                return (event.name.as_str().to_owned(), event.payload.clone());
+            }
+        }
+    };
+    assert_eq!(
+        soon("the event", told).await,
+        ("deploy".to_owned(), b"v1".to_vec())
+    );
+    let cursor = subscription.cursor();
+    second.leave().await.expect("it runs");
+    assert_eq!(
+        transition(&mut subscription, EventKind::MemberLeft).await,
+        "n2"
+    );
+    // From the kept cursor on: the table, and the same again.
+    let mut again = first.subscribe_after(cursor);
+    assert!(matches!(again.next().await, Some(Notice::Table(_))));
+    assert_eq!(transition(&mut again, EventKind::MemberLeft).await, "n2");
+    first.stop().await;
+    let ended = async { while subscription.next().await.is_some() {} };
+    soon("the end", ended).await;
+}
+
+/// memberlist#23, #237: a program that asked for the members while it was told of a change waited
+/// for ever.
+#[tokio::test]
+async fn whoever_is_woken_may_ask_everything() {
+    let first = node("n1", &[]).await;
+    let mut subscription = first.subscribe();
+    let asking = first.clone();
+    let asked = tokio::spawn(async move {
+        while let Some(notice) = subscription.next().await {
+            if let Notice::Event(entry) = notice
+                && matches!(&entry.what, Logged::Member(event) if event.kind == EventKind::MemberUp)
+            {
+                asking.set_tags(Tags::new()).await.expect("it runs");
+                return asking.members().len();
+            }
+        }
+        0
+    });
+    let _second = node("n2", &[&first]).await;
+    assert_eq!(soon("it asked", asked).await.expect("no panic"), 2);
+}
+
+#[tokio::test]
+async fn a_stopped_node_says_so_and_shows_its_last_table() {
+    let only = node("n1", &[]).await;
+    let handle = only.clone();
+    only.stop().await;
+    only.stop().await;
+    assert!(matches!(handle.wait_for(2).await, Err(Stopped)));
+    assert!(matches!(handle.wait_converged().await, Err(Stopped)));
+    assert!(handle.send_event("x", "").await.is_err());
+    assert!(handle.set_tags(Tags::new()).await.is_err());
+    assert_eq!(handle.leave().await, Err(Stopped));
+    assert_eq!(handle.members().len(), 1);
+    handle.report_failed(&"n2".parse().expect("valid"));
+}
+
+/// A future that is dropped while it waits costs nothing but its own answer.
+#[tokio::test]
+async fn commands_may_be_given_up() {
+    let only = node("n1", &[]).await;
+    for _ in 0..100 {
+        tokio::select! {
+            biased;
+            outcome = only.set_tags(Tags::new()) => drop(outcome),
+            () = tokio::task::yield_now() => {}
+        }
+        tokio::select! {
+            biased;
+            outcome = only.wait_for(2) => panic!("alone: {outcome:?}"),
+            () = tokio::task::yield_now() => {}
+        }
+    }
+    let tags = Tags::from([("k".into(), "v".into())]);
+    only.set_tags(tags).await.expect("it runs");
+    assert_eq!(only.alive_with_tag("k", "v").len(), 1);
+}
+
+/// A report brings a probe, shows in the explanation, and accuses nobody who answers it.
+#[tokio::test]
+async fn reports_are_hints() {
+    let first = node("n1", &[]).await;
+    let second = node("n2", &[&first]).await;
+    soon("they meet", first.wait_for(2)).await.expect("it runs");
+    let peer = second.snapshot().local.clone();
+    for _ in 0..1000 {
+        first.report_failed(&peer);
+        first.report_ok(&peer);
+    }
+    let noted = async {
+        loop {
+            let explained = first.explain(&peer);
+            if let Some(traffic) = explained.and_then(|it| it.what.traffic)
+                && (traffic.answered, traffic.failed) == (1000, 1000)
+            {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    soon("the reports show", noted).await;
+    assert_eq!(first.member("n2").map(|it| it.status), Some(Status::Alive));
+}
+
+/// The ten lines of the README are the first program of the documentation, which is run.
+#[test]
+fn the_readme_shows_what_the_documentation_runs() {
+    let (readme, chapter) = (
+        include_str!("../../../README.md"),
+        include_str!("../../../src/embedding.md"),
+    );
+    let after = readme.split_once("```rust\n").expect("a program").1;
+    let program = after.split_once("```").expect("its end").0;
+    assert!(program.lines().count() >= 10);
+    assert!(chapter.contains(program), "{program}");
+}

@@ -1,0 +1,114 @@
+//! What comes to a node's port before, while and after it starts.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use rumord::member::{Generation, NodeId, Status};
+use rumord::node::{Node, Options, StartError, start};
+use rumord::protocol::Rejection;
+use rumord::wire::{
+    self, ClusterTag, Gossip, Message, News, PeriodPhase, Ping, ProbeSeq, Sender, Target,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::support::{BOUND, node, wait_for};
+
+/// How often the node is started.
+const TIMES: usize = 200;
+const GENERATION: Generation = Generation(1_700_000_000);
+
+/// Messages that make sense to the node, and some that do not.
+fn messages() -> Vec<Vec<u8>> {
+    let name = |text: &str| text.parse::<rumord::member::NodeName>().expect("valid");
+    let sender = Sender {
+        member: name("stranger").hash(),
+        generation: GENERATION,
+        version: rumord::member::Version(1),
+    };
+    let target = Target {
+        member: name("n1").hash(),
+        generation: GENERATION,
+    };
+    let ping = Message::Ping(Ping {
+        sender,
+        seq: ProbeSeq(1),
+        target,
+        period: PeriodPhase::default(),
+        gossip: Gossip::default(),
+    });
+    let news = Message::News(News {
+        sender,
+        gossip: Gossip::default(),
+    });
+    let encode = |message: &Message| wire::encode(ClusterTag::of("default"), message);
+    let mut messages = vec![encode(&ping), encode(&news), Vec::new()];
+    messages.push(messages[0][..20].to_vec());
+    messages
+}
+
+fn flood(to: SocketAddr, over: &AtomicBool, sent: &AtomicU64) {
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let messages = messages();
+    while !over.load(Ordering::Relaxed) {
+        for message in &messages {
+            // Nobody listens between two runs.
+            let _ = socket.send_to(message, to);
+            sent.fetch_add(1, Ordering::Relaxed);
+        }
+        std::thread::sleep(Duration::from_micros(50));
+    }
+}
+
+/// The node `n1` on `bind`, as soon as the run before has given the port up.
+async fn start_on(bind: SocketAddr) -> Node {
+    let began = Instant::now();
+    loop {
+        let mut options = Options::new("n1".parse().expect("valid"), GENERATION, NodeId(1));
+        options.bind = bind;
+        match start(options).await {
+            Ok(node) => return node,
+            Err(StartError::Bind { .. }) if began.elapsed() < BOUND => {
+                sleep(Duration::from_millis(1)).await;
+            }
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
+
+/// grafana/pyroscope#2116: a packet that came while the process started hit a queue that was not
+/// there yet, and crashed it.
+#[tokio::test(flavor = "multi_thread")]
+async fn packets_that_come_during_the_start_break_nothing() {
+    let first = node("n1", 1, &[]).await;
+    let bind = first.snapshot().node.bound;
+    drop(first);
+    let (over, sent) = (AtomicBool::new(false), AtomicU64::new(0));
+    let (over, sent) = (&*Box::leak(Box::new(over)), &*Box::leak(Box::new(sent)));
+    let flooding = std::thread::spawn(move || flood(bind, over, sent));
+    for _ in 0..TIMES {
+        let node = start_on(bind).await;
+        let mut changes = node.changes();
+        drop(node);
+        let stopped = async { while changes.changed().await.is_ok() {} };
+        timeout(BOUND, stopped).await.expect("it stops");
+    }
+    let last = start_on(bind).await;
+    let mut changes = last.changes();
+    let flooded = async {
+        let rejected = |node: &Node| node.snapshot().node.stats.rejected.get(Rejection::NotOurs);
+        while rejected(&last) == 0 {
+            let _ = timeout(Duration::from_millis(50), changes.changed()).await;
+        }
+    };
+    timeout(BOUND, flooded)
+        .await
+        .expect("the flood comes there");
+    let second = node("n2", 2, &[&last]).await;
+    for node in [&last, &second] {
+        wait_for(node, Status::Alive, 2).await;
+    }
+    over.store(true, Ordering::Relaxed);
+    flooding.join().expect("it only sends");
+    assert!(sent.load(Ordering::Relaxed) > 1000);
+}

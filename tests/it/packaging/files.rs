@@ -1,0 +1,112 @@
+//! What is shipped beside the program: manual, completions, manifests.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::Dir;
+use crate::tools::{clean, has, repository, run};
+
+const MANIFESTS: [&str; 3] = ["statefulset.yaml", "daemonset.yaml", "sweep-job.yaml"];
+
+fn manifest(name: &str) -> String {
+    repository(&format!("config/kubernetes/{name}"))
+}
+
+fn rumord(arguments: &[&str]) -> std::process::Output {
+    Command::new(env!("CARGO_BIN_EXE_rumord"))
+        .args(arguments)
+        .output()
+        .expect("the program runs")
+}
+
+#[test]
+fn there_is_a_manual_page_for_every_command() {
+    let dir = Dir::new();
+    let pages = dir.data("man");
+    let refused = rumord(&["man", "--dir", &pages]);
+    assert_eq!(refused.status.code(), Some(1));
+    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(said.contains("--dir"), "{said}");
+    fs::create_dir(&pages).expect("a fresh directory");
+    clean(&rumord(&["man", "--dir", &pages]));
+    for name in [
+        "rumord",
+        "rumord-agent",
+        "rumord-keys",
+        "rumord-keys-install",
+    ] {
+        let page = fs::read_to_string(format!("{pages}/{name}.1")).expect("it is there");
+        assert!(page.contains(&format!(".TH {name} ")), "{page}");
+        assert!(page.contains(".SH NAME"), "{page}");
+    }
+    let all = String::from_utf8_lossy(&rumord(&["man"]).stdout).into_owned();
+    let files = fs::read_dir(&pages).expect("it is there").count();
+    assert_eq!(all.matches("\n.TH ").count(), files, "none is left out");
+}
+
+#[test]
+fn generated_files_are_where_the_package_looks_for_them() {
+    let dir = Dir::new();
+    let target = dir.data("package");
+    let script = repository("config/debian/generate");
+    clean(&run(&script, &[env!("CARGO_BIN_EXE_rumord"), &target], ""));
+    for file in [
+        "man/rumord.1",
+        "completions/rumord.bash",
+        "completions/rumord.zsh",
+        "completions/rumord.fish",
+    ] {
+        let text = fs::read_to_string(format!("{target}/{file}")).expect(file);
+        assert!(text.contains("rumord"), "{file}");
+    }
+}
+
+/// The flags of the manifests are those of the program, and their files do not contradict them.
+#[test]
+fn the_arguments_of_the_manifests_are_the_agents() {
+    let dir = Dir::new();
+    for name in &MANIFESTS[..2] {
+        let data = dir.data(name);
+        let text = fs::read_to_string(manifest(name)).expect("readable");
+        let arguments: Vec<String> = text
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("- --"))
+            .map(|argument| {
+                let argument = argument.replace("$(POD_IP)", "192.0.2.7");
+                let argument = argument.replace("$(HOST_IP)", "192.0.2.7");
+                let argument = argument.replace("/var/lib/rumord", &data);
+                format!("--{}", argument.replace("$(", "").replace(')', ""))
+            })
+            .collect();
+        assert!(arguments.len() >= 6, "{arguments:?}");
+        // Every flag is read before the file of keys turns out not to be here.
+        let mut all = vec!["agent"];
+        all.extend(arguments.iter().map(String::as_str));
+        let refused = rumord(&all);
+        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert_eq!(refused.status.code(), Some(78), "{name}: {said}");
+        assert!(said.contains("/etc/rumord-keys/keys"), "{name}: {said}");
+        let grace = "terminationGracePeriodSeconds: 20";
+        assert!(
+            text.contains(grace),
+            "{name} leaves too little time to leave"
+        );
+        for probe in ["path: /livez", "path: /readyz"] {
+            assert!(text.contains(probe), "{name} lacks {probe}");
+        }
+    }
+}
+
+#[test]
+fn manifests_are_of_the_schemas_of_kubernetes() {
+    if !has("kubernetes-validate", "none; on PyPI") {
+        return;
+    }
+    for name in MANIFESTS {
+        clean(&run(
+            "kubernetes-validate",
+            &["--strict", &manifest(name)],
+            "",
+        ));
+    }
+}

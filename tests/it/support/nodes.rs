@@ -1,0 +1,41 @@
+//! Starts embedded nodes on loopback.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rumord::member::{Generation, NodeId, Status};
+use rumord::node::{Node, Options, start};
+use tokio::time::timeout;
+
+use crate::agent::own_address;
+
+/// Far more than anything here takes; reaching it is a failure, not a measurement.
+pub const BOUND: Duration = Duration::from_secs(60);
+
+pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
+    node_on(own_address(), name, id, join).await
+}
+
+pub async fn node_on(bind: SocketAddr, name: &str, id: u64, join: &[&Node]) -> Node {
+    let name = name.parse().expect("a valid name");
+    let mut options = Options::new(name, Generation(1_700_000_000), NodeId(id));
+    options.bind = bind;
+    options.join = join
+        .iter()
+        .map(|node| node.snapshot().node.bound.to_string())
+        .collect();
+    start(options).await.expect("loopback sockets are free")
+}
+
+/// Waits until `node` shows `count` members of `status`.
+pub async fn wait_for(node: &Node, status: Status, count: usize) {
+    let mut changes = node.changes();
+    let reached = async {
+        while node.snapshot().count(status) != count {
+            changes.changed().await.expect("the node runs");
+        }
+    };
+    timeout(BOUND, reached)
+        .await
+        .unwrap_or_else(|_| panic!("never {count} {status}"));
+}
