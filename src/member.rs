@@ -4,6 +4,8 @@
 //! claims about a member wins ([`Standing`]'s order) and how two records are merged
 //! ([`Record::merge`]). All other layers only apply it.
 
+mod attribute;
+mod capability;
 mod keyring;
 mod metadata;
 mod name;
@@ -13,6 +15,8 @@ pub mod ring;
 mod standing;
 mod user_event;
 
+pub use attribute::Attribute;
+pub use capability::Capability;
 pub use keyring::{
     KEY_BYTES, KEYRING_ENTRIES_MAX, KEYS_MAX, Key, KeyId, Keyring, KeyringChange, KeyringEntry,
     KeyringError, MalformedKeyring, Stamp,

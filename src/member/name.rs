@@ -9,6 +9,9 @@ use thiserror::Error;
 /// Longest member name, in bytes.
 pub const NAME_BYTES_MAX: usize = 63;
 
+/// Longest name that [`NodeName::shorten`] accepts: the limit of a DNS name.
+const FULL_NAME_BYTES_MAX: usize = 253;
+
 const NAME_HASH_DOMAIN: u64 = 1;
 
 /// The name of a member: 1 to 63 bytes of `[A-Za-z0-9._-]`, unique in a cluster ignoring case.
@@ -52,16 +55,29 @@ impl NodeName {
         if bytes.len() > NAME_BYTES_MAX {
             return Err(NameError::TooLong(bytes.len()));
         }
-        for (position, &byte) in bytes.iter().enumerate() {
-            if !(byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-')) {
-                return Err(NameError::Forbidden { position, byte });
-            }
-        }
+        check_characters(bytes)?;
         let text: String = bytes.iter().map(|&byte| char::from(byte)).collect();
         Ok(NodeName {
             hash: hash(bytes),
             text: text.into(),
         })
+    }
+
+    /// Parses a name of up to 253 bytes, such as a cloud host name. A name longer than
+    /// [`NAME_BYTES_MAX`] becomes its first 50 bytes and a hash of the whole, ignoring case. The
+    /// result is the same on every node and in every release.
+    ///
+    /// # Errors
+    /// The name is empty, longer than 253 bytes, or contains a forbidden character.
+    pub fn shorten(full: &str) -> Result<Self, NameError> {
+        if !(NAME_BYTES_MAX + 1..=FULL_NAME_BYTES_MAX).contains(&full.len()) {
+            return full.parse();
+        }
+        check_characters(full.as_bytes())?;
+        let hash = super::keyed_hash(NAME_HASH_DOMAIN, full.to_ascii_lowercase().as_bytes());
+        // A DNS label must not begin with the hyphen.
+        let prefix = full[..50].trim_end_matches('.');
+        format!("{prefix}-{:012x}", hash >> 16).parse()
     }
 
     /// The name as text.
@@ -75,6 +91,15 @@ impl NodeName {
     pub fn hash(&self) -> NameHash {
         self.hash
     }
+}
+
+fn check_characters(name: &[u8]) -> Result<(), NameError> {
+    for (position, &byte) in name.iter().enumerate() {
+        if !(byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-')) {
+            return Err(NameError::Forbidden { position, byte });
+        }
+    }
+    Ok(())
 }
 
 /// The hash of a name, without regard to case.
@@ -142,6 +167,17 @@ mod tests {
 
     /// hashicorp/nomad PR#915, hashicorp/serf PR#612, ansible/receptor#396: names counted in
     /// characters but limited in bytes, blanks and control characters accepted.
+    #[test]
+    fn long_names_are_shortened_to_distinct_names() {
+        let shorten = |suffix: &str| NodeName::shorten(&format!("{}{suffix}", "a".repeat(63)));
+        let hash = |suffix| shorten(suffix).expect("valid").hash();
+        assert_eq!(shorten("").expect("valid").as_str(), "a".repeat(63));
+        assert_ne!(hash(".one"), hash(".two"));
+        assert_eq!(hash(".one"), hash(".ONE"));
+        assert!(matches!(shorten("é"), Err(NameError::Forbidden { .. })));
+        assert_eq!(shorten(&"b".repeat(191)), Err(NameError::TooLong(254)));
+    }
+
     #[test]
     fn odd_names_are_rejected_with_the_reason() {
         let check = |text: &str| text.parse::<NodeName>();

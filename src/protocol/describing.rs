@@ -140,10 +140,12 @@ impl Node {
 /// Changes `metadata`, and says what that did.
 fn apply(change: &MetadataChange, metadata: &mut Metadata) -> MetadataOutcome {
     match change {
-        MetadataChange::Tags(tags) if *tags == metadata.tags => MetadataOutcome::Unchanged,
         MetadataChange::Tags(tags) => {
-            metadata.tags.clone_from(tags);
-            MetadataOutcome::Changed
+            if metadata.replace_tags(tags) {
+                MetadataOutcome::Changed
+            } else {
+                MetadataOutcome::Unchanged
+            }
         }
         MetadataChange::PutService(service) => put_service(service, &mut metadata.services),
         MetadataChange::RemoveService(name) => remove_service(name, &mut metadata.services),

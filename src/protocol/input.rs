@@ -12,7 +12,7 @@ use crate::member::{
     EventRef, Generation, Keyring, KeyringChange, Lease, Metadata, MetadataError, NameHash, NodeId,
     NodeName, Record, Remembered, Service, Standing, Tags, UserEvent, Version, WireRange,
 };
-use crate::wire::{self, Age, RecordUpdate};
+use crate::wire::{Age, RecordUpdate};
 
 /// Who a node is and what it says of itself.
 #[derive(Clone, Debug)]
@@ -43,10 +43,7 @@ impl Identity {
             address: self.address,
             tags: self.tags.clone(),
             services: self.services.clone(),
-            wire: WireRange {
-                min: wire::VERSION,
-                max: wire::VERSION,
-            },
+            wire: WireRange::CURRENT,
             maintenance: None,
         };
         metadata.check()?;

@@ -1,0 +1,93 @@
+//! Member data added after wire version 1.
+//!
+//! A member record has no room for new fields, and version 1 agents strip unknown extensions when
+//! they forward it. They do store and forward tags unchanged, so each attribute travels as a tag
+//! with a reserved key.
+
+use super::{Metadata, Tags};
+
+/// A tag that rumord itself maintains. Replacing a node's tags leaves its attributes unchanged.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Attribute {
+    /// The original name of a member whose name was [shortened](super::NodeName::shorten).
+    FullName,
+}
+
+impl Attribute {
+    const ALL: [Attribute; 1] = [Attribute::FullName];
+
+    /// The tag key that carries the attribute.
+    #[must_use]
+    pub const fn key(self) -> &'static str {
+        match self {
+            Attribute::FullName => "_rumord.name",
+        }
+    }
+
+    /// Whether `key` belongs to an attribute.
+    #[must_use]
+    pub fn is_reserved(key: &str) -> bool {
+        Self::ALL.iter().any(|attribute| attribute.key() == key)
+    }
+}
+
+impl Metadata {
+    /// The value of `attribute`, if the member has set it.
+    #[must_use]
+    pub fn attribute(&self, attribute: Attribute) -> Option<&str> {
+        self.tags.get(attribute.key()).map(String::as_str)
+    }
+
+    /// Replaces all tags except attributes. Returns whether anything changed.
+    pub(crate) fn replace_tags(&mut self, tags: &Tags) -> bool {
+        let reserved = |(key, _): &(&String, &String)| Attribute::is_reserved(key);
+        let replacement: Tags = tags
+            .iter()
+            .filter(|tag| !reserved(tag))
+            .chain(self.tags.iter().filter(reserved))
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect();
+        let changed = replacement != self.tags;
+        self.tags = replacement;
+        changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Generation, NodeId, WireRange};
+    use super::*;
+
+    fn with_every_attribute() -> Metadata {
+        let attributes = Attribute::ALL.map(|attribute| (attribute.key().into(), "set".into()));
+        Metadata {
+            generation: Generation(1),
+            node_id: NodeId(1),
+            version: 0,
+            address: ([127, 0, 0, 1], 7480).into(),
+            tags: attributes.into(),
+            services: Vec::new(),
+            wire: WireRange::CURRENT,
+            maintenance: None,
+        }
+    }
+
+    #[test]
+    fn attribute_keys_are_valid_version_1_tag_keys() {
+        assert_eq!(with_every_attribute().check(), Ok(()));
+    }
+
+    #[test]
+    fn replacing_tags_neither_removes_nor_overwrites_an_attribute() {
+        let mut metadata = with_every_attribute();
+        assert!(!metadata.replace_tags(&Tags::new()));
+        let tags = Tags::from([
+            ("zone".into(), "a".into()),
+            (Attribute::FullName.key().into(), "other".into()),
+        ]);
+        assert!(metadata.replace_tags(&tags));
+        assert_eq!(metadata.attribute(Attribute::FullName), Some("set"));
+        assert_eq!(metadata.tags["zone"], "a");
+    }
+}

@@ -1,0 +1,48 @@
+//! Protocol features that older peers may lack.
+//!
+//! Every member gossips the [`WireRange`] it understands. A sender checks
+//! [`WireRange::supports`] before it sends anything that a version 1 peer would drop.
+//! `docs/wire-format.md` has the rules for extending the format.
+
+use super::WireRange;
+
+/// A protocol feature added after wire version 1.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Capability {
+    /// The peer verifies a checksum on unencrypted frames.
+    Checksum,
+}
+
+impl Capability {
+    /// The wire version that introduced the feature.
+    #[must_use]
+    pub const fn since(self) -> u8 {
+        match self {
+            Capability::Checksum => 2,
+        }
+    }
+}
+
+impl WireRange {
+    /// The versions that this build understands and advertises.
+    pub const CURRENT: WireRange = WireRange { min: 1, max: 2 };
+
+    /// Whether a peer that advertises this range has `capability`.
+    #[must_use]
+    pub const fn supports(self, capability: Capability) -> bool {
+        self.max >= capability.since()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_capability_is_supported_from_its_version_on() {
+        assert!(!WireRange { min: 1, max: 1 }.supports(Capability::Checksum));
+        assert!(WireRange::CURRENT.supports(Capability::Checksum));
+        assert!(WireRange { min: 1, max: 9 }.supports(Capability::Checksum));
+    }
+}
