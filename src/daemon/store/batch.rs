@@ -13,7 +13,7 @@ use super::key_rows;
 use super::keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Reply, Token, Verdict};
 use super::rows::millis;
 use crate::daemon::digest::{content, content_of};
-use crate::daemon::outbox::Target;
+use crate::daemon::handlers::Target;
 use crate::member::{Delivery, EventRef, Generation, NameHash, NodeName, Uid, UserEvent};
 use crate::node::{
     AcceptError, Accepted, Arrival, Draft, KeyConflict, LogEntry, Logged, Marks, Place,

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
 use super::rows::{millis, time};
-use crate::daemon::outbox::{Call, CallCursor, CallView, NextCall, Redriven, Settled, Target};
+use crate::daemon::handlers::{Call, CallCursor, CallView, NextCall, Redriven, Settled, Target};
 
 /// Calls of one target that wait; what comes beyond parks the oldest.
 const WAITING_MAX: i64 = 10_000;
@@ -232,7 +232,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::daemon::outbox::{ATTEMPTS_DEFAULT, Action, Filter, TIMEOUT_DEFAULT};
+    use crate::daemon::handlers::{ATTEMPTS_DEFAULT, Action, Filter, TIMEOUT_DEFAULT};
 
     const SECOND: Duration = Duration::from_secs(1);
 

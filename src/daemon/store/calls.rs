@@ -8,7 +8,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::batch::{Job, Task, Told, Waiting};
 use super::{SqliteStore, call_rows};
-use crate::daemon::outbox::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
+use crate::daemon::handlers::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
 
 impl SqliteStore {
     /// From now on `targets` are told of events; what waits for others is parked.

@@ -8,8 +8,8 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
 use super::super::digest::{Sum, content_of};
-use super::super::event::EventJson;
 use super::rows::{millis, time};
+use crate::daemon::json::EventJson;
 use crate::member::{
     Delivery, EventKey, EventName, EventRef, Generation, NameHash, NodeName, Precedence, UserEvent,
 };

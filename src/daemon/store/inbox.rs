@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::batch::{Task, Waiting};
 use super::kept_ring::KeptRing;
-use crate::daemon::outbox::Target;
+use crate::daemon::handlers::Target;
 use crate::daemon::telemetry::Metrics;
 use crate::member::{Delivery, Generation, Keyring, NameHash};
 use crate::node::{Arrival, Kept};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rusqlite::Transaction;
 
 use super::{call_rows, event_rows};
-use crate::daemon::event::{self, EventJson};
-use crate::daemon::outbox::{Subject, Target};
+use crate::daemon::handlers::{Subject, Target};
+use crate::daemon::json::{self, EventJson};
 use crate::member::Tags;
 use crate::node::{Kept, LogEntry, Logged, Snapshot};
 
@@ -90,7 +90,7 @@ impl<'a> Journal<'a> {
             Logged::Conflict(conflict) => (conflict.event.name.as_str(), &conflict.event.origin),
         };
         Subject {
-            kind: event::kind(what),
+            kind: json::kind(what),
             name,
             tags: self.tags(member.as_str()),
         }

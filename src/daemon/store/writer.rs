@@ -25,7 +25,7 @@ use super::key_rows;
 use super::keys::Outcome;
 use super::parking::Parking;
 use super::rows::{self, Identity};
-use crate::daemon::event::kind;
+use crate::daemon::json::kind;
 use crate::member::Generation;
 use crate::node::{AcceptError, Arrival, Durable, Kept, Marks, Reservation};
 use doubt::Doubt;

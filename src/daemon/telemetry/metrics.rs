@@ -13,7 +13,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder
 use super::process;
 use super::queries::Queries;
 use super::refusals::Refusals;
-use crate::daemon::event::USER_KIND;
+use crate::daemon::json::USER_KIND;
 use crate::member::Status;
 use crate::node::Snapshot;
 use crate::protocol::{

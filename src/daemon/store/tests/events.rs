@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use super::keeping::Fed;
 use super::*;
-use crate::daemon::event::tests::death;
+use crate::daemon::json::tests::death;
 use crate::member::{Delivery, EventKey, EventName, EventRef, NodeName, Uid, UserEvent};
 use crate::node::{
     AcceptError, Accepted, Backlog, Draft, Durable, EVENT_BYTES_MAX, LogEntry, Logged,

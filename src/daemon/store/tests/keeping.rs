@@ -7,8 +7,8 @@ use arc_swap::ArcSwap;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::daemon::event::tests::death;
 use crate::daemon::http::tests::snapshot;
+use crate::daemon::json::tests::death;
 use crate::daemon::keyring::{RingFile, new_key};
 use crate::member::{Keyring, Status};
 use crate::node::{Durable, EVENTS_MAX, EventLog, Logged, Remembered, Snapshot};

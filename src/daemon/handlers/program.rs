@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, Command};
 
 use super::Call;
-use crate::daemon::supervisor::MANAGER_VARIABLES;
+use crate::daemon::process::supervisor::MANAGER_VARIABLES;
 
 /// What is kept of a program's output, in bytes: enough to say what went wrong.
 const OUTPUT_BYTES_MAX: usize = 1024;

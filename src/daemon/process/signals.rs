@@ -19,7 +19,7 @@ pub enum StdinRole {
 
 /// Why the agent was asked to end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Request {
+pub(in crate::daemon) enum Request {
     /// SIGINT.
     Interrupt,
     /// SIGTERM.
@@ -43,7 +43,7 @@ impl Hangups {
 }
 
 /// Listens for requests to end.
-pub(super) struct Requests {
+pub(in crate::daemon) struct Requests {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
@@ -57,7 +57,7 @@ pub(super) struct Requests {
 
 impl Request {
     /// The process's exit code when this cuts an orderly end short.
-    pub(super) const fn exit_code(self) -> u8 {
+    pub(in crate::daemon) const fn exit_code(self) -> u8 {
         match self {
             Request::Interrupt => 128 + 2,
             Request::Terminate => 128 + 15,
@@ -66,7 +66,7 @@ impl Request {
     }
 
     /// The word for log lines.
-    pub(super) const fn as_str(self) -> &'static str {
+    pub(in crate::daemon) const fn as_str(self) -> &'static str {
         match self {
             Request::Interrupt => "SIGINT",
             Request::Terminate => "SIGTERM",
@@ -80,7 +80,10 @@ impl Requests {
     ///
     /// # Errors
     /// The system refused a signal handler or a thread.
-    pub(super) fn listen(stdin: StdinRole, Hangups(hangup): Hangups) -> io::Result<Self> {
+    pub(in crate::daemon) fn listen(
+        stdin: StdinRole,
+        Hangups(hangup): Hangups,
+    ) -> io::Result<Self> {
         let leash = match stdin {
             StdinRole::Ignored => None,
             StdinRole::Leash => Some(watch_stdin()?),
@@ -97,12 +100,12 @@ impl Requests {
     }
 
     /// Notified of each SIGHUP; several that come together may count as one.
-    pub(super) fn reloads(&self) -> Arc<Notify> {
+    pub(in crate::daemon) fn reloads(&self) -> Arc<Notify> {
         Arc::clone(&self.reloads)
     }
 
     /// Waits for the next request to end.
-    pub(super) async fn next(&mut self) -> Request {
+    pub(in crate::daemon) async fn next(&mut self) -> Request {
         let request = self.heard().await;
         self.asked = true;
         request
@@ -110,7 +113,7 @@ impl Requests {
 
     /// Waits for a signal that comes after the first request: whoever sends it does not want to
     /// wait for an orderly end.
-    pub(super) async fn cut(&mut self) -> Request {
+    pub(in crate::daemon) async fn cut(&mut self) -> Request {
         loop {
             let again = self.asked;
             match self.next().await {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use super::event::{thousandths, timestamp};
+use super::format::{before, millis, thousandths, timestamp};
 use crate::member::NodeName;
 use crate::protocol::{
     CasePhase, CaseReport, Evidence, ProbeOutcome, ProbeReport, ProbeWay, Thresholds, WitnessReport,
@@ -13,7 +13,7 @@ use crate::protocol::{
 
 /// What a verdict rests on. Fields that do not apply are absent.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
-pub(super) struct EvidenceJson {
+pub(in crate::daemon) struct EvidenceJson {
     phi: f64,
     rule: Cow<'static, str>,
     /// How many.
@@ -27,7 +27,7 @@ pub(super) struct EvidenceJson {
 
 /// One case, with all it rests on.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
-pub(super) struct ReportJson {
+pub(in crate::daemon) struct ReportJson {
     phase: Cow<'static, str>,
     began: String,
     suspected: Option<String>,
@@ -46,10 +46,10 @@ pub(super) struct ReportJson {
 
 /// What phi is made of, in decades.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq)]
-pub(super) struct PartsJson {
-    pub(super) own_misses: f64,
-    pub(super) witnesses: f64,
-    pub(super) heartbeats: f64,
+pub(in crate::daemon) struct PartsJson {
+    pub(in crate::daemon) own_misses: f64,
+    pub(in crate::daemon) witnesses: f64,
+    pub(in crate::daemon) heartbeats: f64,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -63,7 +63,7 @@ struct WitnessJson {
 
 /// What a verdict needs.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq)]
-pub(super) struct ThresholdsJson {
+pub(in crate::daemon) struct ThresholdsJson {
     phi_suspect: f64,
     phi_late: f64,
     phi_dead: f64,
@@ -72,7 +72,7 @@ pub(super) struct ThresholdsJson {
 
 /// One question whether a member lives.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
-pub(super) struct ProbeJson {
+pub(in crate::daemon) struct ProbeJson {
     kind: Cow<'static, str>,
     observer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,7 +84,7 @@ pub(super) struct ProbeJson {
 
 impl EvidenceJson {
     /// `evidence` of a verdict reached at `time`.
-    pub(super) fn new(evidence: &Evidence, time: SystemTime) -> Self {
+    pub(in crate::daemon) fn new(evidence: &Evidence, time: SystemTime) -> Self {
         let report = evidence.report.as_deref();
         EvidenceJson {
             phi: thousandths(evidence.phi),
@@ -97,7 +97,7 @@ impl EvidenceJson {
     }
 
     /// What it was made from, to the millisecond.
-    pub(super) fn into_evidence(self, time: SystemTime) -> Evidence {
+    pub(in crate::daemon) fn into_evidence(self, time: SystemTime) -> Evidence {
         let (phi, witnesses) = (self.phi, self.witnesses);
         let report = self.report;
         Evidence {
@@ -113,7 +113,7 @@ impl EvidenceJson {
 
 impl ReportJson {
     /// `report` as of `time`.
-    pub(super) fn new(report: &CaseReport, time: SystemTime) -> Self {
+    pub(in crate::daemon) fn new(report: &CaseReport, time: SystemTime) -> Self {
         let at = |ago: Duration| timestamp(before(time, ago));
         ReportJson {
             phase: report.phase.as_str().into(),
@@ -169,7 +169,7 @@ impl ReportJson {
 
 impl PartsJson {
     /// Those of a case.
-    pub(super) fn new(report: &CaseReport) -> Self {
+    pub(in crate::daemon) fn new(report: &CaseReport) -> Self {
         PartsJson {
             own_misses: thousandths(report.own_misses),
             witnesses: thousandths(report.witnessed),
@@ -202,7 +202,7 @@ impl WitnessJson {
 
 impl ThresholdsJson {
     /// What a verdict needs.
-    pub(super) fn new(thresholds: &Thresholds) -> Self {
+    pub(in crate::daemon) fn new(thresholds: &Thresholds) -> Self {
         ThresholdsJson {
             phi_suspect: thousandths(thresholds.phi_suspect),
             phi_late: thousandths(thresholds.phi_late),
@@ -250,23 +250,13 @@ impl ProbeJson {
 }
 
 /// Questions, as of `time`.
-pub(super) fn probes(reports: &[ProbeReport], time: SystemTime) -> Vec<ProbeJson> {
+pub(in crate::daemon) fn probes(reports: &[ProbeReport], time: SystemTime) -> Vec<ProbeJson> {
     let reports = reports.iter();
     reports.map(|it| ProbeJson::new(it, time)).collect()
 }
 
-/// `ago` before `time`, at the earliest the epoch.
-pub(super) fn before(time: SystemTime, ago: Duration) -> SystemTime {
-    time.checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH)
-}
-
-/// Whole milliseconds.
-pub(super) fn millis(length: Duration) -> u64 {
-    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
-}
-
 /// A member's name as text.
-pub(super) fn text(name: Option<&NodeName>) -> Option<String> {
+pub(in crate::daemon) fn text(name: Option<&NodeName>) -> Option<String> {
     name.map(|name| name.as_str().to_owned())
 }
 

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use self::keys::KeyFile;
-use super::credentials::Credentials;
-use super::outbox::Callers;
-use super::settings::{Settings, SettingsError};
-use super::store::SqliteStore;
 use super::supervisor::Supervisor;
-use super::telemetry::LogLevel;
+use crate::daemon::credentials::Credentials;
+use crate::daemon::handlers::Callers;
+use crate::daemon::settings::{Settings, SettingsError};
+use crate::daemon::store::SqliteStore;
+use crate::daemon::telemetry::LogLevel;
 use crate::node::Node;
 
 /// Reads the settings from where they were read at the start.
@@ -27,19 +27,19 @@ pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>
 const TAKEN_OVER: [&str; 5] = ["join", "tag", "service", "sealing", "log_level"];
 
 /// What a reload deals with.
-pub(super) struct Reloader {
-    pub(super) reread: Reread,
-    pub(super) node: Node,
-    pub(super) log: LogLevel,
-    pub(super) store: Arc<SqliteStore>,
-    pub(super) credentials: Arc<Credentials>,
-    pub(super) callers: Callers,
-    pub(super) supervisor: Arc<Supervisor>,
+pub(in crate::daemon) struct Reloader {
+    pub(in crate::daemon) reread: Reread,
+    pub(in crate::daemon) node: Node,
+    pub(in crate::daemon) log: LogLevel,
+    pub(in crate::daemon) store: Arc<SqliteStore>,
+    pub(in crate::daemon) credentials: Arc<Credentials>,
+    pub(in crate::daemon) callers: Callers,
+    pub(in crate::daemon) supervisor: Arc<Supervisor>,
 }
 
 impl Reloader {
     /// Reloads each time that it is `asked`; `settings` are those in force.
-    pub(super) async fn serve(mut self, settings: Settings, asked: Arc<Notify>) {
+    pub(in crate::daemon) async fn serve(mut self, settings: Settings, asked: Arc<Notify>) {
         let mut settings = settings;
         let mut keys = KeyFile::of(&settings, &self.node);
         loop {

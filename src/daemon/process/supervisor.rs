@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-pub(super) use self::watchdog::{report, watch};
+pub(in crate::daemon) use self::watchdog::{report, watch};
 
 /// Where the manager listens.
 const SOCKET: &str = "NOTIFY_SOCKET";
@@ -31,7 +31,7 @@ pub(in crate::daemon) const MANAGER_VARIABLES: [&str; 3] =
 const UNTOLD_MAX: usize = 4;
 
 /// The service manager, if there is one.
-pub(super) struct Supervisor {
+pub(in crate::daemon) struct Supervisor {
     socket: Option<(UnixDatagram, SocketAddr)>,
     /// A sign of life is due this often.
     pause: Option<Duration>,
@@ -44,7 +44,7 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     /// The one that the environment names. One that cannot be told anything is none, and logged.
-    pub(super) fn of_environment() -> Self {
+    pub(in crate::daemon) fn of_environment() -> Self {
         Self::of(|name| std::env::var_os(name), std::process::id())
     }
 
@@ -73,19 +73,19 @@ impl Supervisor {
     }
 
     /// The agent serves, or has read its settings again.
-    pub(super) fn ready(&self) {
+    pub(in crate::daemon) fn ready(&self) {
         self.tell("READY=1".to_owned());
     }
 
     /// The agent reads its settings again; [`Supervisor::ready`] ends it.
-    pub(super) fn reloading(&self) {
+    pub(in crate::daemon) fn reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
         let microseconds = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
         self.tell(format!("RELOADING=1\nMONOTONIC_USEC={microseconds}"));
     }
 
     /// The agent leaves and ends.
-    pub(super) fn stopping(&self) {
+    pub(in crate::daemon) fn stopping(&self) {
         self.tell("STOPPING=1\nSTATUS=leaving the cluster".to_owned());
     }
 

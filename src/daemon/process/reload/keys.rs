@@ -6,8 +6,8 @@
 
 use std::path::PathBuf;
 
-use super::super::keyring::{KeyringError, read_keys};
-use super::super::settings::Settings;
+use crate::daemon::keyring::{KeyringError, read_keys};
+use crate::daemon::settings::Settings;
 use crate::member::{KeyId, Keyring, KeyringChange};
 use crate::node::{KeysError, Node};
 

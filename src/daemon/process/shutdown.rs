@@ -6,28 +6,28 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::signals::{Request, Requests};
-use super::store::SqliteStore;
 use super::supervisor::Supervisor;
-use super::{RunError, Server};
+use crate::daemon::store::SqliteStore;
+use crate::daemon::{RunError, Server};
 use crate::node::{Node, Readiness};
 
 /// How much longer than its own bound a leave is waited for.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 
 /// What is to be ended with the node.
-pub(super) struct Serving {
-    pub(super) server: Option<Server>,
+pub(in crate::daemon) struct Serving {
+    pub(in crate::daemon) server: Option<Server>,
     /// DNS.
-    pub(super) names: Option<JoinSet<()>>,
-    pub(super) store: Arc<SqliteStore>,
-    pub(super) supervisor: Arc<Supervisor>,
+    pub(in crate::daemon) names: Option<JoinSet<()>>,
+    pub(in crate::daemon) store: Arc<SqliteStore>,
+    pub(in crate::daemon) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
-    pub(super) leave_timeout: Duration,
+    pub(in crate::daemon) leave_timeout: Duration,
 }
 
 impl Serving {
     /// Waits until the agent is asked to end, or its node was left over HTTP, and ends it.
-    pub(super) async fn until_the_end(
+    pub(in crate::daemon) async fn until_the_end(
         self,
         node: &Node,
         requests: &mut Requests,

@@ -10,13 +10,14 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 
 use super::evidence::EvidenceJson;
+use super::format::timestamp;
 use crate::member::{Delivery, EventKey, EventName, Generation, Incarnation, Status, UserEvent};
 use crate::node::{KeyConflict, LogEntry, Logged};
 use crate::protocol::{EventKind, MemberEvent};
 
 /// One event. Fields that do not apply are absent.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
-pub(super) struct EventJson {
+pub(in crate::daemon) struct EventJson {
     id: u64,
     time: String,
     kind: Cow<'static, str>,
@@ -80,12 +81,12 @@ struct OverruledJson {
 }
 
 /// What an event of a client is called where its kind is named.
-pub(super) const USER_KIND: &str = "user";
+pub(in crate::daemon) const USER_KIND: &str = "user";
 /// And one whose key was used for two.
-pub(super) const CONFLICT_KIND: &str = "conflict";
+pub(in crate::daemon) const CONFLICT_KIND: &str = "conflict";
 
 /// The kind of an entry.
-pub(super) fn kind(what: &Logged) -> &'static str {
+pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
     match what {
         Logged::Member(event) => event.kind.as_str(),
         Logged::User(_) => USER_KIND,
@@ -95,7 +96,7 @@ pub(super) fn kind(what: &Logged) -> &'static str {
 
 impl EventJson {
     /// The event of a log entry.
-    pub(super) fn new(entry: &LogEntry) -> Self {
+    pub(in crate::daemon) fn new(entry: &LogEntry) -> Self {
         EventJson {
             id: entry.id,
             time: timestamp(entry.time),
@@ -111,12 +112,12 @@ impl EventJson {
     }
 
     /// Its kind.
-    pub(super) fn kind(&self) -> &str {
+    pub(in crate::daemon) fn kind(&self) -> &str {
         &self.kind
     }
 
     /// The log entry that it came from; `None` where a field is not what this version writes.
-    pub(super) fn into_entry(self) -> Option<LogEntry> {
+    pub(in crate::daemon) fn into_entry(self) -> Option<LogEntry> {
         let time = humantime::parse_rfc3339(&self.time).ok()?;
         let what = match self.what {
             WhatJson::Member(member) => Logged::Member(member.into_event(&self.kind, time)?),
@@ -237,7 +238,7 @@ fn sent(event: &UserEvent) -> SystemTime {
 }
 
 /// The delivery that `word` names.
-pub(super) fn delivery(word: &str) -> Option<Delivery> {
+pub(in crate::daemon) fn delivery(word: &str) -> Option<Delivery> {
     let mut all = Delivery::ALL.into_iter();
     all.find(|delivery| delivery.as_str() == word)
 }
@@ -255,21 +256,8 @@ fn key(uid: &str) -> Option<EventKey> {
     Some(EventKey(bytes))
 }
 
-/// RFC 3339 in UTC with milliseconds.
-pub(super) fn timestamp(time: SystemTime) -> String {
-    // The formatter knows the years 1970 to 9999 only; a clock outside them is shown at the edge.
-    let latest = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
-    let shown = time.clamp(SystemTime::UNIX_EPOCH, latest);
-    humantime::format_rfc3339_millis(shown).to_string()
-}
-
-/// Rounded to three decimals: samples carry no more.
-pub(super) fn thousandths(value: f64) -> f64 {
-    (value * 1000.0).round() / 1000.0
-}
-
 #[cfg(test)]
-pub(super) mod tests {
+pub(in crate::daemon) mod tests {
     use super::*;
     use crate::member::NodeName;
     use crate::protocol::{

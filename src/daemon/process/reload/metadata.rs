@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::super::settings::Settings;
+use crate::daemon::settings::Settings;
 use crate::member::{NodeName, Service, Tags};
 use crate::node::{DescribeError, Expected, MetadataVersion, Node};
 use crate::protocol::MetadataChange;

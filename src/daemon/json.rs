@@ -1,0 +1,13 @@
+//! JSON types shared by the HTTP API, the store and handlers.
+
+mod event;
+mod evidence;
+mod format;
+
+#[cfg(test)]
+pub(super) use self::event::tests;
+pub(super) use self::event::{EventJson, USER_KIND, delivery, kind};
+pub(super) use self::evidence::{
+    EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, probes, text,
+};
+pub(super) use self::format::{before, millis, thousandths, timestamp};

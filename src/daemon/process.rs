@@ -1,0 +1,7 @@
+//! The agent as a Unix process: signals, readiness, reload, shutdown and the service manager.
+
+pub mod ready;
+pub(super) mod reload;
+pub(super) mod shutdown;
+pub(super) mod signals;
+pub(super) mod supervisor;
