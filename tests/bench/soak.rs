@@ -37,7 +37,7 @@ mod tools;
 
 #[cfg(target_os = "linux")]
 fn main() {
-    tools::require();
+    tools::prepare().expect("the soak test needs network namespaces");
     let scenario = scenario();
     println!("{scenario}\n");
     let outcome = chaos::play::play(&scenario);

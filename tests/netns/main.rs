@@ -2,9 +2,8 @@
 //! addresses, filters and name servers inside them only, and removes it whether it passes or fails.
 //! `scenarios/` holds faults as data, one test a file.
 //!
-//! Runs as root, or else inside a user namespace of its own. Needs `ip` (Debian package iproute2)
-//! and `nft` (nftables), and says so when one is missing. A runner of its own, because the tests
-//! mostly wait: they run at the same time, whatever the number of processors.
+//! The tests run as root, or else in a user namespace of their own. They need `ip` (Debian package
+//! iproute2) and `nft` (nftables), and are skipped without them unless `RUMORD_REQUIRE_TOOLS=1`.
 
 #![cfg(target_os = "linux")]
 
@@ -45,8 +44,8 @@ macro_rules! cases {
     };
 }
 
-/// The longest first, so that the others run beside them.
-fn cases() -> Vec<Case> {
+/// Tests that take half a minute or more, longest first. `tests/run-slow` runs them.
+fn slow_cases() -> Vec<Case> {
     let mut all = cases![
         cuts::halves_that_held_each_other_dead_for_120_s_heal,
         scenes::a_minute_of_faults_from_a_seed,
@@ -65,6 +64,12 @@ fn cases() -> Vec<Case> {
         reachability::blocked_datagrams_are_named_and_mended,
         reachability::one_way_is_told_from_both,
         cuts::halves_that_held_each_other_dead_for_30_s_heal,
+    ]);
+    all
+}
+
+fn quick_cases() -> Vec<Case> {
+    cases![
         doctoring::blocked_datagrams_are_found_at_once_with_their_direction,
         doctoring::blocked_streams_are_found_at_once,
         doctoring::the_largest_datagram_that_passes_is_found,
@@ -86,11 +91,9 @@ fn cases() -> Vec<Case> {
         addresses::a_wildcard_is_never_advertised,
         addresses::any_only_address_is_used,
         addresses::without_any_address_the_error_names_the_option,
-    ]);
-    all
+    ]
 }
 
-fn main() {
-    tools::require();
-    std::process::exit(runner::run(&cases()));
+fn main() -> std::process::ExitCode {
+    runner::run(quick_cases(), slow_cases())
 }

@@ -1,8 +1,8 @@
-//! The programs that build networks: required, never silently done without.
+//! Runs the system programs that build test networks.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio, exit};
+use std::process::{Child, Command, Stdio};
 
 /// Program, an argument that does nothing, and the Debian package that holds it.
 const PROGRAMS: [(&str, &str, &str); 5] = [
@@ -15,34 +15,45 @@ const PROGRAMS: [(&str, &str, &str); 5] = [
 /// Set for the process that runs inside a user namespace, so that it does not make another.
 const INSIDE: &str = "NETNS_TESTS_INSIDE_USER_NAMESPACE";
 
-/// Ends the process with the reason when the tests cannot run here. Where the user may not make
-/// network namespaces, goes on inside a user namespace, in which it may.
-pub fn require() {
+/// Checks that this process can create network namespaces. An unprivileged process re-executes
+/// itself in a user namespace, where it can. The error says what is missing.
+pub fn prepare() -> Result<(), String> {
     let missing: Vec<String> = PROGRAMS
         .iter()
         .filter(|(program, argument, _)| !succeeds(program, &[argument]))
         .map(|(program, _, package)| format!("`{program}` (apt-get install {package})"))
         .collect();
     if !missing.is_empty() {
-        fail(&format!("missing: {}", missing.join(", ")));
+        return Err(format!("missing {}", missing.join(", ")));
     }
-    if succeeds("unshare", &["--net", "--mount", "true"]) {
-        return;
+    // Some hosts allow a namespace but not its configuration, so try both.
+    let trial = [
+        "--net",
+        "--mount",
+        "sh",
+        "-c",
+        "ip link add v0 type veth peer name v1 && ip link add b0 type bridge && nft add table inet t",
+    ];
+    if succeeds("unshare", &trial) {
+        return Ok(());
     }
-    if std::env::var_os(INSIDE).is_some() || !succeeds("unshare", &["--user", "true"]) {
-        fail(
-            "this user may make no network namespaces: run as root (in a container: with \
-             CAP_SYS_ADMIN and CAP_NET_ADMIN), or allow unprivileged user namespaces",
+    let as_root = ["--user", "--map-root-user"];
+    if std::env::var_os(INSIDE).is_some() || !succeeds("unshare", &[&as_root[..], &trial].concat())
+    {
+        return Err(
+            "this user cannot create network namespaces: run as root (in a container, with \
+                    CAP_SYS_ADMIN and CAP_NET_ADMIN) or allow unprivileged user namespaces"
+                .into(),
         );
     }
     let program = std::env::current_exe().expect("this program has a path");
     let error = command("unshare")
-        .args(["--user", "--map-root-user"])
+        .args(as_root)
         .arg(program)
         .args(std::env::args_os().skip(1))
         .env(INSIDE, "1")
         .exec();
-    fail(&format!("cannot start `unshare`: {error}"));
+    Err(format!("cannot start `unshare`: {error}"))
 }
 
 /// A command that is also found where administrators' programs are: others' paths may lack those.
@@ -102,9 +113,4 @@ fn succeeds(program: &str, arguments: &[&str]) -> bool {
     command.args(arguments).stdin(Stdio::null());
     let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
     status.is_ok_and(|status| status.success())
-}
-
-fn fail(reason: &str) -> ! {
-    eprintln!("the tests in network namespaces cannot run: {reason}");
-    exit(1)
 }

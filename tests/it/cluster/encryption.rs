@@ -1,9 +1,7 @@
 //! Sealed clusters: keys that fit, keys that do not, and how they are changed.
 
 use std::fs;
-use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 

@@ -1,7 +1,5 @@
 //! What agents keep in their data directories, and what they do when the disk does not keep it.
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -9,7 +7,7 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
 
 use crate::agent::{Agent, Starting, count, member, poll};
-use crate::support::{Dir, await_kinds, events, head, kinds, unstartable};
+use crate::support::{Dir, events, kinds, unstartable};
 
 fn node_id(agent: &Agent) -> Value {
     let own = agent.get("/v1/self").expect("it serves").body;

@@ -3,14 +3,12 @@
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use rumord::member::{
-    Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Generation, NodeId, Status,
-};
-use rumord::node::{AcceptError, Draft, Logged, Node, Options, PublishError, start};
+use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Status};
+use rumord::node::{AcceptError, Draft, Logged, Node, PublishError};
 use rumord::protocol::JoinOutcome;
 use tokio::time::timeout;
 
-use crate::agent::{NOBODY, own_address};
+use crate::agent::NOBODY;
 use crate::support::{BOUND, node, node_on, wait_for};
 
 #[tokio::test]
