@@ -4,21 +4,22 @@
 //! every invariant holds after every event. Then all faults end around a core of nodes, the others
 //! are down for good, and the core must agree within a bound. "Not yet" is a reason in words.
 
-mod agreement;
-mod begin;
 mod coverage;
-mod draw;
+mod events;
+mod failure;
 mod fault;
+mod generate;
 mod heal;
-mod judge;
+mod history;
+mod inject;
+mod key_changes;
+mod liveness;
+mod metadata;
 mod plan;
-mod rekeying;
-mod reporting;
+mod reports;
 mod run;
-mod saying;
-mod sending;
 mod shrink;
-mod troubles;
+mod verdicts;
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,9 +27,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use rumord::time::Instant;
 
 pub use coverage::Coverage;
-pub use fault::{Fault, Slot};
-pub use plan::{Plan, Planned, StartPlan};
-pub use run::{Failure, Manner, Outcome};
+pub use failure::Failure;
+pub use fault::{Fault, Planned, Slot};
+pub use plan::{Plan, StartPlan};
+pub use run::{Manner, Outcome};
 pub use shrink::shrink;
 
 /// A swarm of this size must have done everything at least once.

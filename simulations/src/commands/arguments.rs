@@ -10,11 +10,11 @@ use rumord::protocol::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::Trouble;
-use crate::compare::contender::Profile;
-use crate::compare::measure::Protocol;
-use crate::compare::measures;
-use crate::interval::Anomaly;
-use crate::world::{TAMPERING_WORDS, Tampering};
+use crate::engine::world::{TAMPERING_WORDS, Tampering};
+use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::measure::Protocol;
+use crate::experiments::compare::measures;
+use crate::experiments::interval::Anomaly;
 
 /// How many runs go on at once, and where their results go.
 #[derive(Debug, Default, Args)]

@@ -6,10 +6,10 @@ use clap::Args;
 
 use super::Trouble;
 use super::arguments::tampering;
-use crate::check::explore::{self, Path};
-use crate::check::merge::{self, Merged};
-use crate::check::{Budget, Found, INVARIANTS, OPENINGS, Opening, Search, search};
-use crate::world::Tampering;
+use crate::engine::world::Tampering;
+use crate::model_check::explore::{self, Path};
+use crate::model_check::merge::{self, Merged};
+use crate::model_check::{Budget, Found, INVARIANTS, OPENINGS, Opening, Search, search};
 
 #[derive(Debug, Args)]
 pub struct CheckArguments {

@@ -1,7 +1,7 @@
 //! `compare`.
 
+mod chart;
 mod outcome;
-mod picture;
 mod speed;
 mod table;
 
@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::arguments::{Running, Seeded, loss, measure, members};
 use super::measurement::{Measurement, Output, perform};
 use super::{Trouble, files};
-use crate::compare::measure::{Measure, Protocol, Trial, Values};
-use crate::compare::measures;
+use crate::experiments::compare::measure::{Measure, Protocol, Trial, Values};
+use crate::experiments::compare::measures;
 use outcome::Outcome;
 
 /// What a reader of the figures must know.
@@ -123,7 +123,7 @@ impl Measurement for CompareArguments {
         }
         let records: Vec<Value> = outcomes.iter().map(Outcome::record).collect();
         files::write(output.directory, "compare.jsonl", &files::lines(&records))?;
-        let picture = picture::chart(&self.nodes, self.loss[0], &outcomes).draw();
+        let picture = chart::chart(&self.nodes, self.loss[0], &outcomes).draw();
         files::write(output.directory, "compare.svg", &picture)
     }
 

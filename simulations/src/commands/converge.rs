@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, Span, clusters, loss};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
-use crate::converge::{KNOWN_LATEST, Spreader, Times, Trial, converge};
-use crate::fit::{Line, Sample};
-use crate::svg::{Chart, Series, Shape};
+use crate::experiments::converge::{KNOWN_LATEST, Spreader, Times, Trial, converge};
+use crate::report::fit::{Line, Sample};
+use crate::report::svg::{Chart, Series, Shape};
 
 /// Points of a curve between the smallest and the largest size.
 const CURVE_POINTS: usize = 40;

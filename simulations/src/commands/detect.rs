@@ -1,8 +1,8 @@
 //! `detect`.
 
+mod bounds;
 mod cell;
-mod picture;
-mod promises;
+mod chart;
 mod table;
 
 use std::time::Duration;
@@ -17,9 +17,9 @@ use super::arguments::{
 };
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
-use crate::compare::contender::Profile;
-use crate::detect::{Course, Finding, Watchfulness, detect};
-use crate::link::LOSS_GOOD;
+use crate::experiments::compare::contender::Profile;
+use crate::experiments::detect::{Course, Finding, Watchfulness, detect};
+use crate::net::link::LOSS_GOOD;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct DetectArguments {
@@ -106,7 +106,7 @@ impl Measurement for DetectArguments {
         let records: Vec<Value> = cells.iter().map(Cell::record).collect();
         let lines = files::lines(&records);
         files::write(output.directory, "detect-cells.jsonl", &lines)?;
-        for (name, chart) in picture::charts(&cells) {
+        for (name, chart) in chart::charts(&cells) {
             files::write(output.directory, name, &chart.draw())?;
         }
         Ok(())
@@ -114,7 +114,7 @@ impl Measurement for DetectArguments {
 
     fn broken(&self, found: &[Run]) -> Vec<String> {
         let cells = self.cells(found);
-        cells.iter().flat_map(promises::broken).collect()
+        cells.iter().flat_map(bounds::broken).collect()
     }
 }
 

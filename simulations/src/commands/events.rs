@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, loss};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
-use crate::events::{KNOWN_LATEST, Spread, Trial, spread};
-use crate::fit::Sample;
+use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread};
+use crate::report::fit::Sample;
 
 /// What is promised of a thousand members, up to a share of lost datagrams: a median in
 /// milliseconds.

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{Args, value_parser};
 
 use super::Trouble;
-use crate::pair::{Spent, WINDOW, exchange};
+use crate::experiments::sync_cost::{Spent, WINDOW, exchange};
 
 /// Bytes that equal tables may cost in a probe period.
 const QUIET_BYTES_MAX: u64 = 64;

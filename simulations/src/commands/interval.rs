@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Seeded, anomaly, cluster, detector, detectors};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
-use crate::compare::contender::Profile;
-use crate::compare::measure::Protocol;
-use crate::fit::Sample;
-use crate::interval::{Anomaly, Experiment, Finding, interval};
-use crate::svg::{Chart, Series, Shape};
+use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::measure::Protocol;
+use crate::experiments::interval::{Anomaly, Experiment, Finding, interval};
+use crate::report::fit::Sample;
+use crate::report::svg::{Chart, Series, Shape};
 
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;

@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 
 use super::Trouble;
 use super::arguments::{cluster, gibibytes};
-use crate::scale::{Scale, scale};
+use crate::experiments::scale::{Scale, scale};
 
 const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 

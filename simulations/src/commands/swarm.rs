@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use super::arguments::{Running, Span, fault_numbers, tampering};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
+use crate::engine::trace::Tracing;
+use crate::engine::world::{TAMPERING_WORDS, Tampering};
 use crate::swarm::{COVERING_SEEDS, Coverage, Manner, Plan, Report, attempt, try_seed};
-use crate::trace::Tracing;
-use crate::world::{TAMPERING_WORDS, Tampering};
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct SwarmArguments {

@@ -2,9 +2,9 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::link::Link;
-use crate::rules::{Carried, Effect, Hosts, Rule};
-use crate::world::World;
+use crate::engine::world::World;
+use crate::net::link::Link;
+use crate::net::rules::{Carried, Effect, Hosts, Rule};
 
 /// How many members.
 const MEMBERS: usize = 64;

@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::World;
+use crate::engine::world::World;
 use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -31,7 +31,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.nobody_else_dies(since, blocked)
 }
 
-fn block(world: &mut World, nodes: &[crate::process::ProcessId], length: Duration) {
+fn block(world: &mut World, nodes: &[crate::engine::process::ProcessId], length: Duration) {
     for &node in nodes {
         world.block_io(node, length);
     }

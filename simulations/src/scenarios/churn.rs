@@ -2,8 +2,8 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::world::{Restart, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Restart, World};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "churn",

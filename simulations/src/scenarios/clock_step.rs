@@ -2,8 +2,8 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World};
 
 /// A node without a data directory starts again on its host.
 const BY_THE_CLOCK: Restart = Restart {

@@ -4,7 +4,7 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds, tolerance};
-use crate::world::World;
+use crate::engine::world::World;
 
 const HOUR: i64 = 3600;
 /// By how much clocks are set, in seconds.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Scenario;
 use super::large::{MEMBERS, apart, percent, until_equal, world};
 use super::stage::{Stage, seconds};
-use crate::world::Start;
+use crate::engine::world::Start;
 
 /// How much later the next starts.
 const GAP: Duration = Duration::from_millis(1);

@@ -4,7 +4,7 @@ use rumord::protocol::SuspicionOutcome;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::World;
+use crate::engine::world::World;
 
 /// How many are starved.
 const STARVED: usize = 8;

@@ -3,8 +3,8 @@
 use super::Scenario;
 use super::delivered::{each_has, send};
 use super::stage::{Stage, seconds};
-use crate::link::Link;
-use crate::world::World;
+use crate::engine::world::World;
+use crate::net::link::Link;
 
 /// Events.
 const EVENTS: usize = 10;

@@ -4,9 +4,9 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds, tolerance};
-use crate::process::ProcessId;
-use crate::rules::{Carried, RuleId};
-use crate::world::World;
+use crate::engine::process::ProcessId;
+use crate::engine::world::World;
+use crate::net::rules::{Carried, RuleId};
 
 pub(super) const DEAF: Scenario = Scenario {
     name: "deaf",

@@ -6,7 +6,7 @@ use rumord::member::{Delivery, EventRef};
 use rumord::protocol::EventCount;
 
 use super::stage::Stage;
-use crate::process::ProcessId;
+use crate::engine::process::ProcessId;
 
 /// Sends so many events of so many bytes; says which the last one is.
 pub(super) fn send(

@@ -3,7 +3,7 @@
 use super::Scenario;
 use super::delivered::{each_has, send, within};
 use super::stage::{Stage, seconds};
-use crate::world::World;
+use crate::engine::world::World;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "event-partition",

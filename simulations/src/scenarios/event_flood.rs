@@ -59,7 +59,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         format!("{slowest:.3} s"),
     );
     let all = RATE * SECONDS;
-    let has_all = |world: &crate::world::World| {
+    let has_all = |world: &crate::engine::world::World| {
         let mut counts = nodes
             .iter()
             .map(|&id| world.process(id).store.events().len());

@@ -2,8 +2,8 @@
 
 use super::Scenario;
 use super::stage::Stage;
-use crate::events::{Spread, Trial, spread};
-use crate::fit::Sample;
+use crate::experiments::events::{Spread, Trial, spread};
+use crate::report::fit::Sample;
 
 /// Events at each loss.
 const RUNS: u64 = 5;

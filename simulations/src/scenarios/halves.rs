@@ -4,8 +4,8 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds, tolerance};
-use crate::process::ProcessId;
-use crate::world::World;
+use crate::engine::process::ProcessId;
+use crate::engine::world::World;
 
 /// How many members.
 const SIZES: [usize; 3] = [4, 20, 1000];

@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::{Start, World};
+use crate::engine::world::{Start, World};
 
 /// How many join.
 const JOINERS: usize = 500;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::link::Link;
-use crate::world::{Checking, OnViolation, Options, Start, World};
+use crate::engine::world::{Checking, OnViolation, Options, Start, World};
+use crate::net::link::Link;
 
 /// Members that come together.
 const MEMBERS: usize = 17;

@@ -8,9 +8,9 @@ use rumord::wire::SealingMode;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::link::{Link, Loss};
-use crate::process::ProcessId;
-use crate::world::{Checking, OnViolation, Options, Restart, World, ring_key};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Checking, OnViolation, Options, Restart, World, ring_key};
+use crate::net::link::{Link, Loss};
 
 /// Datagrams that are lost.
 const LOSS: f64 = 0.2;

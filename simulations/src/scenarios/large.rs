@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::stage::Stage;
-use crate::link::Link;
-use crate::process::ProcessId;
-use crate::world::{Checking, Keeping, Options, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Checking, Keeping, Options, World};
+use crate::net::link::Link;
 
 /// How many members.
 pub(super) const MEMBERS: usize = 1000;

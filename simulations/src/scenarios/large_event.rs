@@ -5,7 +5,7 @@ use rumord::protocol::EventCount;
 use super::Scenario;
 use super::delivered::{send, total, within};
 use super::stage::{Stage, seconds};
-use crate::link::Link;
+use crate::net::link::Link;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "large-event",

@@ -4,7 +4,7 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::process::Lateness;
+use crate::engine::process::Lateness;
 use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -6,8 +6,8 @@ use rand::RngExt;
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds, tolerance};
-use crate::link::Link;
-use crate::world::World;
+use crate::engine::world::World;
+use crate::net::link::Link;
 
 /// How many members.
 const MEMBERS: usize = 128;

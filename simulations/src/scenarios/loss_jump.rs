@@ -2,8 +2,8 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::link::Link;
-use crate::world::World;
+use crate::engine::world::World;
+use crate::net::link::Link;
 
 /// How many members.
 const MEMBERS: usize = 128;

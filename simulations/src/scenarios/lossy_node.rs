@@ -4,7 +4,7 @@ use rumord::member::Status;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::World;
+use crate::engine::world::World;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lossy-node",

@@ -8,9 +8,9 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::rules::{Carried, Effect, Hosts, Rule};
-use crate::world::World;
+use crate::engine::process::ProcessId;
+use crate::engine::world::World;
+use crate::net::rules::{Carried, Effect, Hosts, Rule};
 
 /// How many members.
 const MEMBERS: usize = 1000;

@@ -2,10 +2,10 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::link::Link;
-use crate::process::ProcessId;
-use crate::rules::Hosts;
-use crate::world::World;
+use crate::engine::process::ProcessId;
+use crate::engine::world::World;
+use crate::net::link::Link;
+use crate::net::rules::Hosts;
 
 /// Members of each site.
 const SITE: usize = 30;

@@ -5,7 +5,7 @@ use rumord::protocol::EventCount;
 use super::Scenario;
 use super::delivered::{send, total, within};
 use super::stage::{Stage, milliseconds};
-use crate::rules::Carried;
+use crate::net::rules::Carried;
 
 /// Members that cannot say anything to a third of the others.
 const CUT: usize = 60;

@@ -6,7 +6,7 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::{Restart, World};
+use crate::engine::world::{Restart, World};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "mass-restart",

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::Scenario;
 use super::large::{equal, full, percent, until_equal};
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::rules::Carried;
+use crate::engine::process::ProcessId;
+use crate::net::rules::Carried;
 
 /// How often one is missed by one, and how often it reaches nobody.
 const MISSES: usize = 25;

@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::rules::Carried;
+use crate::net::rules::Carried;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "one-way",

@@ -5,8 +5,8 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::rules::Carried;
-use crate::world::World;
+use crate::engine::world::World;
+use crate::net::rules::Carried;
 
 /// How many members.
 const MEMBERS: usize = 128;

@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::World;
+use crate::engine::world::World;
 use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -4,7 +4,7 @@
 use super::Scenario;
 use super::delivered::{each_has, send, within};
 use super::stage::{Stage, seconds};
-use crate::world::{NodeIdChoice, Restart};
+use crate::engine::world::{NodeIdChoice, Restart};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "receiver-restarts",

@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::{Start, World};
+use crate::engine::world::{Start, World};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "recycled-address",
@@ -40,7 +40,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 
 /// Members that a node lists and that are of the other cluster, added up over all nodes.
 pub(super) fn strangers(world: &World) -> usize {
-    let of = |process: &crate::process::Process| {
+    let of = |process: &crate::engine::process::Process| {
         let green = process.cluster == "green";
         let records = process.node.records();
         records

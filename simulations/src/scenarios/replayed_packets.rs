@@ -6,8 +6,8 @@ use rumord::wire::{self, ClusterTag, Events, List, Message, Sender, ToldEvent, T
 use super::Scenario;
 use super::delivered::{each_has, send, within};
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::world::Restart;
+use crate::engine::process::ProcessId;
+use crate::engine::world::Restart;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replayed-packets",

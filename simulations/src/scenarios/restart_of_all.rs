@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Scenario;
 use super::large::{MEMBERS, apart, full, percent, until_equal};
 use super::stage::{Stage, seconds};
-use crate::world::Restart;
+use crate::engine::world::Restart;
 
 /// How long one is down, and how much later the next ends.
 const DOWN: Duration = Duration::from_millis(500);

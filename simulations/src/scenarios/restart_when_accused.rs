@@ -5,8 +5,8 @@ use rumord::time::Instant;
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds};
-use crate::process::ProcessId;
-use crate::world::{Restart, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Restart, World};
 
 /// How long it was gone: in the case's beginning, while it is suspected, and around the last
 /// questions; in milliseconds.

@@ -4,7 +4,7 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World};
+use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World};
 
 /// Nothing was kept but the name.
 const REPLACED: Restart = Restart {

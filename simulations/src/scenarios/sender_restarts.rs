@@ -3,7 +3,7 @@
 use super::Scenario;
 use super::delivered::{each_has, send, within};
 use super::stage::{Stage, milliseconds, seconds};
-use crate::world::Restart;
+use crate::engine::world::Restart;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "sender-restarts",

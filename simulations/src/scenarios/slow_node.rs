@@ -1,11 +1,11 @@
-//! Lifeguard's interval experiment in short: see [`crate::interval`].
+//! Lifeguard's interval experiment in short: see [`crate::experiments::interval`].
 
 use std::time::Duration;
 
 use super::Scenario;
 use super::stage::{Stage, milliseconds, seconds, tolerance};
-use crate::compare::measure::Protocol;
-use crate::interval::{Anomaly, Experiment, interval};
+use crate::experiments::compare::measure::Protocol;
+use crate::experiments::interval::{Anomaly, Experiment, interval};
 
 /// How many members.
 const MEMBERS: usize = 128;

@@ -8,11 +8,11 @@ use rumord::member::NodeName;
 use rumord::protocol::{Config, EventKind};
 use rumord::time::Instant;
 
-use crate::fit::Sample;
-use crate::forks::{Consumer, fork};
-use crate::link::Link;
-use crate::process::ProcessId;
-use crate::world::{Checking, OnViolation, Options, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Checking, OnViolation, Options, World};
+use crate::net::link::Link;
+use crate::report::fit::Sample;
+use crate::rng::{Consumer, fork};
 
 /// A world, and the figures that a scenario tells.
 pub struct Stage {

@@ -4,9 +4,9 @@ use rumord::protocol::EventKind;
 
 use super::Scenario;
 use super::stage::{Stage, seconds, tolerance};
-use crate::process::ProcessId;
-use crate::rules::{Carried, Effect, Hosts, Rule, RuleId};
-use crate::world::{Restart, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Restart, World};
+use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 
 /// How long the first of them are kept back.
 const KEPT: u64 = 15;

@@ -7,7 +7,7 @@ use rumord::protocol::{Direction, Transport};
 use super::Scenario;
 use super::large::{apart, percent, until_equal, world};
 use super::stage::{Stage, seconds};
-use crate::world::Start;
+use crate::engine::world::Start;
 
 /// How many join, and how much later the next does.
 const JOINERS: usize = 500;

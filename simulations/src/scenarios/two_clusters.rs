@@ -3,8 +3,8 @@
 use super::Scenario;
 use super::recycled_address::{of_green, strangers};
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::world::{Start, World};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Start, World};
 
 /// Members of each.
 const MEMBERS: usize = 20;

@@ -2,9 +2,9 @@
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
-use crate::process::ProcessId;
-use crate::rules::{Carried, RuleId};
-use crate::world::World;
+use crate::engine::process::ProcessId;
+use crate::engine::world::World;
+use crate::net::rules::{Carried, RuleId};
 
 /// How many members.
 const MEMBERS: usize = 64;

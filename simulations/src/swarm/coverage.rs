@@ -10,13 +10,13 @@ use rumord::protocol::{
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
 
+use super::events::Sending;
 use super::fault::Fault;
-use super::rekeying::Step;
-use super::reporting::Reporting;
-use super::saying::What;
-use super::sending::Sending;
-use crate::network::Dropped;
-use crate::world::World;
+use super::key_changes::Step;
+use super::metadata::What;
+use super::reports::Reporting;
+use crate::engine::world::World;
+use crate::net::network::Dropped;
 
 /// A group of countable things, and one of them.
 type Item = (&'static str, &'static str);

@@ -4,12 +4,21 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use crate::process::Lateness;
-use crate::rules::Carried;
-use crate::world::Restart;
+use crate::engine::process::Lateness;
+use crate::engine::world::Restart;
+use crate::net::rules::Carried;
 
 /// A node's place in the cluster. Its processes come and go; its name stays.
 pub type Slot = usize;
+
+/// A fault and its time.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Planned {
+    /// When, since the run began.
+    pub at: Duration,
+    /// What.
+    pub fault: Fault,
+}
 
 /// One fault. Its slots are places, so that leaving a fault out changes no other.
 #[derive(Clone, PartialEq, Debug)]

@@ -7,9 +7,9 @@ use rumord::protocol::EventKind;
 
 use super::fault::{Slot, name};
 use super::run::Run;
-use crate::link::{Link, Loss};
-use crate::process::{Lateness, ProcessId};
-use crate::world::{GenerationChoice, Restart};
+use crate::engine::process::{Lateness, ProcessId};
+use crate::engine::world::{GenerationChoice, Restart};
+use crate::net::link::{Link, Loss};
 
 /// What an operator needs to restart a node.
 const OPERATOR_TIME: Duration = Duration::from_millis(1100);

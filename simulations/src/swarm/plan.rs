@@ -9,14 +9,14 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
 use rumord::protocol::{Config, Schedule};
 
-use super::draw::draw_faults;
-use super::fault::{Fault, Slot, name};
-use super::rekeying::{Rekeying, draw_rekeyings};
-use super::reporting::{Reporting, draw_reportings};
-use super::saying::{Saying, draw_sayings};
-use super::sending::{Sending, draw_sendings};
-use crate::forks::{Consumer, fork};
-use crate::link::{Bursts, Latency, Link, Loss};
+use super::events::{Sending, draw_sendings};
+use super::fault::{Fault, Planned, Slot, name};
+use super::generate::draw_faults;
+use super::key_changes::{Rekeying, draw_rekeyings};
+use super::metadata::{Saying, draw_sayings};
+use super::reports::{Reporting, draw_reportings};
+use crate::net::link::{Bursts, Latency, Link, Loss};
+use crate::rng::{Consumer, fork};
 
 /// Most nodes of a run.
 const NODES_MAX: usize = 24;
@@ -38,15 +38,6 @@ pub struct StartPlan {
     pub join: Vec<Slot>,
     /// How much too fast its clock runs, in millionths.
     pub drift_ppm: i32,
-}
-
-/// A fault and its time.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Planned {
-    /// When, since the run began.
-    pub at: Duration,
-    /// What.
-    pub fault: Fault,
 }
 
 /// One run.

@@ -1,46 +1,30 @@
 //! One run: the plan carried out, safety first, then liveness.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use rumord::member::Delivery;
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
-use super::agreement::{self, Demand};
 use super::coverage::Coverage;
+use super::events::{self, Sent};
+use super::failure::Failure;
 use super::fault::{Fault, Slot, name};
-use super::judge::{self, Judge};
+use super::history::Troubles;
+use super::key_changes;
+use super::liveness::{self, Demand};
 use super::plan::Plan;
-use super::rekeying;
-use super::sending::{self, Sent};
-use super::troubles::Troubles;
-use crate::process::{Lateness, ProcessId};
-use crate::rules::RuleId;
-use crate::trace::Tracing;
-use crate::world::{Checking, Keeping, OnViolation, Options, Restart, Start, Tampering, World};
+use super::verdicts::{self, Judge};
+use crate::engine::process::{Lateness, ProcessId};
+use crate::engine::trace::Tracing;
+use crate::engine::world::{
+    Checking, Keeping, OnViolation, Options, Restart, Start, Tampering, World,
+};
+use crate::net::rules::RuleId;
 
 /// How often it is looked whether all is well.
 const LOOK: Duration = Duration::from_millis(500);
-
-/// Why a run has failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Failure {
-    /// The invariant that does not hold.
-    pub invariant: String,
-    /// When that was found.
-    pub at: Instant,
-    /// What was found.
-    pub detail: String,
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let at = self.at.since(Instant::ORIGIN);
-        write!(f, "{} at {at:?}: {}", self.invariant, self.detail)
-    }
-}
 
 /// How a run ended.
 #[derive(Clone, PartialEq, Debug)]
@@ -309,7 +293,7 @@ impl<'a> Run<'a> {
         self.heal();
         let healed = self.world.now();
         if self.plan.is_damaging() {
-            self.advance(healed + agreement::WITHIN)?;
+            self.advance(healed + liveness::WITHIN)?;
             return Ok(None);
         }
         let demand = Demand {
@@ -327,20 +311,22 @@ impl<'a> Run<'a> {
             .filter(|_| self.plan.seed.is_multiple_of(2))
         {
             let pause = Duration::from_millis(200);
-            self.world.await_agreement(waiter, agreement::WITHIN, pause);
+            self.world.await_agreement(waiter, liveness::WITHIN, pause);
         }
         let mut agreed = self.agree(&demand, healed)?;
-        self.advance(agreed + agreement::steady_for(&self.plan.config))?;
+        self.advance(agreed + liveness::steady_for(&self.plan.config))?;
         let death = demand.last_death(&self.world, agreed);
-        if death.is_some_and(|(at, _)| at.since(healed) < judge::evidence_time(&self.plan.config)) {
+        if death
+            .is_some_and(|(at, _)| at.since(healed) < verdicts::evidence_time(&self.plan.config))
+        {
             // What was seen of the last faults can still condemn a member, which then comes back.
             agreed = self.agree(&demand, healed)?;
-            self.advance(agreed + agreement::steady_for(&self.plan.config))?;
+            self.advance(agreed + liveness::steady_for(&self.plan.config))?;
         }
         let watched = self.world.now();
         while let Err(reason) = demand.steady(&self.world, agreed) {
             // The dead are not retired by all at the same instant.
-            if self.world.now().since(watched) >= agreement::RETIRING {
+            if self.world.now().since(watched) >= liveness::RETIRING {
                 return Err(self.failed("agreement-lasts", reason));
             }
             self.advance(self.world.now() + LOOK)?;
@@ -352,12 +338,12 @@ impl<'a> Run<'a> {
     fn agree(&mut self, demand: &Demand, healed: Instant) -> Result<Instant, Failure> {
         let pending = |run: &Self| {
             demand.pending_knowledge(&run.world)?;
-            rekeying::pending(&run.world, &demand.core)?;
-            sending::pending(&run.world, &demand.core, &run.sent)
+            key_changes::pending(&run.world, &demand.core)?;
+            events::pending(&run.world, &demand.core, &run.sent)
         };
-        let mut due = healed + agreement::WITHIN;
+        let mut due = healed + liveness::WITHIN;
         while let Err(reason) = pending(self) {
-            due = due.max(demand.last_quarantine(&self.world) + agreement::WITHIN);
+            due = due.max(demand.last_quarantine(&self.world) + liveness::WITHIN);
             if self.world.now() >= due {
                 return Err(self.failed("the-core-agrees", reason));
             }

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
+use rumord_sim::engine::trace::Tracing;
+use rumord_sim::engine::world::Tampering;
 use rumord_sim::parallel::in_order;
 use rumord_sim::swarm::{Failure, Manner, Plan, attempt, shrink};
-use rumord_sim::trace::Tracing;
-use rumord_sim::world::Tampering;
 
-use crate::commands::printed;
+use crate::support::printed;
 
 #[test]
 fn a_swarm_passes_on_any_number_of_threads() {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::compare::measure::{Measure, Protocol, Trial, Values};
+use crate::experiments::compare::measure::{Measure, Protocol, Trial, Values};
 
 /// One measure, taken once.
 pub struct Outcome {

@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use crate::commands::Trouble;
-use crate::compare::speed::{Speeds, speeds};
-use crate::fit::Sample;
+use crate::experiments::compare::speed::{Speeds, speeds};
+use crate::report::fit::Sample;
 
 /// Measures and tells how fast idle clusters of these sizes are simulated.
 pub fn tell(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Result<(), Trouble> {

@@ -4,9 +4,9 @@ use std::io::Write;
 
 use super::outcome::{Outcome, values_of};
 use crate::commands::Trouble;
-use crate::compare::measure::{Measure, Protocol, Unit};
-use crate::compare::swim;
-use crate::fit::Sample;
+use crate::experiments::compare::measure::{Measure, Protocol, Unit};
+use crate::experiments::compare::swim;
+use crate::report::fit::Sample;
 
 /// Writes the table of one size and share of loss.
 pub fn tell(

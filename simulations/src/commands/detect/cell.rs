@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::Run;
-use crate::detect::{Course, Crash, Finding, Mistakes, Watchfulness};
-use crate::fit::Sample;
+use crate::experiments::detect::{Course, Crash, Finding, Mistakes, Watchfulness};
+use crate::report::fit::Sample;
 
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;

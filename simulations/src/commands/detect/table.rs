@@ -6,9 +6,9 @@ use rumord::wire::SEALING_BYTES;
 
 use super::cell::{Cell, Quality};
 use crate::commands::Trouble;
-use crate::detect::Course;
-use crate::fit::Sample;
-use crate::svg::short;
+use crate::experiments::detect::Course;
+use crate::report::fit::Sample;
+use crate::report::svg::short;
 
 /// Wrong accusations that a table tells one by one; deaths come first.
 const TOLD_MAX: usize = 20;

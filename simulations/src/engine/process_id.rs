@@ -1,0 +1,13 @@
+//! The identifier of a simulated process.
+
+use std::fmt;
+
+/// Names a process. A restarted node is another process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ProcessId(pub(crate) usize);
+
+impl fmt::Display for ProcessId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "p{}", self.0)
+    }
+}

@@ -1,0 +1,404 @@
+//! The loop that hands everything to the cores, and everything that can be done to them.
+
+pub(crate) mod datagrams;
+mod encryption;
+mod events;
+mod faults;
+mod hosts;
+mod lifecycle;
+mod metadata;
+pub(crate) mod peer_cache;
+mod queries;
+mod reports;
+mod restart;
+mod streams;
+mod tampering;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rumord::member::EventRef;
+use rumord::protocol::{Config, Event, EventCount, Input, Node, Outbox, RELEASE_UNIX_SECONDS};
+use rumord::time::Instant;
+use rumord::wire::SealingMode;
+
+pub use encryption::ring_key;
+pub use lifecycle::Start;
+pub use queries::MemberNews;
+pub use restart::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
+pub use tampering::{TAMPERING_WORDS, Tampering};
+pub use watch::WatchId;
+
+use crate::engine::deadlines::Deadlines;
+use crate::engine::invariants::{Checker, Violation};
+use crate::engine::process::{Process, ProcessId};
+use crate::engine::queue::Queue;
+use crate::engine::store::Published;
+use crate::engine::streams::{ConnectionId, Connections, Step};
+use crate::engine::trace::{Trace, Tracing};
+use crate::net::link::Link;
+use crate::net::network::{Network, Packet};
+use crate::rng::{Consumer, fork};
+
+/// What the wall clock shows when a run begins: a day after the release, in whole seconds.
+const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
+/// Things handled at one instant before a run is taken to be stuck.
+const STEPS_PER_INSTANT_MAX: usize = 10_000_000;
+
+/// What to do when an invariant does not hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnViolation {
+    /// Panic, with the seed and the instant.
+    Panic,
+    /// Keep it, and go on.
+    Keep,
+}
+
+/// Which events of the nodes are kept.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Keeping {
+    /// All but the noise of single probes.
+    Events,
+    /// None: a thousand nodes that join say a million things.
+    Nothing,
+}
+
+/// Whether the invariants are looked at.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Checking {
+    /// After every event.
+    Everything,
+    /// Never: in a cluster of thousands looking takes longer than the run.
+    Nothing,
+}
+
+/// How a run is made.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Everything random follows from it.
+    pub seed: u64,
+    /// The protocol's parameters, for every node.
+    pub config: Config,
+    /// Every link, unless said otherwise.
+    pub link: Link,
+    /// Whether to write a trace.
+    pub tracing: Tracing,
+    /// Which events to keep.
+    pub keeping: Keeping,
+    /// Whether to look at the invariants.
+    pub checking: Checking,
+    /// What to do when an invariant does not hold.
+    pub on_violation: OnViolation,
+    /// How the nodes are broken on purpose.
+    pub tampering: Tampering,
+    /// Whether frames are sealed. Every node has a ring of keys in any case, and spreads it.
+    pub sealing: SealingMode,
+}
+
+impl Options {
+    /// The default parameters on a flawless LAN.
+    #[must_use]
+    pub fn seeded(seed: u64) -> Self {
+        Options {
+            seed,
+            config: Config::lan(),
+            link: Link::LAN,
+            tracing: Tracing::Off,
+            keeping: Keeping::Events,
+            checking: Checking::Everything,
+            on_violation: OnViolation::Panic,
+            tampering: Tampering::None,
+            sealing: SealingMode::Accept,
+        }
+    }
+}
+
+/// Something that is due.
+#[derive(Debug)]
+enum Happening {
+    /// A datagram reaches an address.
+    Datagram(Packet),
+    /// Something happens to a connection.
+    Stream(ConnectionId, Step),
+    /// A process is itself again, unless its condition has changed since.
+    Resume(ProcessId, u64),
+    /// A starved process stands still again, unless its condition has changed since.
+    Stall(ProcessId, u64),
+    /// A process looks whether its wall clock was set.
+    LookAtWallClock(ProcessId),
+}
+
+/// Real cores in virtual time.
+pub struct World {
+    options: Options,
+    now: Instant,
+    queue: Queue<Happening>,
+    /// When the clock of each process that runs reaches its deadline.
+    deadlines: Deadlines,
+    network: Network,
+    connections: Connections,
+    processes: Vec<Process>,
+    listeners: BTreeMap<SocketAddr, ProcessId>,
+    outbox: Outbox,
+    checker: Checker,
+    /// Every event that clients sent.
+    published: Published,
+    watches: Vec<watch::Watch>,
+    trace: Trace,
+    nodes_rng: Xoshiro256PlusPlus,
+    nonces_rng: Xoshiro256PlusPlus,
+    hosts_rng: Xoshiro256PlusPlus,
+    /// Counts what a question about the cluster may depend on.
+    changes: u64,
+    /// Things handled at the present instant.
+    handled: u64,
+    /// Things handled in all.
+    events: u64,
+}
+
+impl World {
+    /// An empty world.
+    #[must_use]
+    pub fn new(options: Options) -> Self {
+        World {
+            now: Instant::ORIGIN,
+            queue: Queue::new(),
+            deadlines: Deadlines::default(),
+            network: Network::new(options.seed, options.link),
+            connections: Connections::default(),
+            processes: Vec::new(),
+            listeners: BTreeMap::new(),
+            outbox: Outbox::new(),
+            checker: Checker::default(),
+            published: Published::new(),
+            watches: Vec::new(),
+            trace: Trace::new(options.tracing),
+            nodes_rng: fork(options.seed, Consumer::Nodes),
+            nonces_rng: fork(options.seed, Consumer::Nonces),
+            hosts_rng: fork(options.seed, Consumer::Hosts),
+            changes: 0,
+            handled: 0,
+            events: 0,
+            options,
+        }
+    }
+
+    /// Time passes.
+    pub fn run_for(&mut self, length: Duration) {
+        let end = self.now + length;
+        while self.step_until(end) {}
+        self.check_books();
+    }
+
+    /// Time passes until `holds`, or for `bound`. How long it took; `None` if it does not hold
+    /// then. The question is asked whenever an answer may have changed.
+    pub fn run_until(
+        &mut self,
+        bound: Duration,
+        mut holds: impl FnMut(&World) -> bool,
+    ) -> Option<Duration> {
+        let start = self.now;
+        let end = start + bound;
+        let mut asked = None;
+        loop {
+            if asked != Some(self.changes) {
+                asked = Some(self.changes);
+                if holds(self) {
+                    self.check_books();
+                    return Some(self.now.since(start));
+                }
+            }
+            if !self.step_until(end) {
+                self.check_books();
+                return None;
+            }
+        }
+    }
+
+    /// Handles the next thing that is due up to `end`; false, and `end` is reached, when nothing
+    /// is.
+    fn step_until(&mut self, end: Instant) -> bool {
+        let deadline = self.deadlines.first_at();
+        let next = self.queue.pop_until(end.min(deadline));
+        let at = next.as_ref().map_or(deadline, |(at, _)| *at);
+        if at > end {
+            self.now = end;
+            self.handled = 0;
+            return false;
+        }
+        self.handled = if at == self.now { self.handled + 1 } else { 0 };
+        assert!(
+            self.handled as usize <= STEPS_PER_INSTANT_MAX,
+            "time stands still at {at:?}"
+        );
+        self.now = at;
+        self.events += 1;
+        let Some((_, happening)) = next else {
+            self.on_deadline(ProcessId(self.deadlines.first()));
+            return true;
+        };
+        match happening {
+            Happening::Datagram(packet) => self.arrive(packet),
+            Happening::Stream(id, step) => self.on_stream(id, step),
+            Happening::Resume(id, change) => self.on_resume(id, change),
+            Happening::Stall(id, change) => self.on_stall(id, change),
+            Happening::LookAtWallClock(id) => self.look_at_wall_clock(id),
+        }
+        true
+    }
+
+    fn on_deadline(&mut self, id: ProcessId) {
+        let process = &self.processes[id.0];
+        if !process.runs() {
+            return self.deadlines.clear(id.0);
+        }
+        let local = process.clock.local(self.now);
+        let due = process.node.next_deadline();
+        if due <= local {
+            if self.trace.is_on() {
+                let late = local.since(due).as_secs_f64();
+                let process = Some(&self.processes[id.0]);
+                self.trace
+                    .note(self.now, process, "wake", format_args!("{late:.6}"));
+            }
+            self.feed(id, Input::Deadline);
+            let moved_on = self
+                .checker
+                .invariant_deadline_moves_on(self.now, &self.processes[id.0]);
+            self.report(moved_on);
+        } else {
+            self.arm(id);
+        }
+    }
+
+    /// Hands one input to a core, and deals with what comes out.
+    fn feed(&mut self, id: ProcessId, input: Input<'_>) {
+        let process = &mut self.processes[id.0];
+        let revision = process.node.revision();
+        let acks = acks_of(&process.node);
+        let local = process.clock.local(self.now);
+        process.node.handle(local, input, &mut self.outbox);
+        let told = !self.outbox.events.is_empty();
+        let stored = self.take_events(id);
+        self.take_transmits(id);
+        let node = &self.processes[id.0].node;
+        let changed = node.revision() != revision;
+        if told || changed || acks_of(node) != acks {
+            self.changes += 1;
+        }
+        if changed {
+            self.look_at_watches(id);
+        }
+        if self.options.checking == Checking::Everything {
+            let sound = self.checker.inspect(self.now, &self.processes[id.0]);
+            self.report(sound);
+        }
+        self.arm(id);
+        if !stored.is_empty() {
+            self.feed(id, Input::Stored { events: &stored });
+        }
+    }
+
+    /// Deals with what a core has said; the user events among it are durable then.
+    fn take_events(&mut self, id: ProcessId) -> Vec<EventRef> {
+        if self.outbox.events.iter().all(is_noise) {
+            self.outbox.events.clear();
+            return Vec::new();
+        }
+        let mut events = std::mem::take(&mut self.outbox.events);
+        let stored = events.iter().filter_map(user_event).collect();
+        events.retain(|event| !is_noise(event));
+        for event in events.drain(..) {
+            self.on_event(id, event);
+        }
+        self.outbox.events = events;
+        stored
+    }
+
+    /// Sends what a core wants sent, in its order.
+    fn take_transmits(&mut self, id: ProcessId) {
+        self.outbox.transmits.reverse();
+        while let Some(transmit) = self.outbox.transmits.pop() {
+            self.transmit(id, transmit);
+        }
+    }
+
+    fn on_event(&mut self, id: ProcessId, event: Event) {
+        let process = &mut self.processes[id.0];
+        let sound = self
+            .checker
+            .inspect_event(self.now, process, &event, &self.options.config);
+        if let Event::KeyringChanged(ring) = &event {
+            process.cipher.set_ring(ring);
+        }
+        let taken = process.store.take(&event, &self.published);
+        let kept = self.checker.invariant_events(self.now, process, taken);
+        self.trace
+            .note(self.now, Some(process), "event", format_args!("{event:?}"));
+        if self.options.keeping == Keeping::Events {
+            process.events.push((self.now, event));
+        }
+        self.report(sound);
+        self.report(kept);
+    }
+
+    /// Notes when a process is next to be woken.
+    fn arm(&mut self, id: ProcessId) {
+        let process = &mut self.processes[id.0];
+        if process.runs() {
+            let due = process.fires_at(&mut self.hosts_rng).max(self.now);
+            self.deadlines.set(id.0, due);
+        }
+    }
+
+    fn report(&mut self, outcome: Result<(), Violation>) {
+        if let Err(violation) = outcome {
+            self.report_violation(violation);
+        }
+    }
+
+    fn report_violation(&mut self, violation: Violation) {
+        self.trace
+            .note(self.now, None, "violation", format_args!("{violation}"));
+        if self.options.on_violation == OnViolation::Panic {
+            panic!("seed {}, at {:?}: {violation}", self.options.seed, self.now);
+        }
+        self.checker.keep(violation);
+    }
+
+    /// What must be under way is under way.
+    fn check_books(&mut self) {
+        let flying = self
+            .queue
+            .iter()
+            .filter(|happening| matches!(happening, Happening::Datagram(_)))
+            .count();
+        let waiting: usize = self.processes.iter().map(Process::waiting_datagrams).sum();
+        let open = (flying + waiting + self.network.held()) as u64;
+        let sound =
+            self.checker
+                .invariant_packets_are_conserved(self.now, self.network.tally(), open);
+        self.report(sound);
+    }
+}
+
+/// The event that comes out, if one does.
+fn user_event(event: &Event) -> Option<EventRef> {
+    match event {
+        Event::User(event) => Some(event.event_ref()),
+        _ => None,
+    }
+}
+
+/// How many messages about who has which events have come: each may change what a sender knows.
+fn acks_of(node: &Node) -> u64 {
+    node.stats().events.get(EventCount::Acks)
+}
+
+/// Whether an event is about a single probe or deadline.
+fn is_noise(event: &Event) -> bool {
+    matches!(event, Event::ProbeAnswered(_) | Event::Late(_))
+}

@@ -1,0 +1,132 @@
+//! The keys of the nodes: the rings that they hold, and, where a world is sealed, their frames.
+
+use std::borrow::Cow;
+use std::net::SocketAddr;
+
+use rand::Rng;
+use rumord::member::{KEY_BYTES, Key, KeyId, KeyringChange};
+use rumord::protocol::{Input, StreamId};
+use rumord::wire::{Carrier, NONCE_BYTES, SealingMode};
+use zeroize::Zeroizing;
+
+use super::World;
+use crate::engine::process::ProcessId;
+use crate::engine::streams::Frames;
+
+/// The key of this number; all worlds have the same.
+#[must_use]
+pub fn ring_key(number: u8) -> Key {
+    Key::new(Zeroizing::new([number; KEY_BYTES]))
+}
+
+impl World {
+    /// An operator changes the ring of a node.
+    pub fn change_keyring(&mut self, id: ProcessId, change: &KeyringChange) {
+        let process = Some(&self.processes[id.0]);
+        self.trace
+            .note(self.now, process, "keys", format_args!("{change:?}"));
+        self.feed(id, Input::ChangeKeyring { change });
+    }
+
+    /// An operator asks a node who holds which keys.
+    pub fn poll_keyrings(&mut self, id: ProcessId) {
+        self.feed(id, Input::PollKeyrings);
+    }
+
+    /// How many frames a node could not open.
+    #[must_use]
+    pub fn unopened(&self, id: ProcessId) -> u64 {
+        self.processes[id.0].cipher.unopened
+    }
+
+    fn nonce(&mut self) -> [u8; NONCE_BYTES] {
+        let mut nonce = [0; NONCE_BYTES];
+        self.nonces_rng.fill_bytes(&mut nonce);
+        nonce
+    }
+
+    pub(super) fn sealed_datagram(
+        &mut self,
+        id: ProcessId,
+        to: SocketAddr,
+        frame: Vec<u8>,
+    ) -> Vec<u8> {
+        if !self.processes[id.0].cipher.sealer.seals() {
+            return frame;
+        }
+        let nonce = self.nonce();
+        let sealer = &self.processes[id.0].cipher.sealer;
+        sealer.seal(Carrier::Datagram, sealer.key_for(to), nonce, frame)
+    }
+
+    pub(super) fn sealed_request(
+        &mut self,
+        id: ProcessId,
+        to: SocketAddr,
+        frames: Frames,
+    ) -> Frames {
+        let key = self.processes[id.0].cipher.sealer.key_for(to);
+        self.sealed_frames(id, key, frames)
+    }
+
+    pub(super) fn sealed_answer(
+        &mut self,
+        id: ProcessId,
+        stream: StreamId,
+        frames: Frames,
+    ) -> Frames {
+        let key = self.processes[id.0].cipher.streams.remove(&stream);
+        self.sealed_frames(id, key, frames)
+    }
+
+    fn sealed_frames(&mut self, id: ProcessId, key: Option<KeyId>, frames: Frames) -> Frames {
+        if !self.processes[id.0].cipher.sealer.seals() {
+            return frames;
+        }
+        let seal = |frame| {
+            let nonce = self.nonce();
+            let sealer = &self.processes[id.0].cipher.sealer;
+            sealer.seal(Carrier::Stream, key, nonce, frame)
+        };
+        frames.into_iter().map(seal).collect()
+    }
+
+    /// The frame in a datagram, if it can be opened.
+    pub(super) fn opened_datagram<'a>(
+        &mut self,
+        id: ProcessId,
+        from: SocketAddr,
+        payload: &'a [u8],
+    ) -> Option<Cow<'a, [u8]>> {
+        if self.options.sealing == SealingMode::Accept {
+            return Some(Cow::Borrowed(payload));
+        }
+        let cipher = &mut self.processes[id.0].cipher;
+        let opened = cipher.open(Carrier::Datagram, Some(from), payload.to_vec());
+        opened.map(|(frame, _)| Cow::Owned(frame))
+    }
+
+    /// The frames that can be opened. The answer on the `stream` of a peer is sealed as they were.
+    pub(super) fn opened_frames(
+        &mut self,
+        id: ProcessId,
+        stream: Option<StreamId>,
+        frames: Frames,
+    ) -> Frames {
+        if self.options.sealing == SealingMode::Accept {
+            return frames;
+        }
+        let cipher = &mut self.processes[id.0].cipher;
+        let mut opened = Frames::new();
+        for frame in frames {
+            let Some((frame, key)) = cipher.open(Carrier::Stream, None, frame) else {
+                continue;
+            };
+            if let (Some(stream), Some(key)) = (stream, key) {
+                cipher.streams.insert(stream, key);
+            }
+            opened.push(frame);
+        }
+        opened
+    }
+}

@@ -1,0 +1,10 @@
+//! Measurements of convergence, failure detection, event delivery and cost.
+
+pub mod compare;
+pub mod converge;
+pub mod detect;
+pub mod events;
+pub mod interval;
+pub mod scale;
+mod settled;
+pub mod sync_cost;

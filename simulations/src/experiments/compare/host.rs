@@ -1,0 +1,194 @@
+//! What the hosts of simulated protocols other than ours have in common: where they are, what is
+//! the matter with them and what waits there meanwhile, and cuts between them.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::net::{SocketAddr, SocketAddrV4};
+
+use super::contender::Member;
+use crate::engine::process::{SOCKET_PACKETS_MAX, UNSENT_PACKETS_MAX};
+use crate::net::network::{Dropped, Network, Packet};
+use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+
+/// The port of every member.
+const PORT: u16 = 7480;
+
+/// Where `member` listens.
+#[must_use]
+pub fn address_of(member: Member) -> SocketAddrV4 {
+    let [_, a, b, c] = (member.0 as u32 + 1).to_be_bytes();
+    SocketAddrV4::new([10, a, b, c].into(), PORT)
+}
+
+/// The member that listens at `address`: addresses count as members do.
+#[must_use]
+pub fn member_at(address: SocketAddr) -> Member {
+    let SocketAddr::V4(address) = address else {
+        return Member(usize::MAX);
+    };
+    let [_, a, b, c] = address.ip().octets();
+    let number = u32::from_be_bytes([0, a, b, c]);
+    Member((number as usize).wrapping_sub(1))
+}
+
+/// What is the matter with a host.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Condition {
+    /// Nothing.
+    #[default]
+    Running,
+    /// It stands still: datagrams and timers wait.
+    Paused,
+    /// Its timers run, and nothing goes in or out.
+    Blocked,
+    /// It has ended.
+    Stopped,
+}
+
+/// What passes between one run of a member, with timers `T`, and the world: at once, or when the
+/// host is itself again.
+#[derive(Debug)]
+pub struct Gate<T> {
+    condition: Condition,
+    waiting: Waiting<T>,
+}
+
+/// What could not pass.
+#[derive(Debug)]
+pub struct Waiting<T> {
+    /// Datagrams to be sent.
+    pub unsent: Vec<Packet>,
+    /// Datagrams in the socket.
+    pub inbox: VecDeque<Packet>,
+    /// Timers that have run out.
+    pub late: Vec<T>,
+}
+
+impl<T> Default for Waiting<T> {
+    fn default() -> Self {
+        Waiting {
+            unsent: Vec::new(),
+            inbox: VecDeque::new(),
+            late: Vec::new(),
+        }
+    }
+}
+
+impl<T> Default for Gate<T> {
+    fn default() -> Self {
+        Gate {
+            condition: Condition::default(),
+            waiting: Waiting::default(),
+        }
+    }
+}
+
+impl<T> Gate<T> {
+    /// Whether the host has not ended.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.condition != Condition::Stopped
+    }
+
+    /// Whether nothing is the matter.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.condition == Condition::Running
+    }
+
+    /// A datagram is sent: it, if it goes out now.
+    #[must_use]
+    pub fn send(&mut self, packet: Packet) -> Option<Packet> {
+        if self.condition != Condition::Blocked {
+            return Some(packet);
+        }
+        if self.waiting.unsent.len() < UNSENT_PACKETS_MAX {
+            self.waiting.unsent.push(packet);
+        }
+        None
+    }
+
+    /// A datagram reaches the host: it, if it is handled now.
+    #[must_use]
+    pub fn receive(&mut self, packet: Packet, network: &mut Network) -> Option<Packet> {
+        match self.condition {
+            Condition::Running => return Some(packet),
+            Condition::Stopped => {
+                network.drop(Dropped::NoListener);
+            }
+            _ if self.waiting.inbox.len() >= SOCKET_PACKETS_MAX => {
+                network.drop(Dropped::SocketFull);
+            }
+            _ => self.waiting.inbox.push_back(packet),
+        }
+        None
+    }
+
+    /// A timer has run out: it, if it is handled now.
+    #[must_use]
+    pub fn run_out(&mut self, timer: T) -> Option<T> {
+        match self.condition {
+            Condition::Running | Condition::Blocked => return Some(timer),
+            Condition::Paused => self.waiting.late.push(timer),
+            Condition::Stopped => {}
+        }
+        None
+    }
+
+    /// Something is the matter from now on; whether nothing was before, else that goes on.
+    #[must_use]
+    pub fn impair(&mut self, condition: Condition) -> bool {
+        let open = self.is_open();
+        if open {
+            self.condition = condition;
+        }
+        open
+    }
+
+    /// The host is itself again, unless it has ended: what has waited, to be sent and handled.
+    #[must_use]
+    pub fn resume(&mut self) -> Waiting<T> {
+        if self.is_up() {
+            self.condition = Condition::Running;
+        }
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// The host ends at once, and all that waits there is lost.
+    pub fn crash(&mut self, network: &mut Network) {
+        self.condition = Condition::Stopped;
+        for _ in std::mem::take(&mut self.waiting).inbox {
+            network.drop(Dropped::NoListener);
+        }
+    }
+}
+
+/// Cuts between members that are there now.
+#[derive(Debug, Default)]
+pub struct Cuts(Vec<RuleId>);
+
+impl Cuts {
+    /// Nothing passes between `side` and everybody else from now on.
+    pub fn isolate(&mut self, side: &[Member], network: &mut Network) {
+        let addresses = side
+            .iter()
+            .map(|&member| SocketAddr::V4(address_of(member)));
+        let addresses: BTreeSet<SocketAddr> = addresses.collect();
+        let [inside, outside] = [Hosts::Only(addresses.clone()), Hosts::AllBut(addresses)];
+        for (from, to) in [(&inside, &outside), (&outside, &inside)] {
+            self.0.push(network.lay(Rule {
+                from: from.clone(),
+                to: to.clone(),
+                carried: Carried::Everything,
+                effect: Effect::Lose(1.0),
+            }));
+        }
+    }
+
+    /// All is whole again.
+    pub fn lift(&mut self, network: &mut Network) {
+        for cut in self.0.drain(..) {
+            // A cut loses datagrams and holds none back.
+            network.lift(cut);
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! How long a crash takes to be found, and how often somebody is accused wrongly.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rumord::time::Instant;
+use serde::{Deserialize, Serialize};
+
+use self::mistakes::Ledger;
+pub use self::mistakes::{Mistakes, Wrong};
+use crate::experiments::compare::contender::{Change, Contender, Member, Profile, Setting, View};
+use crate::experiments::compare::measure::Protocol;
+pub use crate::experiments::compare::mistakes;
+use crate::net::link::{Bursts, Link, Loss};
+use crate::rng::{Consumer, fork};
+
+/// How long a cluster runs before the first crash.
+const WARM_UP: Duration = Duration::from_secs(30);
+/// Members that crash together do so within this time.
+const TOGETHER: Duration = Duration::from_secs(1);
+/// How long a restarted member runs before the next crash, and a random second more.
+const SETTLE: Duration = Duration::from_secs(5);
+/// How long it may take until all know that it is back.
+const RETURN_MAX: Duration = Duration::from_secs(60);
+/// How long a cluster is watched after the last crash is known, beyond the pause tolerance.
+const REST: Duration = Duration::from_secs(10);
+/// A crash that is not known everywhere after so many tolerances was missed.
+const MISSED_TOLERANCES: u32 = 24;
+/// How often it is looked whether all know.
+const LOOK: Duration = Duration::from_millis(1);
+/// How often it is looked whether all know that somebody is back.
+const LOOK_RETURN: Duration = Duration::from_millis(100);
+/// How often accusations are gathered while nobody crashes.
+const GATHER: Duration = Duration::from_secs(60);
+/// Above so many members invariants are not looked at.
+const CHECKED_MAX: usize = 64;
+
+/// What happens in a run.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Course {
+    /// Members crash, and are back long before the next ones.
+    Crashes {
+        /// How often.
+        times: usize,
+        /// How many each time.
+        together: usize,
+    },
+    /// Nobody crashes for so long.
+    Healthy(Duration),
+}
+
+/// What is measured.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Watchfulness {
+    /// Who detects.
+    pub protocol: Protocol,
+    /// Its parameters, and the latency.
+    pub profile: Profile,
+    /// Members.
+    pub nodes: usize,
+    /// Share of datagrams that is lost, 0 to 1.
+    pub loss: f64,
+    /// Mean length of a burst of loss; independent loss where absent.
+    pub burst: Option<Duration>,
+    /// What happens.
+    pub course: Course,
+    /// The seed of this run.
+    pub seed: u64,
+}
+
+impl Watchfulness {
+    fn link(&self) -> Link {
+        let loss = match self.burst {
+            Some(bad_mean) if self.loss > 0.0 => Loss::Bursty(Bursts {
+                share: self.loss,
+                bad_mean,
+            }),
+            _ => Loss::Independent(self.loss),
+        };
+        Link {
+            loss,
+            ..self.profile.link()
+        }
+    }
+
+    fn settled(&self) -> Box<dyn Contender> {
+        self.protocol.empty(&Setting {
+            nodes: self.nodes,
+            profile: self.profile,
+            link: self.link(),
+            seed: self.seed,
+            keeping: true,
+            checked: self.nodes <= CHECKED_MAX,
+        })
+    }
+}
+
+/// How one crash was found, in seconds from the crash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Crash {
+    /// Until somebody suspected it.
+    pub suspected: Option<f64>,
+    /// Until somebody declared it dead: Chen's T_D of the first.
+    pub declared: Option<f64>,
+    /// Until all had it for dead: T_D of the last.
+    pub known: Option<f64>,
+}
+
+/// What one run has shown.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Finding {
+    /// Every crash.
+    pub crashes: Vec<Crash>,
+    /// Members that ran and were suspected or declared dead, over the whole run.
+    pub suspicions: Mistakes,
+    /// Members that ran and were declared dead.
+    pub deaths: Mistakes,
+    /// Wrong accusations one by one, some of them where there are many.
+    pub told: Vec<Wrong>,
+    /// Members times the seconds they ran.
+    pub member_seconds: f64,
+    /// Datagrams that all sent.
+    pub datagrams: u64,
+    /// Payload bytes that all sent.
+    pub bytes: u64,
+}
+
+/// One run of a cluster of members that know each other.
+#[must_use]
+pub fn detect(what: &Watchfulness) -> Finding {
+    let mut watch = Watch::begin(what);
+    match what.course {
+        Course::Healthy(length) => watch.gather_for(length),
+        Course::Crashes { times, together } => watch.crashes(times, together),
+    }
+    watch.end()
+}
+
+/// A member that has crashed.
+struct Down {
+    member: Member,
+    since: Instant,
+    /// Seconds until all had it for dead.
+    known: Option<f64>,
+}
+
+/// A run, and what was seen of it so far.
+struct Watch {
+    contender: Box<dyn Contender>,
+    members: Vec<Member>,
+    tolerance: Duration,
+    rng: Xoshiro256PlusPlus,
+    ledger: Ledger,
+    crashes: Vec<Crash>,
+    /// Seconds that members were down.
+    down: f64,
+}
+
+impl Watch {
+    fn begin(what: &Watchfulness) -> Self {
+        let mut contender = what.settled();
+        Watch {
+            members: contender.start_full(what.nodes),
+            contender,
+            tolerance: what.profile.config().pause_tolerance,
+            rng: fork(what.seed, Consumer::Scenario),
+            ledger: Ledger::default(),
+            crashes: Vec::new(),
+            down: 0.0,
+        }
+    }
+
+    /// Hands what was said meanwhile to the ledger; returns it.
+    fn gather(&mut self) -> Vec<Change> {
+        let changes = self.contender.take_changes();
+        for change in &changes {
+            self.ledger.note(change);
+        }
+        changes
+    }
+
+    /// Time passes, and nothing that is said in it is kept.
+    fn gather_for(&mut self, length: Duration) {
+        let end = self.contender.now() + length;
+        while self.contender.now() < end {
+            let left = end.since(self.contender.now());
+            self.contender.run_for(left.min(GATHER));
+            self.gather();
+        }
+    }
+
+    fn moment(&mut self, longest: Duration) -> Duration {
+        longest.mul_f64(self.rng.random::<f64>())
+    }
+
+    fn crashes(&mut self, times: usize, together: usize) {
+        let moment = self.moment(Duration::from_secs(2));
+        self.gather_for(WARM_UP + moment);
+        for time in 1..=times {
+            let victims = self.crash(together);
+            if time < times {
+                self.bring_back(&victims);
+                let rest = SETTLE + self.moment(Duration::from_secs(1));
+                self.gather_for(rest);
+            }
+        }
+        let rest = self.tolerance + REST;
+        self.gather_for(rest);
+        self.down += rest.as_secs_f64() * together as f64;
+    }
+
+    /// So many members end, and it is waited until all know.
+    fn crash(&mut self, together: usize) -> Vec<Member> {
+        self.gather();
+        let mut changes = Vec::new();
+        let mut down: Vec<Down> = Vec::new();
+        while down.len() < together {
+            if !down.is_empty() {
+                let pause = self.moment(TOGETHER / together as u32);
+                self.contender.run_for(pause);
+                changes.extend(self.gather());
+            }
+            let member = self.another(&down);
+            let since = self.contender.now();
+            self.contender.crash(member);
+            self.ledger.crashed(member, since);
+            down.push(Down {
+                member,
+                since,
+                known: None,
+            });
+        }
+        self.wait_until_known(&mut down);
+        let now = self.contender.now();
+        changes.extend(self.gather());
+        for victim in &down {
+            self.down += now.since(victim.since).as_secs_f64();
+            self.crashes.push(found(victim, &changes));
+        }
+        down.into_iter().map(|victim| victim.member).collect()
+    }
+
+    /// Any member that runs.
+    fn another(&mut self, down: &[Down]) -> Member {
+        loop {
+            let member = self.members[self.rng.random_range(0..self.members.len())];
+            if down.iter().all(|victim| victim.member != member) {
+                return member;
+            }
+        }
+    }
+
+    fn wait_until_known(&mut self, down: &mut [Down]) {
+        let (Some(first), Some(last)) = (down.first(), down.last()) else {
+            return;
+        };
+        let (since, latest) = (first.since, last.since + MISSED_TOLERANCES * self.tolerance);
+        // Nobody can be sure earlier; looking costs time.
+        let sure = since + self.tolerance.mul_f64(0.8);
+        self.contender.run_for(sure.since(self.contender.now()));
+        loop {
+            let now = self.contender.now();
+            for victim in down.iter_mut().filter(|victim| victim.known.is_none()) {
+                let known = self.contender.is_held_dead(victim.member);
+                victim.known = known.then(|| now.since(victim.since).as_secs_f64());
+            }
+            if now >= latest || down.iter().all(|victim| victim.known.is_some()) {
+                return;
+            }
+            self.contender.run_for(LOOK);
+        }
+    }
+
+    /// The members begin new lives, and it is waited until all know that.
+    fn bring_back(&mut self, victims: &[Member]) {
+        for &victim in victims {
+            self.contender.restart(victim);
+        }
+        let bound = self.contender.now() + RETURN_MAX;
+        let shown = |contender: &dyn Contender| {
+            let mut victims = victims.iter();
+            victims.all(|&victim| contender.is_shown_alive(victim))
+        };
+        while self.contender.now() < bound && !shown(&*self.contender) {
+            self.contender.run_for(LOOK_RETURN);
+        }
+        self.gather();
+        self.ledger.returned();
+    }
+
+    fn end(mut self) -> Finding {
+        self.gather();
+        let now = self.contender.now();
+        let lived = now.since(Instant::ORIGIN).as_secs_f64() * self.members.len() as f64;
+        let sent = self.contender.sent();
+        let (suspicions, deaths, told) = self.ledger.close(now);
+        Finding {
+            crashes: self.crashes,
+            suspicions,
+            deaths,
+            told,
+            member_seconds: lived - self.down,
+            datagrams: sent.datagrams,
+            bytes: sent.bytes,
+        }
+    }
+}
+
+/// How the crash of this member was found, by what was said since.
+fn found(victim: &Down, changes: &[Change]) -> Crash {
+    let first = |view: View| {
+        let about = |change: &&Change| {
+            change.subject == victim.member && change.at >= victim.since && change.to >= view
+        };
+        let first = changes.iter().find(about)?;
+        Some(first.at.since(victim.since).as_secs_f64())
+    };
+    Crash {
+        suspected: first(View::Suspect),
+        declared: first(View::Dead),
+        known: victim.known,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_that_crash_together_are_found_one_by_one() {
+        let finding = detect(&Watchfulness {
+            protocol: Protocol::Rumord,
+            profile: Profile::Lan,
+            nodes: 30,
+            loss: 0.0,
+            burst: None,
+            course: Course::Crashes {
+                times: 2,
+                together: 3,
+            },
+            seed: 5,
+        });
+        assert_eq!(finding.crashes.len(), 6);
+        for crash in &finding.crashes {
+            let known = crash.known.expect("all know");
+            assert!((5.0..7.0).contains(&known), "{crash:?}");
+        }
+        assert_eq!(finding.deaths, Mistakes::default());
+    }
+}

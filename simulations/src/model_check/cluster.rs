@@ -1,0 +1,379 @@
+//! A few real cores, and everything under way between them: one state of the search.
+//!
+//! All nodes have one clock, which moves to a deadline when that is reached. A copy of a state
+//! shares every node with it until that handles something.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rumord::member::{Generation, NodeId, NodeName, Remembered, Status};
+use rumord::protocol::{
+    Bootstrap, Config, Event, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS,
+};
+use rumord::time::Instant;
+
+use super::flights::{Connection, Flights};
+use super::invariants::{self, Owners, Seen, Violation};
+use crate::engine::world::Tampering;
+use crate::engine::world::peer_cache::known_to;
+
+/// The cluster's name.
+pub const CLUSTER: &str = "default";
+/// The port of every node.
+const PORT: u16 = 7480;
+/// What the wall clock shows when time begins.
+const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
+/// How long a deadline step goes on to look for one at which something is sent.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// One node's place: its name and address, the process that runs there, and what it leaves behind.
+#[derive(Clone, Debug)]
+pub struct Seat {
+    /// The member's name.
+    pub name: NodeName,
+    /// Where it listens.
+    pub address: SocketAddr,
+    /// The process; none after a crash.
+    pub node: Option<Rc<Node>>,
+    /// What is to be compared with after the next step.
+    pub seen: Seen,
+    /// How many processes there were.
+    pub(super) life: u32,
+    /// Its data directory.
+    generation: Generation,
+    node_id: NodeId,
+    remembered: Rc<Vec<Remembered>>,
+    ended_at: Instant,
+    /// Of the process: equal for two that go on alike.
+    hash: u64,
+}
+
+/// How a node is started again.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Again {
+    /// With its data directory: the same node id, a later generation, and the members it knew.
+    Kept,
+    /// Without: another node id, and the generation that the clock shows, which may be the last.
+    Fresh,
+}
+
+/// One state: the cores and all that is under way.
+#[derive(Clone)]
+pub struct Cluster {
+    /// By everybody's clock.
+    pub now: Instant,
+    /// All nodes.
+    pub seats: Vec<Seat>,
+    /// What is under way.
+    pub flights: Flights,
+    pub(super) connections: Vec<Connection>,
+    /// How far each life has counted for itself.
+    owners: Rc<Owners>,
+    config: Rc<Config>,
+    pub(super) tampering: Tampering,
+}
+
+impl Cluster {
+    /// `count` names, none of which runs yet. `tampering` says how the nodes are broken on purpose.
+    ///
+    /// # Panics
+    /// There are more than 200.
+    #[must_use]
+    pub fn new(count: usize, tampering: Tampering) -> Self {
+        assert!(count <= 200, "{count} nodes have no addresses here");
+        let seat = |place: usize| Seat {
+            name: match format!("n{}", place + 1).parse() {
+                Ok(name) => name,
+                Err(error) => panic!("n{place}: {error}"),
+            },
+            address: ([10, 0, 0, place as u8 + 1], PORT).into(),
+            node: None,
+            seen: Seen::default(),
+            life: 0,
+            generation: Generation::default(),
+            node_id: NodeId::default(),
+            remembered: Rc::default(),
+            ended_at: Instant::ORIGIN,
+            hash: 0,
+        };
+        Cluster {
+            now: Instant::ORIGIN + Duration::from_secs(1000),
+            seats: (0..count).map(seat).collect(),
+            flights: Flights::default(),
+            connections: Vec::new(),
+            owners: Rc::default(),
+            config: Rc::new(Config::lan()),
+            tampering,
+        }
+    }
+
+    /// The parameters of every node.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// How far each life has counted for itself.
+    #[must_use]
+    pub fn owners(&self) -> &Owners {
+        &self.owners
+    }
+
+    /// Equal for two states from which the same can follow.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.now.hash(&mut hasher);
+        for seat in &self.seats {
+            let dir = (seat.life, seat.generation, seat.node_id);
+            (seat.node.is_some(), seat.hash, dir).hash(&mut hasher);
+        }
+        self.flights.hash(&mut hasher);
+        let mut connections = self.connections.clone();
+        connections.sort_by_key(|connection| connection.stream);
+        connections.hash(&mut hasher);
+        self.owners.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Starts the node at `seat`, which joins through `join`.
+    ///
+    /// # Errors
+    /// An invariant does not hold.
+    pub fn start(
+        &mut self,
+        seat: usize,
+        again: Again,
+        join: &[SocketAddr],
+    ) -> Result<(), Violation> {
+        let wall = EPOCH + self.now.since(Instant::ORIGIN);
+        let held = &mut self.seats[seat];
+        held.life += 1;
+        let clock = Generation(wall.as_secs());
+        if again == Again::Fresh || held.life == 1 {
+            held.node_id = NodeId((seat as u64 + 1) << 32 | u64::from(held.life));
+            held.remembered = Rc::default();
+            held.generation = clock;
+        } else {
+            held.generation = clock.max(Generation(held.generation.0 + 1));
+        }
+        let identity = Identity {
+            name: held.name.clone(),
+            cluster: CLUSTER.into(),
+            generation: held.generation,
+            node_id: held.node_id,
+            address: held.address,
+            tags: BTreeMap::new(),
+            services: Vec::new(),
+        };
+        let bootstrap = match join.is_empty() {
+            true => Bootstrap::Alone,
+            false => Bootstrap::Join,
+        };
+        let rng_seed = (seat as u64) << 32 | u64::from(held.life);
+        let config = Config::clone(&self.config);
+        let node = match Node::new(identity, config, bootstrap, rng_seed, self.now) {
+            Ok(node) => node,
+            Err(error) => panic!("{}: {error}", held.name),
+        };
+        held.seen = Seen::of(&node, self.now);
+        held.node = Some(Rc::new(node));
+        if let Some(own) = held.seen.own() {
+            Rc::make_mut(&mut self.owners).note(own);
+        }
+        let held = &self.seats[seat];
+        let down = self.now.since(held.ended_at);
+        let members: Vec<Remembered> = held.remembered.iter().map(|it| older(it, down)).collect();
+        self.feed(seat, Input::WallClock { since_epoch: wall })?;
+        self.feed(seat, Input::Remember { members: &members })?;
+        self.feed(seat, Input::Join { addresses: join })
+    }
+
+    /// Starts a node, again or for the first time, which joins through all others.
+    ///
+    /// # Errors
+    /// An invariant does not hold.
+    pub fn restart(&mut self, seat: usize, again: Again) -> Result<(), Violation> {
+        let others = (0..self.seats.len()).filter(|&other| other != seat);
+        let join: Vec<SocketAddr> = others.map(|other| self.seats[other].address).collect();
+        self.start(seat, again, &join)
+    }
+
+    /// A node ends without a word. Its host resets its connections.
+    ///
+    /// # Errors
+    /// An invariant does not hold.
+    pub fn crash(&mut self, seat: usize) -> Result<(), Violation> {
+        let held = &mut self.seats[seat];
+        let Some(node) = held.node.take() else {
+            return Ok(());
+        };
+        held.remembered = Rc::new(known_to(&node, self.now, Duration::ZERO));
+        held.generation = held.generation.max(node.state().generation);
+        held.ended_at = self.now;
+        held.hash = 0;
+        let broken = |connection: &Connection| {
+            connection.caller.0 == seat || connection.callee == Some(seat)
+        };
+        let broken: Vec<_> = self.connections.iter().copied().filter(broken).collect();
+        broken
+            .into_iter()
+            .try_for_each(|connection| self.end(connection.stream))
+    }
+
+    /// Whether the process at `seat` runs.
+    #[must_use]
+    pub fn runs(&self, seat: usize) -> bool {
+        self.seats[seat].node.is_some()
+    }
+
+    /// Whose address it is.
+    #[must_use]
+    pub fn seat_at(&self, address: SocketAddr) -> Option<usize> {
+        self.seats.iter().position(|seat| seat.address == address)
+    }
+
+    /// The node at `seat` handles something.
+    ///
+    /// # Errors
+    /// An invariant does not hold afterwards.
+    pub fn feed(&mut self, seat: usize, input: Input<'_>) -> Result<(), Violation> {
+        let held = &mut self.seats[seat];
+        let Some(node) = &mut held.node else {
+            return Ok(());
+        };
+        let node = Rc::make_mut(node);
+        let mut outbox = Outbox::new();
+        node.handle(self.now, input, &mut outbox);
+        held.hash = 0;
+        for transmit in outbox.transmits {
+            self.transmit(seat, transmit)?;
+        }
+        self.inspect(seat, input, &outbox.events)
+    }
+
+    fn inspect(
+        &mut self,
+        seat: usize,
+        input: Input<'_>,
+        events: &[Event],
+    ) -> Result<(), Violation> {
+        let Some(node) = self.seats[seat].node.as_deref() else {
+            return Ok(());
+        };
+        let after = Seen::of(node, self.now);
+        if let Some(own) = after.own().filter(|own| self.owners.lacks(own)) {
+            Rc::make_mut(&mut self.owners).note(own);
+        }
+        let checked = invariants::check(self, seat, &after, input, events);
+        self.seats[seat].seen = after;
+        checked
+    }
+
+    /// When the next deadline is reached, or a connection has lasted for too long.
+    #[must_use]
+    pub fn next_at(&self) -> Instant {
+        let nodes = self.seats.iter().filter_map(|seat| seat.node.as_deref());
+        let deadlines = nodes.map(Node::next_deadline);
+        let ends = self.connections.iter().map(|connection| connection.until);
+        let next = deadlines.chain(ends).min().unwrap_or(Instant::FAR_FUTURE);
+        next.max(self.now)
+    }
+
+    /// Time moves on to the next deadline, which is reached. Returns whose it was.
+    ///
+    /// # Errors
+    /// An invariant does not hold afterwards.
+    pub fn wake(&mut self) -> Result<Option<usize>, Violation> {
+        let next = self.next_at();
+        self.now = next;
+        let over = self
+            .connections
+            .iter()
+            .find(|connection| connection.until <= next);
+        if let Some(stream) = over.map(|connection| connection.stream) {
+            self.end(stream)?;
+            return Ok(None);
+        }
+        let due = |seat: &Seat| {
+            seat.node
+                .as_deref()
+                .is_some_and(|it| it.next_deadline() <= next)
+        };
+        let seat = self.seats.iter().position(due);
+        match seat {
+            Some(seat) => self.feed(seat, Input::Deadline)?,
+            None => self.now = next,
+        }
+        Ok(seat)
+    }
+
+    /// Deadlines are reached until something is under way.
+    ///
+    /// # Errors
+    /// An invariant does not hold afterwards.
+    pub fn wake_until_sent(&mut self) -> Result<(), Violation> {
+        let end = self.now + SILENCE_MAX;
+        loop {
+            self.wake()?;
+            if !self.flights.is_empty() || self.next_at() > end {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Computes what [`hash`](Cluster::hash) says of the nodes that have handled something.
+    pub fn refresh_hashes(&mut self) {
+        for seat in &mut self.seats {
+            if let Some(node) = seat.node.as_deref().filter(|_| seat.hash == 0) {
+                seat.hash = node.state_hash();
+            }
+        }
+    }
+
+    /// The nodes that run and take part, by seat.
+    pub fn live(&self) -> impl Iterator<Item = (usize, &Node)> {
+        let running = self.seats.iter().enumerate();
+        let running = running.filter_map(|(seat, held)| Some((seat, held.node.as_deref()?)));
+        running.filter(|(_, node)| {
+            let state = node.state();
+            !state.leaving && !state.forgotten && state.rival.is_none_or(|it| !it.prevails)
+        })
+    }
+
+    /// What each node that runs holds of all, one line for each.
+    #[must_use]
+    pub fn tables(&self) -> Vec<String> {
+        let line = |seat: &Seat| match seat.node.as_deref() {
+            None => format!("{} has stopped", seat.name),
+            Some(node) => {
+                let held = node.records().map(|record| {
+                    let it = record.standing;
+                    let gone = if it.forgotten { " forgotten" } else { "" };
+                    format!(
+                        "{} {} {}/{}{gone}",
+                        record.name, it.status, it.generation, it.incarnation
+                    )
+                });
+                format!("{}: {}", seat.name, held.collect::<Vec<_>>().join(", "))
+            }
+        };
+        self.seats.iter().map(line).collect()
+    }
+
+    /// The status of the member at `seat`, as `node` shows it.
+    #[must_use]
+    pub fn shown(&self, node: &Node, seat: usize) -> Option<Status> {
+        node.status_of(&self.seats[seat].name)
+    }
+}
+
+fn older(member: &Remembered, down: Duration) -> Remembered {
+    Remembered {
+        silence: member.silence + down,
+        ..member.clone()
+    }
+}

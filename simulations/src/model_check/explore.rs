@@ -1,0 +1,372 @@
+//! The search: depth first, each depth anew, so that what fails first fails on a shortest path.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use super::cluster::Cluster;
+use super::invariants::Violation;
+use super::openings::Opening;
+use super::steps::{Budget, Step};
+use crate::engine::world::Tampering;
+
+/// What is searched.
+#[derive(Clone, Copy, Debug)]
+pub struct Search {
+    /// From where.
+    pub opening: Opening,
+    /// How many nodes.
+    pub nodes: usize,
+    /// What may go wrong, or be commanded.
+    pub budget: Budget,
+    /// One state in so many is healed, chosen by its hash; all with 1.
+    pub heal_one_in: u64,
+    /// How the nodes are broken on purpose.
+    pub tampering: Tampering,
+}
+
+/// What a search to one depth has seen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Found {
+    /// Steps from the opening, at most.
+    pub depth: usize,
+    /// Different states.
+    pub states: u64,
+    /// Steps taken.
+    pub transitions: u64,
+    /// Those of them that led to where as much had been allowed before.
+    pub repeated: u64,
+    /// States from which all was let arrive, until the tables were equal and true.
+    pub healed: u64,
+    /// The longest that took, in virtual time.
+    pub slowest: Duration,
+    /// What the search took.
+    pub wall: Duration,
+}
+
+/// The steps from an opening to somewhere, each by its place among those that were possible: what
+/// is needed to go there again.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Path {
+    /// The name of the opening.
+    pub opening: String,
+    /// The steps.
+    pub places: Vec<usize>,
+}
+
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let places: Vec<String> = self.places.iter().map(ToString::to_string).collect();
+        write!(f, "{}:{}", self.opening, places.join("."))
+    }
+}
+
+impl FromStr for Path {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (opening, places) = text.split_once(':').unwrap_or((text, ""));
+        let places = places.split('.').filter(|place| !place.is_empty());
+        let places: Result<Vec<usize>, _> = places.map(str::parse).collect();
+        match (Opening::named(opening), places) {
+            (Some(_), Ok(places)) => Ok(Path {
+                opening: opening.to_owned(),
+                places,
+            }),
+            _ => Err(format!(
+                "{text:?} is no path; take one that a search printed"
+            )),
+        }
+    }
+}
+
+/// What does not hold, and how to get there.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Broken {
+    /// The invariant.
+    pub violation: Violation,
+    /// The way there.
+    pub path: Path,
+    /// The same in words.
+    pub story: Vec<String>,
+}
+
+impl fmt::Display for Broken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.violation)?;
+        writeln!(f, "  after {}", self.path)?;
+        let mut steps = (1..).zip(&self.story);
+        steps.try_for_each(|(number, step)| writeln!(f, "  {number:>3} {step}"))
+    }
+}
+
+/// Searches to `depth`.
+///
+/// # Errors
+/// Something does not hold.
+pub fn search(search: &Search, depth: usize) -> Result<Found, Box<Broken>> {
+    let begun = Instant::now();
+    let mut explorer = Explorer {
+        search,
+        seen: HashMap::new(),
+        places: Vec::new(),
+        found: Found {
+            depth,
+            ..Found::default()
+        },
+    };
+    let outcome = explorer.begin(depth);
+    outcome.map_err(|violation| Box::new(explorer.broken(violation)))?;
+    explorer.found.wall = begun.elapsed();
+    Ok(explorer.found)
+}
+
+/// Goes along `path`, and tells each step and what `show` says of where it led.
+///
+/// # Errors
+/// What does not hold on the way, the path that is left having been gone; or the path leads
+/// nowhere.
+pub fn follow(
+    search: &Search,
+    path: &Path,
+    mut show: impl FnMut(&str, &Cluster),
+) -> Result<(), Violation> {
+    let nowhere = || Violation::new("the-path-exists", path.to_string());
+    let mut cluster = search.opening.play(search.nodes, search.tampering)?;
+    show(search.opening.story, &cluster);
+    let mut budget = search.budget;
+    for &place in &path.places {
+        let step = cluster
+            .steps(budget)
+            .get(place)
+            .copied()
+            .ok_or_else(nowhere)?;
+        budget = budget.after(step).ok_or_else(nowhere)?;
+        let words = cluster.describe(step);
+        let outcome = cluster.take(step);
+        show(&words, &cluster);
+        outcome?;
+    }
+    let healed = cluster.clone().heal()?;
+    show(&format!("(heals after {healed:?})"), &cluster);
+    Ok(())
+}
+
+/// What was left to do where a state was seen.
+type Left = (Budget, usize);
+
+struct Explorer<'a> {
+    search: &'a Search,
+    seen: HashMap<u64, Vec<Left>>,
+    places: Vec<usize>,
+    found: Found,
+}
+
+impl Explorer<'_> {
+    fn begin(&mut self, depth: usize) -> Result<(), Violation> {
+        let Search {
+            opening,
+            nodes,
+            tampering,
+            budget,
+            ..
+        } = *self.search;
+        let cluster = opening.play(nodes, tampering)?;
+        self.visit(cluster, budget, depth)
+    }
+
+    /// Goes on from a state with `left` steps.
+    fn visit(&mut self, cluster: Cluster, budget: Budget, left: usize) -> Result<(), Violation> {
+        let hash = cluster.hash();
+        let known = self.seen.entry(hash).or_default();
+        if known
+            .iter()
+            .any(|&(had, steps)| had.covers(budget) && steps >= left)
+        {
+            self.found.repeated += 1;
+            return Ok(());
+        }
+        let is_new = known.is_empty();
+        known.retain(|&(had, steps)| !(budget.covers(had) && left >= steps));
+        known.push((budget, left));
+        if is_new {
+            self.found.states += 1;
+            if hash.is_multiple_of(self.search.heal_one_in.max(1)) {
+                let healed = cluster.clone().heal()?;
+                self.found.healed += 1;
+                self.found.slowest = self.found.slowest.max(healed);
+            }
+        }
+        if left == 0 {
+            return Ok(());
+        }
+        for (place, step) in cluster.steps(budget).into_iter().enumerate() {
+            self.places.push(place);
+            self.go(&cluster, budget, step, left - 1)?;
+            self.places.pop();
+        }
+        Ok(())
+    }
+
+    fn go(
+        &mut self,
+        cluster: &Cluster,
+        budget: Budget,
+        step: Step,
+        left: usize,
+    ) -> Result<(), Violation> {
+        let Some(budget) = budget.after(step) else {
+            return Ok(());
+        };
+        let mut next = cluster.clone();
+        self.found.transitions += 1;
+        next.take(step)?;
+        next.refresh_hashes();
+        self.visit(next, budget, left)
+    }
+
+    /// The way to where the search stopped.
+    fn broken(&self, violation: Violation) -> Broken {
+        let path = Path {
+            opening: self.search.opening.name.to_owned(),
+            places: self.places.clone(),
+        };
+        let mut story = Vec::new();
+        // It fails again at its end, as it did here.
+        let _again = follow(self.search, &path, |words, _| story.push(words.to_owned()));
+        Broken {
+            violation,
+            path,
+            story,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::flights::{Content, Flight};
+    use super::super::openings::OPENINGS;
+    use super::*;
+
+    fn from(opening: &str, tampering: Tampering) -> Search {
+        Search {
+            opening: Opening::named(opening).expect("listed"),
+            nodes: 3,
+            budget: Budget::ONE_OF_EACH,
+            heal_one_in: 1,
+            tampering,
+        }
+    }
+
+    #[test]
+    fn everything_holds_two_steps_from_every_opening() {
+        for opening in OPENINGS {
+            let found = search(&from(opening.name, Tampering::None), 2);
+            let found = found.unwrap_or_else(|broken| panic!("{broken}"));
+            assert!(
+                found.states > 20 && found.healed == found.states,
+                "{found:?}"
+            );
+            assert!(
+                found.repeated > 0,
+                "{}: orders meet: {found:?}",
+                opening.name
+            );
+        }
+    }
+
+    #[test]
+    fn the_same_search_sees_the_same_and_shallower_ones_see_less() {
+        let settled = from("settled", Tampering::None);
+        let seen = |depth| {
+            let found = search(&settled, depth).expect("holds");
+            (
+                found.states,
+                found.transitions,
+                found.repeated,
+                found.slowest,
+            )
+        };
+        assert_eq!(seen(2), seen(2));
+        assert!(seen(1).0 < seen(2).0);
+    }
+
+    /// A search that cannot fail proves nothing: nodes that break one rule are found out, with a
+    /// path that shows it again.
+    fn is_found_out(opening: &str, tampering: Tampering, invariant: &str) {
+        let searched = from(opening, tampering);
+        let depths = 0..=2;
+        let broken = depths
+            .filter_map(|depth| search(&searched, depth).err())
+            .next();
+        let broken = broken.unwrap_or_else(|| panic!("{tampering:?} was not noticed"));
+        assert_eq!(broken.violation.invariant, invariant, "{broken}");
+        assert_eq!(broken.path.to_string().parse(), Ok(broken.path.clone()));
+        let again = follow(&searched, &broken.path, |_, _| ());
+        assert_eq!(again, Err(broken.violation.clone()));
+        assert_eq!(broken.story.len(), broken.path.places.len() + 1);
+    }
+
+    #[test]
+    fn heartbeats_that_revive_the_dead_are_found_out() {
+        let invariant = "only-the-owner-refutes";
+        is_found_out("buried", Tampering::HeartbeatsReviveTheDead, invariant);
+    }
+
+    #[test]
+    fn refutations_that_raise_nothing_are_found_out() {
+        let invariant = "healing-ends-in-the-truth";
+        is_found_out("accused", Tampering::RefutationsRaiseNothing, invariant);
+    }
+
+    /// A network that says something that nobody said.
+    #[test]
+    fn a_forged_update_is_found_out() {
+        let searched = from("settled", Tampering::None);
+        let mut cluster = searched.opening.play(3, Tampering::None).expect("holds");
+        cluster.flights.send(forged(&cluster));
+        let steps = cluster.steps(Budget::NONE);
+        let outcome = cluster.take(steps[0]);
+        let invariant = outcome.map_err(|violation| violation.invariant);
+        assert_eq!(invariant, Err("only-the-owner-refutes"));
+    }
+
+    /// News from the first to the second, that the third has refuted something.
+    fn forged(cluster: &Cluster) -> Flight {
+        use rumord::member::Incarnation;
+        use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate};
+
+        let [first, second, third] = [0, 1, 2].map(|seat| &cluster.seats[seat]);
+        let node = first.node.as_deref().expect("runs");
+        let held = |name| node.record_of(name).expect("listed").standing;
+        let claim = rumord::member::Standing {
+            incarnation: Incarnation(3),
+            ..held(&third.name)
+        };
+        let update = StatusUpdate::of(third.name.hash(), &claim, Age(0));
+        let sender = Sender {
+            member: first.name.hash(),
+            generation: held(&first.name).generation,
+            version: rumord::member::Version(1),
+        };
+        let gossip = Gossip {
+            updates: vec![wire::Update::Status(update)].into(),
+            ..Gossip::default()
+        };
+        let news = Message::News(News { sender, gossip });
+        let payload = wire::encode(ClusterTag::of("default"), &news);
+        let from = first.address;
+        Flight::new(second.address, Content::Datagram { from, payload })
+    }
+
+    #[test]
+    fn a_path_is_read_as_it_is_printed() {
+        let path: Path = "settled:3.0.12".parse().expect("valid");
+        assert_eq!(path.places, [3, 0, 12]);
+        assert_eq!(path.to_string(), "settled:3.0.12");
+        for text in ["nowhere:1", "settled:x"] {
+            assert!(text.parse::<Path>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Moments from which the search goes on: at each it matters what happens next.
+
+use std::time::Duration;
+
+use rumord::member::Status;
+use rumord::protocol::Input;
+
+use super::cluster::{Again, Cluster};
+use super::flights::Flight;
+use super::invariants::Violation;
+use crate::engine::world::Tampering;
+
+/// Longer than anything takes that an opening waits for.
+const BOUND: Duration = Duration::from_secs(60);
+/// After this time a cluster that came together is quiet.
+const REST: Duration = Duration::from_secs(3);
+
+/// A moment, and how a cluster comes to it.
+#[derive(Clone, Copy, Debug)]
+pub struct Opening {
+    /// Its name.
+    pub name: &'static str,
+    /// What it is.
+    pub story: &'static str,
+    play: fn(&mut Cluster) -> Result<(), Violation>,
+}
+
+/// All of them.
+pub const OPENINGS: [Opening; 9] = [
+    Opening {
+        name: "joining",
+        story: "the first runs, and all others begin to join, through all addresses",
+        play: joining,
+    },
+    Opening {
+        name: "settled",
+        story: "all know all, and nothing is under way",
+        play: settled,
+    },
+    Opening {
+        name: "accused",
+        story: "the last, unheard for a while, is accused by somebody, and lives",
+        play: accused,
+    },
+    Opening {
+        name: "buried",
+        story: "the last, cut off, is dead to all others, and is cut off no more",
+        play: buried,
+    },
+    Opening {
+        name: "crashed",
+        story: "the last has crashed, and all others know",
+        play: crashed,
+    },
+    Opening {
+        name: "restarted",
+        story: "the last has crashed and started again before anybody saw",
+        play: restarted,
+    },
+    Opening {
+        name: "leaving",
+        story: "the last begins to leave",
+        play: leaving,
+    },
+    Opening {
+        name: "removing",
+        story: "the last has crashed, all others know, and the first is told to forget it",
+        play: removing,
+    },
+    Opening {
+        name: "forgotten",
+        story: "the last, cut off, was forgotten by all others, lives, and is cut off no more",
+        play: forgotten,
+    },
+];
+
+impl Opening {
+    /// The opening of this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Opening> {
+        OPENINGS.into_iter().find(|opening| opening.name == name)
+    }
+
+    /// A cluster of `nodes` nodes at this moment.
+    ///
+    /// # Errors
+    /// An invariant does not hold on the way.
+    pub fn play(&self, nodes: usize, tampering: Tampering) -> Result<Cluster, Violation> {
+        let mut cluster = Cluster::new(nodes, tampering);
+        (self.play)(&mut cluster)?;
+        cluster.refresh_hashes();
+        Ok(cluster)
+    }
+}
+
+fn joining(cluster: &mut Cluster) -> Result<(), Violation> {
+    cluster.start(0, Again::Fresh, &[])?;
+    cluster.now = cluster.now + Duration::from_millis(1);
+    (1..cluster.seats.len()).try_for_each(|seat| cluster.restart(seat, Again::Fresh))
+}
+
+fn settled(cluster: &mut Cluster) -> Result<(), Violation> {
+    joining(cluster)?;
+    wait(cluster, nothing, |cluster| cluster.trouble().is_none())?;
+    let rested = cluster.now + REST;
+    wait(cluster, nothing, |cluster| {
+        cluster.now >= rested && cluster.flights.is_empty()
+    })
+}
+
+fn accused(cluster: &mut Cluster) -> Result<(), Violation> {
+    settled(cluster)?;
+    wait(cluster, the_last, |cluster| {
+        others_show(cluster, Status::Suspect) > 0
+    })
+}
+
+fn buried(cluster: &mut Cluster) -> Result<(), Violation> {
+    settled(cluster)?;
+    wait(cluster, the_last, is_buried)
+}
+
+fn crashed(cluster: &mut Cluster) -> Result<(), Violation> {
+    settled(cluster)?;
+    cluster.crash(last(cluster))?;
+    wait(cluster, nothing, is_buried)
+}
+
+fn restarted(cluster: &mut Cluster) -> Result<(), Violation> {
+    settled(cluster)?;
+    cluster.crash(last(cluster))?;
+    cluster.restart(last(cluster), Again::Kept)
+}
+
+fn leaving(cluster: &mut Cluster) -> Result<(), Violation> {
+    settled(cluster)?;
+    let timeout = Duration::from_secs(5);
+    cluster.feed(last(cluster), Input::Leave { timeout })
+}
+
+fn removing(cluster: &mut Cluster) -> Result<(), Violation> {
+    crashed(cluster)?;
+    forget_the_last(cluster)
+}
+
+fn forgotten(cluster: &mut Cluster) -> Result<(), Violation> {
+    buried(cluster)?;
+    forget_the_last(cluster)?;
+    wait(cluster, the_last, |cluster| {
+        let others = cluster.seats[..last(cluster)].iter();
+        let mut others = others.filter_map(|seat| seat.node.as_deref());
+        others.all(|node| cluster.shown(node, last(cluster)).is_none())
+    })
+}
+
+fn forget_the_last(cluster: &mut Cluster) -> Result<(), Violation> {
+    let name = cluster.seats[last(cluster)].name.clone();
+    cluster.feed(0, Input::Forget { name: &name })
+}
+
+fn last(cluster: &Cluster) -> usize {
+    cluster.seats.len() - 1
+}
+
+fn wait(
+    cluster: &mut Cluster,
+    cut: impl Fn(&Cluster, &Flight) -> bool,
+    holds: impl Fn(&Cluster) -> bool,
+) -> Result<(), Violation> {
+    if cluster.pass_until(BOUND, cut, holds)? {
+        return Ok(());
+    }
+    let detail = format!("it does not come about within {BOUND:?}");
+    Err(Violation::new("the-opening-can-be-played", detail))
+}
+
+fn nothing(_: &Cluster, _: &Flight) -> bool {
+    false
+}
+
+/// To and from the last nothing passes.
+fn the_last(cluster: &Cluster, flight: &Flight) -> bool {
+    let address = cluster.seats[last(cluster)].address;
+    flight.from() == address || flight.to == address
+}
+
+/// How many of the others show the last as `status`.
+fn others_show(cluster: &Cluster, status: Status) -> usize {
+    let last = last(cluster);
+    let others = cluster.seats[..last].iter();
+    let shown = others.filter_map(|seat| cluster.shown(seat.node.as_deref()?, last));
+    shown.filter(|shown| *shown == status).count()
+}
+
+fn is_buried(cluster: &Cluster) -> bool {
+    others_show(cluster, Status::Dead) == last(cluster) && cluster.flights.is_empty()
+}

@@ -1,0 +1,253 @@
+//! What can happen next in a state, and how often each kind of it may.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use rumord::protocol::{Input, MetadataChange};
+
+use super::cluster::{Again, Cluster};
+use super::flights::Flight;
+use super::invariants::Violation;
+use crate::engine::world::datagrams::kind_of;
+
+/// How long who leaves waits for acknowledgements.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One thing that happens.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Step {
+    /// What is under way at this place arrives.
+    Deliver(usize),
+    /// It is lost.
+    Lose(usize),
+    /// It arrives, and a copy stays under way.
+    Duplicate(usize),
+    /// The next deadline is reached.
+    Wake,
+    /// The node at this seat ends without a word.
+    Crash(usize),
+    /// It starts again.
+    Restart(usize, Again),
+    /// It is told to leave.
+    Leave(usize),
+    /// The first is told to forget the second.
+    Forget(usize, usize),
+    /// It is told to change a tag.
+    Tag(usize),
+}
+
+/// How often what goes wrong, or is commanded, may still happen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Budget {
+    counts: [u8; WORDS.len()],
+}
+
+const WORDS: [&str; 5] = ["lose", "duplicate", "crash", "restart", "command"];
+/// The most of one kind.
+const MOST: u8 = 15;
+
+impl Budget {
+    /// One of each.
+    pub const ONE_OF_EACH: Budget = Budget {
+        counts: [1; WORDS.len()],
+    };
+    /// Messages arrive, in any order, and nothing else happens.
+    pub const NONE: Budget = Budget {
+        counts: [0; WORDS.len()],
+    };
+
+    fn kind(step: Step) -> Option<usize> {
+        match step {
+            Step::Deliver(_) | Step::Wake => None,
+            Step::Lose(_) => Some(0),
+            Step::Duplicate(_) => Some(1),
+            Step::Crash(_) => Some(2),
+            Step::Restart(..) => Some(3),
+            Step::Leave(_) | Step::Forget(..) | Step::Tag(_) => Some(4),
+        }
+    }
+
+    /// What is left after `step`; `None` if that is not to happen any more.
+    #[must_use]
+    pub fn after(mut self, step: Step) -> Option<Budget> {
+        if let Some(kind) = Self::kind(step) {
+            self.counts[kind] = self.counts[kind].checked_sub(1)?;
+        }
+        Some(self)
+    }
+
+    /// Whether whatever `other` allows is allowed here.
+    #[must_use]
+    pub fn covers(self, other: Budget) -> bool {
+        let mut pairs = self.counts.iter().zip(other.counts);
+        pairs.all(|(&own, other)| own >= other)
+    }
+}
+
+impl FromStr for Budget {
+    type Err = String;
+
+    /// `lose=1,crash=2`: what is not named is 0.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut budget = Budget::NONE;
+        for part in text
+            .split(',')
+            .filter(|part| !part.is_empty() && *part != "none")
+        {
+            let (word, count) = part.split_once('=').unwrap_or((part, "1"));
+            let place = WORDS.iter().position(|known| *known == word);
+            let count = count.parse().ok().filter(|count| *count <= MOST);
+            let (Some(place), Some(count)) = (place, count) else {
+                let known = WORDS.join(", ");
+                return Err(format!(
+                    "{part:?} is no fault; give some of {known}, each as WORD=COUNT up to {MOST}"
+                ));
+            };
+            budget.counts[place] = count;
+        }
+        Ok(budget)
+    }
+}
+
+impl fmt::Display for Budget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = WORDS.iter().zip(self.counts);
+        let words: Vec<String> = named
+            .map(|(word, count)| format!("{word}={count}"))
+            .collect();
+        f.write_str(&words.join(","))
+    }
+}
+
+impl Cluster {
+    /// All that can happen next, within the budget, in an order that depends on the state only.
+    #[must_use]
+    pub fn steps(&self, budget: Budget) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for (place, flight) in self.flights.different() {
+            let arrives = self.seat_at(flight.to).is_some_and(|seat| self.runs(seat));
+            if arrives || flight.stream().is_some() {
+                steps.push(Step::Deliver(place));
+                steps.push(Step::Lose(place));
+            }
+            if arrives && flight.stream().is_none() {
+                steps.push(Step::Duplicate(place));
+            }
+        }
+        steps.push(Step::Wake);
+        for seat in 0..self.seats.len() {
+            if self.runs(seat) {
+                steps.extend([Step::Crash(seat), Step::Leave(seat), Step::Tag(seat)]);
+                let others = (0..self.seats.len()).filter(|&other| other != seat);
+                steps.extend(others.map(|other| Step::Forget(seat, other)));
+            } else {
+                steps.push(Step::Restart(seat, Again::Kept));
+                steps.push(Step::Restart(seat, Again::Fresh));
+            }
+        }
+        steps.retain(|&step| budget.after(step).is_some());
+        steps
+    }
+
+    /// Does `step`.
+    ///
+    /// # Errors
+    /// An invariant does not hold afterwards.
+    pub fn take(&mut self, step: Step) -> Result<(), Violation> {
+        match step {
+            Step::Deliver(place) => {
+                let flight = self.flights.take(place);
+                self.deliver(&flight)
+            }
+            Step::Lose(place) => {
+                let flight = self.flights.take(place);
+                self.lose(&flight)
+            }
+            Step::Duplicate(place) => match self.flights.get(place).cloned() {
+                Some(flight) => self.deliver(&flight),
+                None => Ok(()),
+            },
+            Step::Wake => self.wake_until_sent(),
+            Step::Crash(seat) => self.crash(seat),
+            Step::Restart(seat, again) => self.restart(seat, again),
+            Step::Leave(seat) => self.feed(
+                seat,
+                Input::Leave {
+                    timeout: LEAVE_TIMEOUT,
+                },
+            ),
+            Step::Forget(seat, other) => {
+                let name = self.seats[other].name.clone();
+                self.feed(seat, Input::Forget { name: &name })
+            }
+            Step::Tag(seat) => {
+                let value = self.now.as_nanos().to_string();
+                let change = MetadataChange::Tags(BTreeMap::from([("at".to_owned(), value)]));
+                self.feed(seat, Input::Describe { change: &change })
+            }
+        }
+    }
+
+    /// `step` in words, before it is done.
+    #[must_use]
+    pub fn describe(&self, step: Step) -> String {
+        let name = |seat: usize| self.seats[seat].name.as_str();
+        let flight = |place: usize| match self.flights.get(place) {
+            Some(flight) => self.describe_flight(flight),
+            None => "nothing".into(),
+        };
+        match step {
+            Step::Deliver(place) => format!("deliver {}", flight(place)),
+            Step::Lose(place) => format!("lose {}", flight(place)),
+            Step::Duplicate(place) => format!("deliver and keep {}", flight(place)),
+            Step::Wake => format!("reach the deadline at {:?}", self.next_at()),
+            Step::Crash(seat) => format!("crash {}", name(seat)),
+            Step::Restart(seat, Again::Kept) => format!("restart {}", name(seat)),
+            Step::Restart(seat, Again::Fresh) => {
+                format!("restart {} without its data", name(seat))
+            }
+            Step::Leave(seat) => format!("have {} leave", name(seat)),
+            Step::Forget(seat, other) => format!("have {} forget {}", name(seat), name(other)),
+            Step::Tag(seat) => format!("change a tag of {}", name(seat)),
+        }
+    }
+
+    fn describe_flight(&self, flight: &Flight) -> String {
+        let name = |seat: Option<usize>| match seat {
+            Some(seat) => self.seats[seat].name.as_str(),
+            None => "nobody",
+        };
+        let kinds: Vec<&str> = flight.bytes().map(kind_of).collect();
+        let kinds = match kinds.is_empty() {
+            true => "no answer".into(),
+            false => kinds.join("+"),
+        };
+        let (from, to) = (self.seat_at(flight.from()), self.seat_at(flight.to));
+        let by = if flight.stream().is_some() {
+            " by stream"
+        } else {
+            ""
+        };
+        format!("{kinds} {}>{}{by}", name(from), name(to))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn budgets_are_read_and_shown_and_run_out() {
+        let budget: Budget = "lose=2,crash".parse().expect("valid");
+        let shown = "lose=2,duplicate=0,crash=1,restart=0,command=0";
+        assert_eq!(budget.to_string(), shown);
+        assert_eq!(shown.parse(), Ok(budget));
+        assert_eq!("none".parse(), Ok(Budget::NONE));
+        assert!("loss=1".parse::<Budget>().is_err() && "lose=16".parse::<Budget>().is_err());
+        let left = budget.after(Step::Crash(0)).expect("one is left");
+        assert!(left.after(Step::Crash(1)).is_none() && left.after(Step::Wake) == Some(left));
+        assert!(budget.covers(left) && !left.covers(budget));
+    }
+}

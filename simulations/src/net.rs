@@ -1,0 +1,5 @@
+//! The simulated network: link models, fault rules and packet accounting.
+
+pub mod link;
+pub mod network;
+pub mod rules;

@@ -1,0 +1,4 @@
+//! Statistics and charts for experiment results.
+
+pub mod fit;
+pub mod svg;

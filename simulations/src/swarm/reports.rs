@@ -1,0 +1,64 @@
+//! What programs around the nodes report of other members while faults happen, true or not.
+
+use std::fmt;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::fault::{Slot, name};
+use crate::rng::{Consumer, fork};
+
+/// Most reports of a run.
+const REPORTS_MAX: usize = 300;
+
+/// A program tells its node of another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Reporting {
+    /// When, since the run began.
+    pub at: Duration,
+    /// Through whom.
+    pub slot: Slot,
+    /// About whom.
+    pub about: Slot,
+    /// Whether it was answered.
+    pub answered: bool,
+}
+
+impl Reporting {
+    /// The words for all, for counting.
+    pub const WORDS: [&'static str; 2] = ["failed", "answered"];
+
+    /// The word for it.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        Self::WORDS[usize::from(self.answered)]
+    }
+}
+
+impl fmt::Display for Reporting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (own, about) = (name(self.slot), name(self.about));
+        let not = if self.answered { "" } else { "not " };
+        write!(f, "{own} is told that {about} did {not}answer")
+    }
+}
+
+/// Reports of `nodes` up to `ends`, in the order of time; none in half of the runs.
+#[must_use]
+pub fn draw_reportings(seed: u64, nodes: usize, ends: Duration) -> Vec<Reporting> {
+    let mut rng = fork(seed, Consumer::Reportings);
+    let count = match rng.random_bool(0.5) {
+        true => rng.random_range(1..=REPORTS_MAX),
+        false => 0,
+    };
+    let mut reportings: Vec<_> = (0..count)
+        .map(|_| Reporting {
+            at: ends.mul_f64(rng.random_range(0.0..1.0)),
+            slot: rng.random_range(0..nodes),
+            about: rng.random_range(0..nodes),
+            answered: rng.random_bool(0.3),
+        })
+        .collect();
+    reportings.sort_by_key(|reporting| reporting.at);
+    reportings
+}

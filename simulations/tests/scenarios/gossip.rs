@@ -1,0 +1,8 @@
+//! Dissemination, anti-entropy and their cost.
+
+mod anti_entropy;
+mod convergence;
+mod latency;
+mod limits;
+mod load;
+mod push_rounds;

@@ -1,0 +1,249 @@
+//! What the push rounds, their window and their budget are for: each test is a way to lose one of
+//! their properties, as simulation has shown it.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::index::sample;
+use rumord::protocol::Config;
+use rumord_sim::engine::world::{Checking, Keeping};
+use rumord_sim::experiments::converge::{Spreader, Trial, converge};
+use rumord_sim::{Carried, Latency, Link, Options, ProcessId, World};
+
+use crate::support::seconds;
+
+/// Nobody looks at the invariants: these worlds are large, and the swarm looks at them.
+fn world(seed: u64, count: usize, config: Config, link: Link) -> (World, Vec<ProcessId>) {
+    let mut world = World::new(Options {
+        config,
+        link,
+        keeping: Keeping::Nothing,
+        checking: Checking::Nothing,
+        ..Options::seeded(seed)
+    });
+    let nodes = world.start_full(count);
+    world.run_for(seconds(3.0));
+    (world, nodes)
+}
+
+/// How long until all who are up know that `nodes[subject]` has refuted an accusation.
+fn change(world: &mut World, nodes: &[ProcessId], subject: usize, bound: Duration) -> Duration {
+    let accuser = nodes[(subject + 1) % nodes.len()];
+    let watch = world.accuse(accuser, nodes[subject]).expect("it is listed");
+    let known = world.run_until(bound, |world| world.known_after(watch).is_some());
+    known.unwrap_or_else(|| panic!("a change of {subject} is not known after {bound:?}"))
+}
+
+fn worst(lengths: &[Duration]) -> Duration {
+    lengths.iter().copied().max().expect("not empty")
+}
+
+fn median(lengths: &mut [Duration]) -> Duration {
+    lengths.sort();
+    lengths[lengths.len() / 2]
+}
+
+const MS: Duration = Duration::from_millis(1);
+
+/// A first round too thin for the size leaves somebody out at most changes, until the second one
+/// 120 ms later: it is the median that suffers, not the tail.
+#[test]
+fn in_a_large_lossy_cluster_the_first_round_reaches_all_at_most_changes() {
+    let trial = Trial {
+        nodes: 2500,
+        loss: 0.1,
+        changes: 9,
+        together: 1,
+        spreader: Spreader::Product,
+        seed: 11,
+    };
+    let mut times = converge(&trial).milliseconds;
+    times.sort_by(f64::total_cmp);
+    println!("N = 2500, loss 10 %: {times:.1?} ms");
+    assert_eq!(times.len(), 9);
+    assert!(times[4] < 50.0, "{times:?}");
+}
+
+/// Random peers alone leave somebody out by chance: 125 of 2,000 changes took more than a second
+/// with eight copies at this size.
+#[test]
+fn nobody_is_left_out_by_chance() {
+    let trial = Trial {
+        nodes: 1000,
+        loss: 0.1,
+        changes: 60,
+        together: 20,
+        spreader: Spreader::Product,
+        seed: 12,
+    };
+    let times = converge(&trial);
+    assert_eq!((times.milliseconds.len(), times.lost), (60, 0));
+    let worst = times.milliseconds.iter().copied().fold(0.0, f64::max);
+    println!("N = 1000, loss 10 %: worst of 60 {worst:.1} ms");
+    assert!(worst < 1000.0, "{worst} ms");
+}
+
+/// Peers on the ring alone need as many hops as there are members between them.
+#[test]
+fn a_change_takes_no_more_hops_than_a_binary_tree() {
+    let hop = 20 * MS;
+    let link = Link {
+        latency: Latency {
+            median: hop,
+            sigma: 0.0,
+        },
+        ..Link::LAN
+    };
+    let config = Config {
+        ack_timeout: 60 * MS,
+        relay_timeout: 120 * MS,
+        ..Config::lan()
+    };
+    let (mut world, nodes) = world(13, 1000, config.clone(), link);
+    // The push waits for its delay at each hop, and half a window at most.
+    let most = (hop + config.push_delay + config.push_window) * 1000_usize.ilog2();
+    for subject in [1, 400, 800] {
+        let length = change(&mut world, &nodes, subject, seconds(5.0));
+        println!("hops of 20 ms, N = 1000: {length:?}");
+        assert!(length <= most, "{length:?} for more than {most:?}");
+        world.run_for(seconds(1.0));
+    }
+}
+
+/// Copies that come back say that this node has the news, not that others have: who stops early
+/// leaves those behind bad links out.
+#[test]
+fn a_tenth_of_all_links_cut_delays_no_change_by_a_second() {
+    let (mut world, nodes) = world(14, 60, Config::lan(), Link::LAN);
+    let mut rng = rumord_sim::rng::fork(14, rumord_sim::rng::Consumer::Scenario);
+    for &from in &nodes {
+        for &to in &nodes {
+            if from != to && rng.random_bool(0.1) {
+                world.cut(from, to, Carried::Datagrams);
+            }
+        }
+    }
+    let mut lengths = Vec::new();
+    for subject in 0..40 {
+        lengths.push(change(&mut world, &nodes, subject, seconds(1.0)));
+        world.run_for(seconds(0.6));
+    }
+    println!(
+        "a tenth of the links cut: worst of 40 {:?}",
+        worst(&lengths)
+    );
+}
+
+/// A flood of 3 ms meets a stalled host with all its copies; later rounds find it awake.
+#[test]
+fn a_member_that_was_deaf_for_a_tenth_of_a_second_knows_with_the_next_round() {
+    let config = Config::lan();
+    let (mut world, nodes) = world(15, 200, config.clone(), Link::LAN);
+    let mut later = 0;
+    for subject in 0..30 {
+        let deaf = nodes[subject + 100];
+        let rule = world.deafen(deaf, Carried::Everything);
+        let watch = world.accuse(nodes[subject + 1], nodes[subject]);
+        let watch = watch.expect("it is listed");
+        world.run_for(100 * MS);
+        assert_eq!(world.known_after(watch), None, "it was deaf");
+        world.lift(rule);
+        // Its round, a window, and the way.
+        let known = world.run_until(config.push_gap + 20 * MS, |world| {
+            world.known_after(watch).is_some()
+        });
+        later += usize::from(known.is_none());
+        world
+            .run_until(seconds(1.0), |world| world.known_after(watch).is_some())
+            .expect("a ping at the latest");
+        world.run_for(seconds(0.7));
+    }
+    assert_eq!(later, 0, "of 30 changes");
+}
+
+/// In every tenth of a second another 3 % of the hosts receive nothing.
+#[test]
+fn stalls_all_over_the_cluster_do_not_keep_a_change_for_a_second() {
+    let (mut world, nodes) = world(16, 300, Config::lan(), Link::LAN);
+    let mut rng = rumord_sim::rng::fork(16, rumord_sim::rng::Consumer::Scenario);
+    let mut lengths = Vec::new();
+    for subject in 0..50 {
+        let watch = world.accuse(nodes[subject + 1], nodes[subject]);
+        let watch = watch.expect("it is listed");
+        for _ in 0..20 {
+            let deaf = sample(&mut rng, nodes.len(), 9);
+            let rules: Vec<_> = deaf
+                .iter()
+                .map(|place| world.deafen(nodes[place], Carried::Everything))
+                .collect();
+            world.run_for(100 * MS);
+            for rule in rules {
+                world.lift(rule);
+            }
+        }
+        lengths.extend(world.known_after(watch));
+    }
+    assert_eq!(lengths.len(), 50, "all are known after two seconds");
+    lengths.sort();
+    println!(
+        "3 % deaf at any time: p98 {:?}, worst {:?}",
+        lengths[48], lengths[49]
+    );
+    assert!(lengths[48] < seconds(1.0), "{lengths:?}");
+}
+
+/// An update that ran out of copies waits for nothing but the next differing fingerprint: where
+/// updates are told for so many times and no longer, it waits for the periodic exchange, 38 s at
+/// this size and loss.
+#[test]
+fn under_heavy_loss_what_was_missed_is_found_by_fingerprint() {
+    let trial = Trial {
+        nodes: 100,
+        loss: 0.3,
+        changes: 200,
+        together: 1,
+        spreader: Spreader::Product,
+        seed: 17,
+    };
+    let times = converge(&trial);
+    assert_eq!((times.milliseconds.len(), times.lost), (200, 0));
+    let worst = times.milliseconds.iter().copied().fold(0.0, f64::max);
+    println!("N = 100, loss 30 %: worst of 200 {worst:.1} ms");
+    assert!(worst < 4000.0, "{worst} ms");
+}
+
+/// Copies sent to dead members that nobody has missed yet are lost, and must not be all there are.
+#[test]
+fn a_quarter_dead_and_not_yet_found_does_not_keep_a_change_from_the_rest() {
+    let (mut world, nodes) = world(18, 200, Config::lan(), Link::LAN);
+    for &victim in nodes.iter().skip(3).step_by(4) {
+        world.crash(victim);
+    }
+    let mut lengths = Vec::new();
+    for subject in [0, 20, 40, 60, 80] {
+        lengths.push(change(&mut world, &nodes, subject, seconds(1.0)));
+    }
+    println!("a quarter dead: {lengths:?}");
+    assert!(median(&mut lengths) < 200 * MS, "{lengths:?}");
+}
+
+/// What does not fit one datagram waits for the next window: over long links a wide one makes a
+/// batch take longer at each hop than the way itself.
+#[test]
+fn a_batch_over_long_links_is_through_within_seconds() {
+    let (mut world, nodes) = world(19, 300, Config::wan(), Link::WAN);
+    let watches: Vec<_> = (0..200)
+        .filter_map(|subject| world.accuse(nodes[subject + 1], nodes[subject]))
+        .collect();
+    assert_eq!(watches.len(), 200);
+    let known = world.run_until(seconds(10.0), |world| {
+        watches
+            .iter()
+            .all(|&watch| world.known_after(watch).is_some())
+    });
+    println!("200 changes at once over 40 ms links: {known:?}");
+    assert!(
+        known.is_some_and(|length| length < seconds(4.0)),
+        "{known:?}"
+    );
+}

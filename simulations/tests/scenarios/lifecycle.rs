@@ -1,0 +1,11 @@
+//! Joins, leaves, restarts and member identity.
+
+mod addresses;
+mod conflicts;
+mod forget;
+mod identity;
+mod join;
+mod leave;
+mod peer_cache;
+mod rejoin;
+mod restart;

@@ -1,0 +1,9 @@
+//! Suspicion, failure verdicts and recovery.
+
+mod crashes;
+mod eviction;
+mod evidence;
+mod partition_recovery;
+mod partitions;
+mod pauses;
+mod tombstones;

@@ -1,0 +1,284 @@
+//! Members that lose too much or pause too long: who goes, who stays, and how they come back.
+
+use std::time::Duration;
+
+use rumord::member::Status;
+use rumord::protocol::{Config, EventKind, MetadataChange};
+use rumord_sim::engine::world::{MemberNews, Restart};
+use rumord_sim::net::rules::{Carried, Effect, Hosts, Rule};
+use rumord_sim::report::fit::Sample;
+use rumord_sim::{Options, ProcessId, World};
+
+use crate::support::{deaths, other_deaths, quiet_cluster, seconds, settled};
+
+/// The rules by which `subject` was declared dead, by whoever decided.
+fn rules(world: &World, subject: ProcessId) -> Vec<String> {
+    let news = world.news_of(
+        subject,
+        EventKind::MemberDead,
+        rumord::time::Instant::ORIGIN,
+    );
+    let rule = |news: MemberNews<'_>| {
+        let evidence = news.event.evidence.as_ref().expect("a verdict");
+        (evidence.rule != "told").then(|| evidence.rule.to_string())
+    };
+    news.filter_map(rule).collect()
+}
+
+/// hashicorp/consul#1212: a node with a lossy network flaps, and takes others with it. Here it is
+/// evicted once, agrees itself, stays out while it is lossy, and comes back once it is well.
+#[test]
+fn a_lossy_member_is_evicted_once_and_returns_when_it_is_well() {
+    for seed in 1..=3 {
+        let (mut world, nodes) = settled(seed, 40);
+        let (victim, since) = (nodes[7], world.now());
+        let rules_laid = world.lose(victim, 0.8);
+        let evicted = world.run_until(seconds(20.0), |world| world.everyone_buries(victim));
+        assert!(
+            evicted.is_some(),
+            "seed {seed}: {:?}",
+            rules(&world, victim)
+        );
+        world.run_for(seconds(200.0));
+        assert!(world.everyone_buries(victim), "seed {seed}");
+        let ups = world.news_of(victim, EventKind::MemberUp, since).count();
+        let back = world.process(victim).node.state().quarantine_ends;
+        if rules(&world, victim).contains(&"degraded".to_owned()) {
+            assert_eq!(ups, 0, "seed {seed}: it stays out while it is lossy");
+            assert!(back.is_some(), "seed {seed}: it knows");
+            assert_eq!(world.status(victim, victim), Some(Status::Dead));
+        }
+        for rule in rules_laid {
+            world.lift(rule);
+        }
+        let well = world.run_until(seconds(90.0), World::all_alive);
+        assert!(well.is_some(), "seed {seed}: it comes back");
+        assert_eq!(world.process(victim).node.state().quarantine_ends, None);
+        assert_eq!(other_deaths(&world, since, &[victim]), Vec::<String>::new());
+    }
+}
+
+/// It answers one question of five. Each time that closes a case, and the relays that got no answer
+/// say so only afterwards: that counts, too.
+#[test]
+fn who_loses_most_of_what_it_sends_is_soon_found_out() {
+    let evicted_after = |seed| {
+        let (mut world, nodes) = quiet_cluster(seed, 40);
+        let victim = nodes[7];
+        world.lay(Rule {
+            from: Hosts::one(world.address(victim)),
+            to: Hosts::All,
+            carried: Carried::Everything,
+            effect: Effect::Lose(0.8),
+        });
+        let evicted = world.run_until(seconds(60.0), |world| world.everyone_buries(victim));
+        evicted.expect("it is evicted").as_secs_f64()
+    };
+    let times = Sample::new((1..=200).map(evicted_after).collect());
+    let (mean, longest) = (times.mean(), times.quantile(1.0));
+    assert!(
+        mean < 4.7 && longest < 12.0,
+        "{mean:.1} s, {longest:.1} s at most"
+    );
+}
+
+/// All crash at once but one and a member that was evicted. Nobody is left to be asked, and yet the
+/// one is not cut off: it hears the evicted member. It declares the others dead, for good, and the
+/// evicted one, which learns that, returns.
+#[test]
+fn one_that_is_left_with_an_evicted_member_judges_alone() {
+    for seed in 1..=12 {
+        let (mut world, nodes) = settled(seed, 18);
+        let (victim, survivor, since) = (nodes[7], nodes[3], world.now());
+        let rules_laid = world.lose(victim, 0.8);
+        let evicted = |world: &World| world.process(victim).node.state().quarantine_ends.is_some();
+        assert!(world.run_until(seconds(20.0), evicted).is_some());
+        rules_laid.into_iter().for_each(|rule| world.lift(rule));
+        let (mut gone, left) = (nodes.clone(), [victim, survivor]);
+        gone.retain(|id| !left.contains(id));
+        gone.iter().for_each(|&id| world.crash(id));
+        // The evicted one knows it once the survivor, which looks for the dead at random, finds it.
+        let found = world.run_until(seconds(180.0), |world| {
+            gone.iter().all(|&id| world.everyone_buries(id))
+        });
+        assert!(found.is_some(), "seed {seed}");
+        assert!(world.run_until(seconds(150.0), World::all_alive).is_some());
+        let flaps = world.news_of(survivor, EventKind::Isolated, since).count();
+        // Lost and regained before the others are found, and once more before the last of them.
+        assert!(flaps <= 4, "seed {seed}: {flaps}");
+    }
+}
+
+/// Whoever starts anew has a new generation, and no strikes: a repaired machine is not kept out.
+#[test]
+fn a_restart_ends_the_quarantine() {
+    let (mut world, nodes) = settled(4, 30);
+    let victim = nodes[3];
+    let rules_laid = world.lose(victim, 0.8);
+    let evicted = |world: &World| {
+        let state = world.process(victim).node.state();
+        state.quarantine_ends.is_some() && world.everyone_buries(victim)
+    };
+    assert!(world.run_until(seconds(60.0), evicted).is_some());
+    for rule in rules_laid {
+        world.lift(rule);
+    }
+    world.crash(victim);
+    world.restart(victim, Restart::default());
+    let back = world.run_until(seconds(10.0), World::all_alive);
+    assert!(back.is_some());
+}
+
+/// Loss that everybody has is no reason to evict anybody, and neither is a network that loses half
+/// of the questions of one member.
+#[test]
+fn what_is_lost_everywhere_or_by_half_evicts_nobody() {
+    let (mut world, nodes) = settled(5, 40);
+    let since = world.now();
+    let rules_laid = world.lose(nodes[9], 0.25);
+    world.run_for(seconds(300.0));
+    assert_eq!(deaths(&world, since), Vec::<String>::new());
+    for rule in rules_laid {
+        world.lift(rule);
+    }
+    for &node in &nodes {
+        world.lose(node, 0.1);
+    }
+    world.run_for(seconds(200.0));
+    assert_eq!(deaths(&world, since), Vec::<String>::new());
+    assert_eq!(world.total(|stats| stats.evictions), 0);
+}
+
+/// How long after a pause of `length` began `member` was first declared dead; `None` if it was not.
+fn pause(world: &mut World, member: ProcessId, length: Duration) -> Option<Duration> {
+    let since = world.now();
+    world.pause(member, length);
+    world.run_for(length + seconds(5.0));
+    let first = world
+        .news_of(member, EventKind::MemberDead, since)
+        .map(|news| news.at)
+        .min();
+    first.map(|at| at.since(since))
+}
+
+/// Pauses longer than the tolerance are deaths, and the next one of the same member may be twice
+/// as long; a crash of another member is found as ever, and a new life is nobody's pupil.
+#[test]
+fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
+    let (mut world, nodes) = settled(6, 20);
+    let (sleeper, other) = (nodes[2], nodes[11]);
+    assert!(pause(&mut world, sleeper, seconds(7.0)).is_some());
+    assert_eq!(pause(&mut world, sleeper, seconds(9.0)), None);
+    let second = pause(&mut world, sleeper, seconds(12.5)).expect("too long even so");
+    assert!(second > seconds(10.0), "{second:?}");
+    let crashed = world.now();
+    world.crash(other);
+    world.run_for(seconds(6.3));
+    assert!(world.everyone_buries(other));
+    assert!(world.news_of(other, EventKind::MemberDead, crashed).count() > 0);
+    world.crash(sleeper);
+    let sleeper = world.restart(sleeper, Restart::default());
+    world.run_for(seconds(20.0));
+    let died = pause(&mut world, sleeper, seconds(7.0)).expect("a new life has the usual one");
+    assert!(died < seconds(6.5), "{died:?}");
+}
+
+/// Both halves of a partition come back in a crowd: nobody has stood still, nothing is learnt.
+#[test]
+fn a_healed_partition_lengthens_no_tolerance() {
+    let (mut world, nodes) = settled(7, 20);
+    let rules_laid = world.partition(&nodes[..10]);
+    world.run_for(seconds(20.0));
+    for rule in rules_laid {
+        world.lift(rule);
+    }
+    assert!(world.run_until(seconds(30.0), World::all_alive).is_some());
+    world.run_for(seconds(20.0));
+    world.crash(nodes[3]);
+    world.run_for(seconds(6.4));
+    assert!(world.everyone_buries(nodes[3]));
+}
+
+/// Somebody hears of a suspicion that nobody refutes, and meets a short pause of the member seconds
+/// later: it judges by its own watch, which has only begun.
+#[test]
+fn nobody_inherits_the_beginning_of_a_silence() {
+    for seed in 1..=10 {
+        let (mut world, nodes) = settled(seed, 20);
+        let since = world.now();
+        let (accuser, accused) = (nodes[0], nodes[1]);
+        for round in 0..5 {
+            let rule = world.deafen(accused, Carried::Everything);
+            for &listener in &nodes[2..] {
+                world.tell_suspicion(accuser, listener, accused);
+            }
+            world.run_for(seconds(0.05));
+            world.lift(rule);
+            world.run_for(seconds(3.5));
+            world.pause(accused, seconds(2.0 + 0.5 * f64::from(round)));
+            world.run_for(seconds(10.0));
+        }
+        assert_eq!(deaths(&world, since), Vec::<String>::new(), "seed {seed}");
+    }
+}
+
+/// Whoever raised a suspicion is gone before the suspect heard of it, and the one member that was
+/// told does not watch it: without a question of its own it would hold the suspicion for minutes.
+#[test]
+fn a_suspicion_that_nobody_pursues_ends() {
+    let (mut world, nodes) = settled(7, 100);
+    let config = Config::lan();
+    let patience = config.pause_tolerance + 2 * config.probe_period;
+    for listener in 20..30 {
+        let (suspect, listener) = (nodes[listener + 30], nodes[listener]);
+        let rule = world.mute(listener, Carried::Everything);
+        world.tell_suspicion(nodes[0], listener, suspect);
+        world.run_for(seconds(0.5));
+        world.lift(rule);
+        assert_eq!(world.status(listener, suspect), Some(Status::Suspect));
+        world.run_for(patience);
+        assert_eq!(world.status(listener, suspect), Some(Status::Alive));
+    }
+}
+
+/// A member loses its packets for 4.9 s again and again, with two seconds between: no single outage
+/// is longer than the tolerance. Closer together they would be one.
+#[test]
+fn outages_apart_are_not_added_up() {
+    let (mut world, nodes) = settled(8, 30);
+    let since = world.now();
+    for _ in 0..40 {
+        world.outage(nodes[4], seconds(4.9));
+        world.run_for(seconds(7.0));
+    }
+    assert_eq!(deaths(&world, since), Vec::<String>::new());
+}
+
+/// Loss between two sites only: members of both are asked, so that each site's word counts.
+#[test]
+fn a_lossy_link_between_two_zones_kills_nobody() {
+    let options = Options::seeded(9);
+    let mut world = World::new(options);
+    let nodes = world.start_cluster(30);
+    for (place, &node) in nodes.iter().enumerate() {
+        let zone = if place < 20 { "east" } else { "west" };
+        let tags = [("zone".to_owned(), zone.to_owned())].into();
+        world.describe(node, &MetadataChange::Tags(tags));
+    }
+    world.run_for(seconds(30.0));
+    let since = world.now();
+    let sites = |range: &[ProcessId], world: &World| {
+        Hosts::Only(range.iter().map(|&id| world.address(id)).collect())
+    };
+    let (east, west) = (sites(&nodes[..20], &world), sites(&nodes[20..], &world));
+    for (from, to) in [(east.clone(), west.clone()), (west, east)] {
+        world.lay(Rule {
+            from,
+            to,
+            carried: Carried::Everything,
+            effect: Effect::Lose(0.7),
+        });
+    }
+    world.run_for(seconds(300.0));
+    assert_eq!(deaths(&world, since), Vec::<String>::new());
+}

@@ -1,0 +1,4 @@
+//! Tags, services and maintenance.
+
+pub mod maintenance;
+mod tags;

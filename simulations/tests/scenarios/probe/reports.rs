@@ -1,0 +1,99 @@
+//! What programs report of other members brings probes forward, and decides nothing.
+
+use std::time::Duration;
+
+use rumord::member::Status;
+use rumord::protocol::{Config, EventKind};
+use rumord_sim::{ProcessId, World};
+
+use crate::support::{counts, datagrams_per_second, deaths, seconds, settled};
+
+/// Pings and acks of one probe that a node sends for each brought forward by itself or another.
+const PER_PROMPT: f64 = 2.0;
+/// Probes brought forward in a period of a second.
+const PROMPTS: f64 = 4.0;
+
+/// Each of `nodes` reports that no other answers it, ten times a second for `length`.
+fn complain(world: &mut World, nodes: &[ProcessId], length: Duration) {
+    let rounds = length.as_millis() / 100;
+    for _ in 0..rounds {
+        for &observer in nodes {
+            for &subject in nodes.iter().filter(|&&subject| subject != observer) {
+                world.report_traffic(observer, subject, 0, 1);
+            }
+        }
+        world.run_for(Duration::from_millis(100));
+    }
+}
+
+/// A program whose own network, credentials or patience fail must not cost anybody anything.
+#[test]
+fn reports_of_everybody_about_everybody_accuse_nobody() {
+    let (mut world, nodes) = settled(1, 12);
+    let usual = datagrams_per_second(&mut world, seconds(20.0));
+    let began = world.now();
+    let before = world.total(|stats| stats.messages.iter().map(|(_, count)| count).sum());
+    complain(&mut world, &nodes, seconds(60.0));
+    for &subject in &nodes {
+        for kind in [EventKind::MemberSuspect, EventKind::MemberDead] {
+            let said: usize = counts(&world, subject, kind, began)
+                .iter()
+                .map(|(_, said)| said)
+                .sum();
+            assert_eq!(said, 0, "{kind:?} of {subject}");
+        }
+    }
+    let after: u64 = world.total(|stats| stats.messages.iter().map(|(_, count)| count).sum());
+    // Counted where it is sent and where it is received.
+    let more = (after - before) as f64 / 2.0 / 60.0 / nodes.len() as f64 - usual;
+    assert!(
+        more <= PROMPTS * PER_PROMPT + 0.5,
+        "{more} datagrams a second more, over {usual}"
+    );
+    assert!(more > PROMPTS, "the reports were heard: {more}");
+}
+
+/// The one that is reported truly is asked at once, and suspected as soon as a case allows.
+#[test]
+fn a_failure_that_is_one_is_found_sooner() {
+    let (mut waited, mut reported) = (Duration::ZERO, Duration::ZERO);
+    for seed in 0..10 {
+        for report in [false, true] {
+            let (mut world, nodes) = settled(seed, 24);
+            let (observer, dead) = (nodes[1], nodes[7]);
+            world.crash(dead);
+            if report {
+                world.report_traffic(observer, dead, 0, 1);
+            }
+            let seen = world.run_until(seconds(30.0), |world| {
+                world.status(observer, dead) != Some(Status::Alive)
+            });
+            let seen = seen.expect("it is found");
+            *(if report { &mut reported } else { &mut waited }) += seen;
+        }
+    }
+    assert!(
+        reported.as_secs_f64() / 10.0 < 1.0,
+        "suspected after {reported:?} in ten runs"
+    );
+    assert!(2 * reported < waited, "{reported:?}, else {waited:?}");
+}
+
+/// What answered a program may have been a proxy, a cache or another process at the address.
+#[test]
+fn answers_to_programs_clear_nobody() {
+    let (mut world, nodes) = settled(3, 12);
+    let crashed = world.now();
+    world.crash(nodes[4]);
+    let bound = Config::lan().pause_tolerance + seconds(2.5);
+    let mut passed = Duration::ZERO;
+    while passed < bound {
+        for &observer in nodes.iter().filter(|&&node| node != nodes[4]) {
+            world.report_traffic(observer, nodes[4], 1, 0);
+        }
+        world.run_for(Duration::from_millis(100));
+        passed += Duration::from_millis(100);
+    }
+    assert!(world.everyone_sees(nodes[4], Status::Dead));
+    assert_eq!(deaths(&world, crashed).len(), nodes.len() - 1);
+}

@@ -1,0 +1,58 @@
+//! Sealed worlds, and rings of keys that are changed while anything happens.
+
+use std::time::Duration;
+
+use rumord::member::KeyringChange;
+use rumord::wire::SealingMode;
+use rumord_sim::engine::world::{Options, World, ring_key};
+
+use crate::support::printed;
+
+/// hashicorp/serf#194, hashicorp/memberlist#11: who was down during a rotation could not decrypt
+/// afterwards, and while members switched, some messages were refused.
+#[test]
+fn keys_are_rotated_at_loss_and_who_was_away_follows() {
+    for seed in 11..=14 {
+        let seed = seed.to_string();
+        let (told, trouble) = printed(&["scenario", "key-rotation", "--seed", &seed]);
+        assert_eq!(trouble, None, "seed {seed}: {told}");
+    }
+}
+
+/// Two operators change the ring at two members at once; all end up with the same ring.
+#[test]
+fn changes_at_two_members_at_once_become_one_ring() {
+    let mut world = World::new(Options::seeded(5));
+    let nodes = world.start_cluster(8);
+    world.run_for(Duration::from_secs(60));
+    world.change_keyring(nodes[0], &KeyringChange::Install(ring_key(1)));
+    world.change_keyring(nodes[7], &KeyringChange::Install(ring_key(2)));
+    let sums = |world: &World| -> Vec<u64> {
+        let rings = nodes.iter().map(|&id| world.process(id).node.keyring());
+        rings.map(|ring| ring.expect("a ring").sum()).collect()
+    };
+    let begun = world.now();
+    while sums(&world).iter().any(|&sum| sum != sums(&world)[0]) {
+        assert!(world.now().since(begun) < Duration::from_secs(30));
+        world.run_for(Duration::from_millis(100));
+    }
+    let ring = world.process(nodes[3]).node.keyring().expect("a ring");
+    assert_eq!(ring.keys().count(), 3);
+}
+
+/// Sealed, a cluster comes together, finds a crash and is as quiet as any other.
+#[test]
+fn a_sealed_world_is_like_any_other() {
+    let mut world = World::new(Options {
+        sealing: SealingMode::Require,
+        ..Options::seeded(6)
+    });
+    let nodes = world.start_cluster(10);
+    world.run_for(Duration::from_secs(20));
+    world.crash(nodes[9]);
+    world.run_for(Duration::from_secs(10));
+    assert!(world.all_alive(), "all that are up are alive to all");
+    for &id in &nodes[..9] {
+        assert_eq!(world.unopened(id), 0);
+    }
+}

@@ -1,0 +1,7 @@
+//! The simulator's commands and its determinism.
+
+mod commands;
+mod compare;
+mod determinism;
+mod manifest;
+mod sweep;
