@@ -31,8 +31,6 @@ pub use self::process::signals::{Hangups, StdinRole};
 use self::credentials::{CredentialError, Credentials};
 use self::handlers::Callers;
 use self::http::{State, Writes};
-use self::json as event;
-use self::json as evidence;
 use self::keyring::{KeyringError, RingFile};
 use self::process::reload::Reloader;
 use self::process::shutdown::Serving;

@@ -9,7 +9,8 @@ use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::members::{is_held, named};
+use super::extract::etag::is_not_modified;
+use super::extract::path::path_text;
 use super::problem::Problem;
 use crate::member::keyed_hash;
 
@@ -84,7 +85,7 @@ pub(super) async fn file(
     path: Result<Path<String>, PathRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let name = named(path)?;
+    let name = path_text(path)?;
     let asset = ASSETS.iter().find(|asset| asset.file == name);
     let asset = asset.ok_or_else(|| unknown(&name))?;
     Ok(answer(asset, &headers))
@@ -117,7 +118,7 @@ fn answer(asset: &Asset, headers: &HeaderMap) -> Response {
             fixed("same-origin"),
         ),
     ];
-    if is_held(headers, &tag) {
+    if is_not_modified(headers, &tag) {
         return (StatusCode::NOT_MODIFIED, head).into_response();
     }
     let kind = [(header::CONTENT_TYPE, fixed(asset.kind))];

@@ -4,15 +4,15 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
-use super::super::store::Answer;
-use super::view::JoinJson;
+use crate::daemon::store::Answer;
+use crate::node::Stopped;
 
 /// The media type of all of them.
-pub(super) const KIND: &str = "application/problem+json";
+pub(crate) const KIND: &str = "application/problem+json";
 
 /// An error answer. Its text says what is wrong, where, and what to do.
 #[derive(Debug)]
-pub(super) struct Problem {
+pub(crate) struct Problem {
     status: StatusCode,
     detail: String,
     state: Option<&'static str>,
@@ -36,7 +36,7 @@ struct Document<'a> {
 
 impl Problem {
     /// A problem of this status.
-    pub(super) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+    pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         Problem {
             status,
             detail: detail.into(),
@@ -48,7 +48,7 @@ impl Problem {
     }
 
     /// A query parameter that cannot be used, and what is allowed.
-    pub(super) fn parameter(name: &str, remedy: &str) -> Self {
+    pub(crate) fn parameter(name: &str, remedy: &str) -> Self {
         Self::new(
             StatusCode::BAD_REQUEST,
             format!("query parameter {name:?}: {remedy}"),
@@ -56,7 +56,7 @@ impl Problem {
     }
 
     /// The same problem with the word for what has become of the request.
-    pub(super) fn with_state(self, state: &'static str) -> Self {
+    pub(crate) fn with_state(self, state: &'static str) -> Self {
         Problem {
             state: Some(state),
             ..self
@@ -64,7 +64,7 @@ impl Problem {
     }
 
     /// The same problem with when to ask again, in seconds.
-    pub(super) fn with_retry_after(self, seconds: u32) -> Self {
+    pub(crate) fn with_retry_after(self, seconds: u32) -> Self {
         Problem {
             retry_after: Some(seconds),
             ..self
@@ -72,7 +72,7 @@ impl Problem {
     }
 
     /// The same problem with how a client may prove who it is.
-    pub(super) fn with_challenge(self, challenge: &'static str) -> Self {
+    pub(crate) fn with_challenge(self, challenge: &'static str) -> Self {
         Problem {
             challenge: Some(challenge),
             ..self
@@ -80,7 +80,7 @@ impl Problem {
     }
 
     /// The same as an answer that can be remembered.
-    pub(super) fn into_answer(self) -> Answer {
+    pub(crate) fn into_answer(self) -> Answer {
         let kind = ("content-type".to_owned(), KIND.to_owned());
         let retry = self
             .retry_after
@@ -106,7 +106,7 @@ impl Problem {
     }
 
     /// The same problem with the result of every join address.
-    pub(super) fn with_results(self, results: Vec<JoinJson>) -> Self {
+    pub(crate) fn with_results(self, results: Vec<JoinJson>) -> Self {
         Problem { results, ..self }
     }
 }
@@ -123,4 +123,30 @@ impl IntoResponse for Problem {
             .map(|text| [(header::WWW_AUTHENTICATE, HeaderValue::from_static(text))]);
         (self.status, kind, retry, challenge, body).into_response()
     }
+}
+
+/// No place is left for a read that waits as `parameter` says.
+pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
+    let detail = format!("too many reads wait for a change; ask later, or without {parameter}");
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
+pub(crate) fn stopped(Stopped: Stopped) -> Problem {
+    let detail = "the node has stopped; start the agent again";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
+/// How one join address answered.
+#[derive(Debug, Serialize)]
+pub(crate) struct JoinJson {
+    /// The address as given.
+    pub(crate) address: String,
+    /// `joined`, `itself`, `refused`, `unreachable` or `unresolvable`.
+    pub(crate) outcome: &'static str,
+    /// Why, and what to do, unless it joined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) detail: Option<String>,
+    /// Members in the table it told.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) members: Option<usize>,
 }

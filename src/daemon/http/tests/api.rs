@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::fake::FakeNode;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::http::connections::Bounded;
+use crate::daemon::http::server::connection::Listener;
 use crate::daemon::http::{Membership, State, Writes, serve_on};
 use crate::daemon::settings::HttpSecurity;
 use crate::daemon::store::SqliteStore;
@@ -53,7 +53,7 @@ impl Api {
     pub(super) async fn serve_with(
         snapshot: Snapshot,
         writes: Writes,
-        adjust: impl FnOnce(Bounded) -> Bounded,
+        adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
         let credentials = Credentials::load(&HttpSecurity::default()).expect("no files");
         Self::serve_proven(snapshot, (writes, credentials), adjust).await
@@ -63,7 +63,7 @@ impl Api {
     pub(super) async fn serve_proven(
         snapshot: Snapshot,
         (writes, credentials): (Writes, Credentials),
-        adjust: impl FnOnce(Bounded) -> Bounded,
+        adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
@@ -83,7 +83,7 @@ impl Api {
         let shutdown = async {
             let _ = stopped.await;
         };
-        let bounded = adjust(Bounded::new(listener, 8));
+        let bounded = adjust(Listener::new(listener, 8));
         let task = tokio::spawn(serve_on(bounded, state, shutdown));
         Api {
             node,

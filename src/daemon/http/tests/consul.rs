@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::api::{Answer, Api, SOON};
 use crate::daemon::catalog::tests::{offering, service};
 use crate::daemon::http::Writes;
-use crate::daemon::http::connections::Bounded;
+use crate::daemon::http::server::connection::Listener;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
 
@@ -315,7 +315,7 @@ async fn a_node_that_stops_or_leaves_ends_blocking_queries() {
 
 #[tokio::test]
 async fn one_blocking_query_too_many_is_refused() {
-    let two = |bounded: Bounded| Bounded {
+    let two = |bounded: Listener| Listener {
         connections_max: 3,
         ..bounded
     };

@@ -7,9 +7,9 @@ use tokio::net::TcpStream;
 
 use super::api::{Api, SOON};
 use super::snapshot;
-use crate::daemon::event::tests::death;
 use crate::daemon::http::Writes;
-use crate::daemon::http::connections::Bounded;
+use crate::daemon::http::server::connection::Listener;
+use crate::daemon::json::tests::death;
 use crate::node::EVENTS_MAX;
 
 pub(super) fn append(api: &Api, count: usize) {
@@ -162,7 +162,7 @@ async fn a_gap_and_a_foreign_cursor_are_announced() {
 #[tokio::test]
 async fn a_reader_that_does_not_read_is_cut_and_the_log_goes_on() {
     let patience = Duration::from_millis(300);
-    let adjust = |listener: Bounded| listener.with_patience(patience);
+    let adjust = |listener: Listener| listener.with_patience(patience);
     let api = Api::serve_with(snapshot(), Writes::On, adjust).await;
     let mut reader = Reader::open(&api, "/v1/events", "").await;
     reader.until("retry:").await;

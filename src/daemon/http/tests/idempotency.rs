@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use super::api::{Answer, Api};
 use super::snapshot;
 use crate::daemon::http::Writes;
-use crate::daemon::http::connections::Bounded;
+use crate::daemon::http::server::connection::Listener;
 use crate::node::Readiness;
 
 const JSON: &str = "Content-Type: application/json";
@@ -253,7 +253,7 @@ async fn a_malformed_key_is_refused_before_anything_is_done() {
 /// The gap between a check and a write lets two through; the database does not.
 #[tokio::test]
 async fn of_many_at_once_exactly_one_is_first() {
-    let places = |bounded| Bounded {
+    let places = |bounded| Listener {
         connections_max: 64,
         ..bounded
     };

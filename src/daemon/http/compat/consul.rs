@@ -1,0 +1,296 @@
+//! The part of Consul's HTTP API that tools discover services with, read-only: members, catalog,
+//! health, and blocking queries.
+//!
+//! The cluster is the one datacenter. Members that have left are in no answer but that of
+//! `/v1/agent/members`; dead ones stay, as critical, until they are forgotten.
+
+mod json;
+mod query;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, get};
+use serde::Serialize;
+
+use self::json::{
+    CatalogServiceJson, CheckJson, Health as HealthEntry, MemberJson, NodeEntryJson, NodeJson,
+    SelfJson,
+};
+pub(crate) use self::query::ConsulQuery;
+use crate::daemon::catalog::{Catalog, Health, Instance};
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::routes::health::not_ready;
+use crate::daemon::http::state::App;
+use crate::member::keyed_hash;
+use crate::node::Snapshot;
+
+/// Keeps hashes of answers apart from other uses of the keyed hash.
+const ANSWER_HASH_DOMAIN: u64 = 0x636f_6e73;
+
+const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
+
+type Answer = Result<Response, Problem>;
+type Named = Result<Path<String>, PathRejection>;
+
+/// All of them, as the router wants them.
+pub(crate) fn routes() -> [(&'static str, &'static str, MethodRouter<App>); 11] {
+    [
+        ("get", "/v1/agent/self", get(agent_self)),
+        ("get", "/v1/agent/members", get(agent_members)),
+        ("get", "/v1/catalog/datacenters", get(datacenters)),
+        ("get", "/v1/catalog/nodes", get(nodes)),
+        ("get", "/v1/catalog/services", get(services)),
+        ("get", "/v1/catalog/service/{name}", get(service)),
+        ("get", "/v1/catalog/node/{name}", get(node)),
+        ("get", "/v1/health/service/{name}", get(health_service)),
+        ("get", "/v1/health/node/{name}", get(health_node)),
+        ("get", "/v1/health/checks/{name}", get(health_checks)),
+        ("get", "/v1/health/state/{state}", get(health_state)),
+    ]
+}
+
+/// `GET /v1/agent/self`.
+async fn agent_self(State(app): State<App>) -> Answer {
+    let snapshot = app.node.snapshot();
+    Ok(respond(&snapshot, json(&SelfJson::new(&snapshot))))
+}
+
+/// `GET /v1/agent/members`: everybody, also those who have left.
+async fn agent_members(State(app): State<App>) -> Answer {
+    let snapshot = app.node.snapshot();
+    let members: Vec<_> = snapshot.members.iter().map(MemberJson::new).collect();
+    Ok(respond(&snapshot, json(&members)))
+}
+
+/// `GET /v1/catalog/datacenters`.
+async fn datacenters(State(app): State<App>) -> Answer {
+    let snapshot = app.node.snapshot();
+    Ok(respond(&snapshot, json(&[&snapshot.cluster])))
+}
+
+/// `GET /v1/catalog/nodes`.
+async fn nodes(State(app): State<App>, query: Parameters) -> Answer {
+    let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
+    let view = |catalog: Catalog<'_>| {
+        let mut places: Vec<_> = catalog.places().filter(|it| asked.keeps(*it)).collect();
+        asked.arrange(catalog, &mut places, |place| *place);
+        let node = |place| NodeJson::new(catalog, place);
+        json(&places.into_iter().map(node).collect::<Vec<_>>())
+    };
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/catalog/services`: names, and the tags of all instances of each.
+async fn services(State(app): State<App>, query: Parameters) -> Answer {
+    let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
+    let view = |catalog: Catalog<'_>| json(&catalog.services(|place| asked.keeps(place)));
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/catalog/service/{name}`.
+async fn service(State(app): State<App>, name: Named, query: Parameters) -> Answer {
+    let (name, asked) = (
+        path_text(name)?,
+        ConsulQuery::of(&query, &app.node.snapshot())?,
+    );
+    let view = |catalog: Catalog<'_>| {
+        let entry = |one| CatalogServiceJson::new(catalog, one);
+        json(
+            &wanted(catalog, &name, &asked)
+                .into_iter()
+                .map(entry)
+                .collect::<Vec<_>>(),
+        )
+    };
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/catalog/node/{name}`: a node with its services; `null` for one that is not there.
+async fn node(State(app): State<App>, name: Named, query: Parameters) -> Answer {
+    let (name, asked) = (
+        path_text(name)?,
+        ConsulQuery::of(&query, &app.node.snapshot())?,
+    );
+    let view = |catalog: Catalog<'_>| {
+        let place = catalog.place(&name);
+        json(&place.map(|place| NodeEntryJson::new(catalog, place)))
+    };
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/health/service/{name}`: instances with their nodes and checks.
+async fn health_service(State(app): State<App>, name: Named, query: Parameters) -> Answer {
+    let (name, asked) = (
+        path_text(name)?,
+        ConsulQuery::of(&query, &app.node.snapshot())?,
+    );
+    let view = |catalog: Catalog<'_>| {
+        let mut instances = wanted(catalog, &name, &asked);
+        instances.retain(|one| !asked.passing || one.is_ready());
+        let entry = |one| HealthEntry::new(catalog, one);
+        json(&instances.into_iter().map(entry).collect::<Vec<_>>())
+    };
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/health/node/{name}`: the checks of a node.
+async fn health_node(State(app): State<App>, name: Named, query: Parameters) -> Answer {
+    let (name, asked) = (
+        path_text(name)?,
+        ConsulQuery::of(&query, &app.node.snapshot())?,
+    );
+    let view = |catalog: Catalog<'_>| {
+        let checks = catalog.place(&name).map(CheckJson::of_place);
+        json(&checks.unwrap_or_default())
+    };
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/health/checks/{name}`: what decides the health of a service: the checks of the nodes
+/// that offer it.
+async fn health_checks(State(app): State<App>, name: Named, query: Parameters) -> Answer {
+    let (name, asked) = (
+        path_text(name)?,
+        ConsulQuery::of(&query, &app.node.snapshot())?,
+    );
+    let view = |catalog: Catalog<'_>| {
+        let instances = wanted(catalog, &name, &asked);
+        let checks: Vec<_> = instances
+            .into_iter()
+            .flat_map(CheckJson::of_instance)
+            .collect();
+        json(&checks)
+    };
+    answer(&app, &asked, view).await
+}
+
+/// `GET /v1/health/state/{state}`: the checks of all nodes that are in this state, or in any.
+async fn health_state(State(app): State<App>, state: Named, query: Parameters) -> Answer {
+    let state = state_of(&path_text(state)?)?;
+    let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
+    let view = |catalog: Catalog<'_>| {
+        let mut places: Vec<_> = catalog.places().filter(|it| asked.keeps(*it)).collect();
+        asked.arrange(catalog, &mut places, |place| *place);
+        let mut checks: Vec<_> = places.into_iter().flat_map(CheckJson::of_place).collect();
+        checks.retain(|check| state.is_none_or(|state| check.status == state.as_str()));
+        json(&checks)
+    };
+    answer(&app, &asked, view).await
+}
+
+/// The state of a name; `None` for any.
+fn state_of(word: &str) -> Result<Option<Health>, Problem> {
+    if word == "any" {
+        return Ok(None);
+    }
+    let state = Health::ALL.into_iter().find(|state| state.as_str() == word);
+    let unknown = || {
+        let detail = format!("no state {word:?}; give any, passing, warning or critical");
+        Problem::new(StatusCode::BAD_REQUEST, detail)
+    };
+    state.map(Some).ok_or_else(unknown)
+}
+
+/// The instances of `name` that were asked for, in the order asked for.
+fn wanted<'a>(catalog: Catalog<'a>, name: &str, asked: &ConsulQuery) -> Vec<Instance<'a>> {
+    let kept = |one: &Instance<'_>| asked.keeps(one.place) && asked.keeps_service(one.service);
+    let mut instances: Vec<_> = catalog.instances(name).filter(kept).collect();
+    asked.arrange(catalog, &mut instances, |one| one.place);
+    instances
+}
+
+/// Answers with what `view` shows: at once, or where the client holds the present index, when the
+/// view has changed or the time is over. Changes of the table that leave the view alone wake
+/// nobody.
+///
+/// A larger index than the present one is of another node; its client is answered at once, sees
+/// that the index went back, and begins again.
+async fn answer(app: &App, asked: &ConsulQuery, view: impl Fn(Catalog<'_>) -> Vec<u8>) -> Answer {
+    let shown = app.node.snapshot();
+    let body = of_catalog(&shown, &view)?;
+    if asked.after == 0 || asked.after != shown.index {
+        return Ok(respond(&shown, body));
+    }
+    let _place = app
+        .blocked
+        .try_acquire()
+        .map_err(|_| too_many_blocked("index"))?;
+    let held = Held {
+        index: shown.index,
+        hash: hash(&body),
+    };
+    // What waits for long holds little.
+    drop((shown, body));
+    tokio::select! {
+        () = changed(app, held, &view) => {}
+        () = tokio::time::sleep(asked.patience()) => {}
+        () = app.stopping() => {}
+    }
+    let shown = app.node.snapshot();
+    let body = of_catalog(&shown, &view)?;
+    Ok(respond(&shown, body))
+}
+
+/// What a waiting client has already.
+struct Held {
+    index: u64,
+    hash: u64,
+}
+
+/// Is over once the view is another, or there is none any more.
+async fn changed(app: &App, held: Held, view: &impl Fn(Catalog<'_>) -> Vec<u8>) {
+    let mut changes = app.node.changes();
+    let mut looked_at = held.index;
+    loop {
+        let shown = app.node.snapshot();
+        if shown.index != looked_at {
+            looked_at = shown.index;
+            let body = of_catalog(&shown, view);
+            if body.map_or(true, |body| hash(&body) != held.hash) {
+                return;
+            }
+        }
+        drop(shown);
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn hash(body: &[u8]) -> u64 {
+    keyed_hash(ANSWER_HASH_DOMAIN, body)
+}
+
+fn of_catalog(
+    snapshot: &Snapshot,
+    view: &impl Fn(Catalog<'_>) -> Vec<u8>,
+) -> Result<Vec<u8>, Problem> {
+    let catalog = Catalog::of(snapshot).ok_or_else(|| not_ready(snapshot))?;
+    Ok(view(catalog))
+}
+
+fn json(value: &impl Serialize) -> Vec<u8> {
+    // Plain fields and maps with text as keys always serialize.
+    serde_json::to_vec(value).unwrap_or_default()
+}
+
+fn respond(snapshot: &Snapshot, body: Vec<u8>) -> Response {
+    let head = [
+        (
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/json"),
+        ),
+        (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
+        // Clients take 0 for no index.
+        (INDEX, HeaderValue::from(snapshot.index.max(1))),
+        (KNOWN_LEADER, HeaderValue::from_static("true")),
+        (LAST_CONTACT, HeaderValue::from_static("0")),
+    ];
+    (head, body).into_response()
+}

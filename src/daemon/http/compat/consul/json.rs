@@ -1,0 +1,395 @@
+//! The JSON of the Consul-compatible routes. No list is ever null.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use serde::Serialize;
+
+use crate::daemon::catalog::{Catalog, Health as Fitness, Instance, Place, tag};
+use crate::member::{NodeId, Service, Status, Tags};
+use crate::node::{MemberView, Snapshot};
+
+/// What Consul calls the check that membership itself is.
+const MEMBERSHIP_CHECK: (&str, &str) = ("serfHealth", "Serf Health Status");
+/// What Consul calls the check that fails during a maintenance.
+const MAINTENANCE_CHECK: (&str, &str) = ("_node_maintenance", "Node Maintenance Mode");
+
+type Addresses = BTreeMap<&'static str, String>;
+type Nothing = BTreeMap<&'static str, &'static str>;
+
+/// A node of the catalog.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct NodeJson<'a> {
+    #[serde(rename = "ID")]
+    id: String,
+    node: &'a str,
+    address: String,
+    datacenter: &'a str,
+    tagged_addresses: Addresses,
+    meta: &'a Tags,
+    #[serde(flatten)]
+    indexes: IndexesJson,
+}
+
+/// When it was made and last changed. These grow, but they are no indexes of the table.
+#[derive(Serialize, Clone, Copy)]
+#[serde(rename_all = "PascalCase")]
+struct IndexesJson {
+    /// The member's generation.
+    create_index: u64,
+    /// Grows with every change that the member tells of itself.
+    modify_index: u64,
+}
+
+/// A service on a node, beside that node.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct ServiceJson<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    service: &'a str,
+    tags: Vec<String>,
+    address: String,
+    tagged_addresses: Nothing,
+    meta: &'a Tags,
+    port: u16,
+    weights: WeightsJson,
+    enable_tag_override: bool,
+    #[serde(flatten)]
+    indexes: IndexesJson,
+}
+
+/// The same with its node, in one piece.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct CatalogServiceJson<'a> {
+    #[serde(rename = "ID")]
+    id: String,
+    node: &'a str,
+    address: String,
+    datacenter: &'a str,
+    tagged_addresses: Addresses,
+    node_meta: &'a Tags,
+    service_kind: &'static str,
+    #[serde(rename = "ServiceID")]
+    service_id: &'a str,
+    service_name: &'a str,
+    service_tags: Vec<String>,
+    service_address: String,
+    service_tagged_addresses: Nothing,
+    service_weights: WeightsJson,
+    service_meta: &'a Tags,
+    service_port: u16,
+    service_enable_tag_override: bool,
+    #[serde(flatten)]
+    indexes: IndexesJson,
+}
+
+/// Shares in DNS answers, which are all the same here.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct WeightsJson {
+    passing: u8,
+    warning: u8,
+}
+
+/// A node with its services.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct NodeEntryJson<'a> {
+    node: NodeJson<'a>,
+    services: BTreeMap<&'a str, ServiceJson<'a>>,
+}
+
+/// A service on a node, with that node and all checks.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Health<'a> {
+    node: NodeJson<'a>,
+    service: ServiceJson<'a>,
+    checks: Vec<CheckJson<'a>>,
+}
+
+/// A check.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct CheckJson<'a> {
+    node: &'a str,
+    #[serde(rename = "CheckID")]
+    check_id: &'static str,
+    name: &'static str,
+    pub(super) status: &'static str,
+    notes: &'a str,
+    output: &'static str,
+    #[serde(rename = "ServiceID")]
+    service_id: &'a str,
+    service_name: &'a str,
+    service_tags: Vec<String>,
+    r#type: &'static str,
+    definition: Nothing,
+    #[serde(flatten)]
+    indexes: IndexesJson,
+}
+
+/// A member of the gossip.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct MemberJson<'a> {
+    name: &'a str,
+    addr: String,
+    port: u16,
+    tags: Tags,
+    status: u8,
+    protocol_min: u8,
+    protocol_max: u8,
+    protocol_cur: u8,
+    delegate_min: u8,
+    delegate_max: u8,
+    delegate_cur: u8,
+}
+
+/// This node.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct SelfJson<'a> {
+    config: ConfigJson<'a>,
+    coord: Nothing,
+    member: Option<MemberJson<'a>>,
+    meta: Tags,
+    stats: Nothing,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ConfigJson<'a> {
+    datacenter: &'a str,
+    primary_datacenter: &'a str,
+    node_name: &'a str,
+    #[serde(rename = "NodeID")]
+    node_id: String,
+    revision: &'static str,
+    server: bool,
+    version: &'static str,
+}
+
+impl<'a> NodeJson<'a> {
+    pub(super) fn new(catalog: Catalog<'a>, place: Place<'a>) -> Self {
+        NodeJson {
+            id: uuid(place.member.node_id),
+            node: place.member.name.as_str(),
+            address: place.ip.to_string(),
+            datacenter: catalog.cluster,
+            tagged_addresses: tagged(place.ip),
+            meta: place.tags(),
+            indexes: IndexesJson::new(place),
+        }
+    }
+}
+
+impl IndexesJson {
+    fn new(place: Place<'_>) -> Self {
+        let generation = place.member.generation.0;
+        let told = place.metadata().map_or(0, |metadata| metadata.version);
+        let refuted = place.member.incarnation.0;
+        IndexesJson {
+            create_index: generation,
+            modify_index: generation
+                .saturating_add(u64::from(told))
+                .saturating_add(u64::from(refuted)),
+        }
+    }
+}
+
+impl WeightsJson {
+    const EQUAL: WeightsJson = WeightsJson {
+        passing: 1,
+        warning: 1,
+    };
+}
+
+impl<'a> ServiceJson<'a> {
+    fn new(Instance { place, service }: Instance<'a>) -> Self {
+        ServiceJson {
+            id: service.name.as_str(),
+            service: service.name.as_str(),
+            tags: texts(service),
+            address: place.ip.to_string(),
+            tagged_addresses: Nothing::new(),
+            meta: &service.tags,
+            port: service.port,
+            weights: WeightsJson::EQUAL,
+            enable_tag_override: false,
+            indexes: IndexesJson::new(place),
+        }
+    }
+}
+
+impl<'a> CatalogServiceJson<'a> {
+    pub(super) fn new(catalog: Catalog<'a>, Instance { place, service }: Instance<'a>) -> Self {
+        CatalogServiceJson {
+            id: uuid(place.member.node_id),
+            node: place.member.name.as_str(),
+            address: place.ip.to_string(),
+            datacenter: catalog.cluster,
+            tagged_addresses: tagged(place.ip),
+            node_meta: place.tags(),
+            service_kind: "",
+            service_id: service.name.as_str(),
+            service_name: service.name.as_str(),
+            service_tags: texts(service),
+            service_address: place.ip.to_string(),
+            service_tagged_addresses: Nothing::new(),
+            service_weights: WeightsJson::EQUAL,
+            service_meta: &service.tags,
+            service_port: service.port,
+            service_enable_tag_override: false,
+            indexes: IndexesJson::new(place),
+        }
+    }
+}
+
+impl<'a> NodeEntryJson<'a> {
+    pub(super) fn new(catalog: Catalog<'a>, place: Place<'a>) -> Self {
+        let service = |one: Instance<'a>| (one.service.name.as_str(), ServiceJson::new(one));
+        NodeEntryJson {
+            node: NodeJson::new(catalog, place),
+            services: place.instances().map(service).collect(),
+        }
+    }
+}
+
+impl<'a> Health<'a> {
+    pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
+        Health {
+            node: NodeJson::new(catalog, instance.place),
+            service: ServiceJson::new(instance),
+            checks: CheckJson::of_place(instance.place),
+        }
+    }
+}
+
+impl<'a> CheckJson<'a> {
+    /// The checks of a member: whether it is alive, and one that fails during a maintenance.
+    pub(super) fn of_place(place: Place<'a>) -> Vec<Self> {
+        let (status, output) = match place.member.status {
+            Status::Alive => (Fitness::Passing, "alive"),
+            Status::Suspect => (Fitness::Warning, "suspected of being dead"),
+            Status::Dead => (Fitness::Critical, "dead"),
+            Status::Left => (Fitness::Critical, "has left"),
+        };
+        let membership = Self::new(place, MEMBERSHIP_CHECK, status, output);
+        let lease = place.metadata().and_then(|it| it.maintenance.as_ref());
+        let maintenance = place.is_in_maintenance().then(|| CheckJson {
+            notes: lease.map_or("", |lease| &lease.reason),
+            ..Self::new(
+                place,
+                MAINTENANCE_CHECK,
+                Fitness::Critical,
+                "in maintenance",
+            )
+        });
+        [membership].into_iter().chain(maintenance).collect()
+    }
+
+    /// The same, of a service on it.
+    pub(super) fn of_instance(Instance { place, service }: Instance<'a>) -> Vec<Self> {
+        let mut checks = Self::of_place(place);
+        for check in &mut checks {
+            check.service_id = service.name.as_str();
+            check.service_name = service.name.as_str();
+            check.service_tags = texts(service);
+        }
+        checks
+    }
+
+    fn new(
+        place: Place<'a>,
+        (check_id, name): (&'static str, &'static str),
+        status: Fitness,
+        output: &'static str,
+    ) -> Self {
+        CheckJson {
+            node: place.member.name.as_str(),
+            check_id,
+            name,
+            status: status.as_str(),
+            notes: "",
+            output,
+            service_id: "",
+            service_name: "",
+            service_tags: Vec::new(),
+            r#type: "",
+            definition: Nothing::new(),
+            indexes: IndexesJson::new(place),
+        }
+    }
+}
+
+impl<'a> MemberJson<'a> {
+    pub(super) fn new(member: &'a MemberView) -> Self {
+        let metadata = member.metadata.as_deref();
+        let wire = metadata.map_or((0, 0), |metadata| (metadata.wire.min, metadata.wire.max));
+        let address = member.address;
+        MemberJson {
+            name: member.name.as_str(),
+            addr: address.map_or(String::new(), |it| it.ip().to_canonical().to_string()),
+            port: address.map_or(0, |address| address.port()),
+            tags: metadata.map_or(Tags::new(), |metadata| metadata.tags.clone()),
+            status: match member.status {
+                Status::Alive | Status::Suspect => 1,
+                Status::Left => 3,
+                Status::Dead => 4,
+            },
+            protocol_min: wire.0,
+            protocol_max: wire.1,
+            protocol_cur: wire.1,
+            delegate_min: wire.0,
+            delegate_max: wire.1,
+            delegate_cur: wire.1,
+        }
+    }
+}
+
+impl<'a> SelfJson<'a> {
+    pub(super) fn new(snapshot: &'a Snapshot) -> Self {
+        let own = snapshot.members.iter().find(|member| member.local);
+        let metadata = own.and_then(|member| member.metadata.as_deref());
+        SelfJson {
+            config: ConfigJson {
+                datacenter: &snapshot.cluster,
+                primary_datacenter: &snapshot.cluster,
+                node_name: snapshot.local.as_str(),
+                node_id: uuid(snapshot.node.node_id),
+                revision: "",
+                server: false,
+                version: env!("CARGO_PKG_VERSION"),
+            },
+            coord: Nothing::new(),
+            member: own.map(MemberJson::new),
+            meta: metadata.map_or(Tags::new(), |metadata| metadata.tags.clone()),
+            stats: Nothing::new(),
+        }
+    }
+}
+
+/// The addresses of a node by the networks they are of, which are one.
+fn tagged(ip: IpAddr) -> Addresses {
+    let names = match ip {
+        IpAddr::V4(_) => ["lan", "lan_ipv4", "wan", "wan_ipv4"],
+        IpAddr::V6(_) => ["lan", "lan_ipv6", "wan", "wan_ipv6"],
+    };
+    names.map(|name| (name, ip.to_string())).into()
+}
+
+/// The labels of a service as tags.
+fn texts(service: &Service) -> Vec<String> {
+    let tags = service.tags.iter();
+    tags.map(|(key, value)| tag(key, value, '=')).collect()
+}
+
+/// An id of 64 bits in the form that clients expect.
+fn uuid(id: NodeId) -> String {
+    let (high, low) = (id.0 >> 48, id.0 & 0xffff_ffff_ffff);
+    format!("00000000-0000-0000-{high:04x}-{low:012x}")
+}

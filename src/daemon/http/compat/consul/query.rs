@@ -1,0 +1,190 @@
+//! What a client of the Consul-compatible routes asks for.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+
+use crate::daemon::catalog::{Catalog, Place, tag};
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::Problem;
+use crate::member::Service;
+use crate::node::Snapshot;
+
+/// How long a blocking query waits when it does not say.
+const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
+/// How long a blocking query may wait; longer wishes are cut to this.
+const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+/// A wait is longer than asked for by at most one part in so many, so that those who began together
+/// do not all come back together.
+const JITTER_SHARE: u32 = 16;
+/// Means this node in `near`.
+const NEAR_AGENT: &str = "_agent";
+/// What would change the answer and is not understood, each with the value that changes nothing.
+const UNSUPPORTED: [(&str, &str); 6] = [
+    ("filter", ""),
+    ("ns", "default"),
+    ("partition", "default"),
+    ("peer", ""),
+    ("sg", ""),
+    ("sameness-group", ""),
+];
+
+/// A query, read.
+#[derive(Debug, Default)]
+pub(crate) struct ConsulQuery {
+    /// The index that the client holds; 0 for none.
+    pub(super) after: u64,
+    wait: Duration,
+    /// Whether only instances are wanted whose checks all pass.
+    pub(super) passing: bool,
+    /// Every one must be among the tags of a service, ignoring case.
+    tags: Vec<String>,
+    /// Every one must be among the labels of a node.
+    meta: Vec<(String, String)>,
+    near: Option<String>,
+}
+
+impl ConsulQuery {
+    /// Reads a query to the cluster of `snapshot`. Parameters that Consul has for other purposes,
+    /// such as `stale` or `cached`, and unknown ones are passed over, as there.
+    ///
+    /// # Errors
+    /// Names the parameter that cannot be used, or the datacenter that is not here.
+    pub(super) fn of(query: &Parameters, snapshot: &Snapshot) -> Result<Self, Problem> {
+        let cluster = &snapshot.cluster;
+        match query.one("dc")? {
+            Some(dc) if !dc.is_empty() && !dc.eq_ignore_ascii_case(cluster) => {
+                let detail = format!("No path to datacenter {dc:?}; here is {cluster:?} alone");
+                Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail))
+            }
+            _ => Self::read(query),
+        }
+    }
+
+    /// The same for any datacenter.
+    pub(crate) fn read(query: &Parameters) -> Result<Self, Problem> {
+        for (name, harmless) in UNSUPPORTED {
+            let given = query.one(name)?.unwrap_or_default();
+            if !given.is_empty() && given != harmless {
+                let remedy = "is not supported here; leave it out and filter the answer";
+                return Err(Problem::parameter(name, remedy));
+            }
+        }
+        let wait = query.duration("wait")?.unwrap_or(WAIT_DEFAULT);
+        Ok(ConsulQuery {
+            after: query.integer("index")?.unwrap_or(0),
+            wait: wait.min(WAIT_MAX),
+            passing: flag(query, "passing")?,
+            tags: query.all("tag").map(str::to_owned).collect(),
+            meta: query.all("node-meta").map(pair).collect::<Result<_, _>>()?,
+            near: query.one("near")?.map(str::to_owned),
+        })
+    }
+
+    /// How long to wait for a change.
+    pub(super) fn patience(&self) -> Duration {
+        let share = getrandom::u32().map_or(0.0, |random| f64::from(random) / f64::from(u32::MAX));
+        self.wait + (self.wait / JITTER_SHARE).mul_f64(share)
+    }
+
+    /// Whether `place` has the labels asked for.
+    pub(super) fn keeps(&self, place: Place<'_>) -> bool {
+        let tags = place.tags();
+        let held = |(key, value): &(String, String)| tags.get(key) == Some(value);
+        self.meta.iter().all(held)
+    }
+
+    /// Whether `service` has the tags asked for.
+    pub(super) fn keeps_service(&self, service: &Service) -> bool {
+        let held = |wanted: &String| {
+            let mut tags = service.tags.iter();
+            tags.any(|(key, value)| tag(key, value, '=').eq_ignore_ascii_case(wanted))
+        };
+        self.tags.iter().all(held)
+    }
+
+    /// Puts what is near this node first, if that was asked for. How far others are from each other
+    /// is not known, so that near another node the order stays.
+    pub(super) fn arrange<T>(
+        &self,
+        catalog: Catalog<'_>,
+        found: &mut [T],
+        place: impl Fn(&T) -> Place<'_>,
+    ) {
+        let local = catalog.local.as_str();
+        let here = |near: &String| near == NEAR_AGENT || near.eq_ignore_ascii_case(local);
+        if self.near.as_ref().is_some_and(here) {
+            found.sort_by(|one, other| place(one).compare_distance(&place(other)));
+        }
+    }
+}
+
+/// A switch: on when it is named, unless it says otherwise.
+fn flag(query: &Parameters, name: &'static str) -> Result<bool, Problem> {
+    match query.one(name)? {
+        None => Ok(false),
+        Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
+        Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
+        Some(_) => Err(Problem::parameter(name, "must be true or false")),
+    }
+}
+
+fn pair(text: &str) -> Result<(String, String), Problem> {
+    let (key, value) = text
+        .split_once(':')
+        .ok_or_else(|| Problem::parameter("node-meta", "must be KEY:VALUE"))?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(query: &str) -> Result<ConsulQuery, Problem> {
+        let uri = format!("/v1/catalog/nodes?{query}");
+        let query = Parameters::of(&uri.parse().expect("a URI")).expect("a query");
+        ConsulQuery::read(&query)
+    }
+
+    /// The wait is never shorter than asked for, and longer by a sixteenth at most.
+    #[test]
+    fn waits_are_bounded() {
+        for (query, seconds) in [
+            ("", 300),
+            ("wait=525s", 525),
+            ("wait=120000ms", 120),
+            ("wait=2h", 600),
+            ("wait=5m0s", 300),
+        ] {
+            let wait = Duration::from_secs(seconds);
+            for _ in 0..100 {
+                let patience = read(query).expect(query).patience();
+                assert!(patience >= wait, "{query}: {patience:?}");
+                assert!(patience <= wait + wait / 16, "{query}: {patience:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_would_change_the_answer_is_refused_and_the_rest_is_passed_over() {
+        for good in [
+            "stale&consistent=&cached&token=x&pretty&ns=default&filter=&partition=",
+            "passing=1&tag=a&tag=b&node-meta=zone:a&near=_agent&max-age=5",
+        ] {
+            assert!(read(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "filter=Service.Tags%20contains%20x",
+            "ns=team",
+            "partition=other",
+            "peer=x",
+            "passing=maybe",
+            "index=-1",
+            "wait=5",
+            "node-meta=zone",
+            "near=a&near=b",
+        ] {
+            assert!(read(bad).is_err(), "{bad}");
+        }
+    }
+}

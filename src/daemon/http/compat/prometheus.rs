@@ -1,0 +1,158 @@
+//! `GET /v1/sd/prometheus`: targets for Prometheus's HTTP service discovery.
+//!
+//! Prometheus keeps its targets when this fails, and drops those that an answer lacks. So nothing
+//! but the whole list is ever answered with 200.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+
+use crate::daemon::catalog::{Catalog, Instance, tag};
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::routes::health::not_ready;
+use crate::daemon::http::state::App;
+use crate::daemon::http::table::filter::non_empty;
+use crate::member::Tags;
+use crate::node::Snapshot;
+
+/// Begins the names of all labels: Prometheus drops them after relabelling.
+const PREFIX: &str = "__meta_rumord";
+
+/// One target, alone in its group, because each has labels of its own.
+#[derive(Serialize, PartialEq, Debug)]
+struct Group {
+    targets: [String; 1],
+    labels: BTreeMap<String, String>,
+}
+
+/// The ready instances of all services, or of one.
+pub(crate) async fn targets(
+    State(app): State<App>,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    query.allow(&["service"])?;
+    let service = non_empty(&query, "service")?;
+    let snapshot = app.node.snapshot();
+    let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
+    let groups = groups(&snapshot, service.as_deref())?;
+    Ok((head, Json(groups)).into_response())
+}
+
+fn groups(snapshot: &Snapshot, service: Option<&str>) -> Result<Vec<Group>, Problem> {
+    let catalog = Catalog::of(snapshot).ok_or_else(|| not_ready(snapshot))?;
+    let wanted = |one: &Instance<'_>| {
+        service.is_none_or(|name| one.service.name.as_str().eq_ignore_ascii_case(name))
+    };
+    let all = || catalog.all_instances().filter(wanted);
+    if snapshot.node.isolated && all().any(|one| one.place.member.isolated_verdict) {
+        return Err(isolated());
+    }
+    let ready = all().filter(Instance::is_ready);
+    Ok(ready.map(|one| Group::new(&catalog, one)).collect())
+}
+
+/// The list would lack members of whom only this node, cut off, holds that they are dead.
+fn isolated() -> Problem {
+    let detail = "this node has lost contact with all others and cannot tell whether their \
+                  services run; keep the targets you have, and check this host's network";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
+impl Group {
+    fn new(catalog: &Catalog<'_>, Instance { place, service }: Instance<'_>) -> Self {
+        let member = place.member;
+        let port = service.port;
+        let plain = [
+            ("cluster", catalog.cluster.to_owned()),
+            ("member", member.name.to_string()),
+            ("member_address", place.ip.to_string()),
+            ("service", service.name.to_string()),
+            ("service_port", port.to_string()),
+            ("member_tags", list(place.tags())),
+            ("service_tags", list(&service.tags)),
+        ];
+        let named = |(name, value): (&str, String)| (format!("{PREFIX}_{name}"), value);
+        let mut labels: BTreeMap<_, _> = plain.into_iter().map(named).collect();
+        add(&mut labels, "member_tag", place.tags());
+        add(&mut labels, "service_tag", &service.tags);
+        // Writes an address of IPv6 in brackets.
+        let targets = [SocketAddr::new(place.ip, port).to_string()];
+        Group { targets, labels }
+    }
+}
+
+/// All of `tags` in one text, each between commas, so that a pattern can look for `,k=v,`.
+fn list(tags: &Tags) -> String {
+    let texts: Vec<_> = tags
+        .iter()
+        .map(|(key, value)| tag(key, value, '='))
+        .collect();
+    match texts.is_empty() {
+        true => String::new(),
+        false => format!(",{},", texts.join(",")),
+    }
+}
+
+/// A label for each of `tags`. A label's name may hold `[a-zA-Z0-9_]` only; the rest of a key
+/// becomes `_`. Keys that are then the same get a number, those that were not changed stay.
+fn add(labels: &mut BTreeMap<String, String>, kind: &str, tags: &Tags) {
+    let name = |key: &str| format!("{PREFIX}_{kind}_{}", sanitized(key));
+    let (same, changed): (Vec<_>, Vec<_>) =
+        tags.iter().partition(|(key, _)| sanitized(key) == **key);
+    for (key, value) in same {
+        labels.insert(name(key), value.clone());
+    }
+    for (key, value) in changed {
+        let plain = name(key);
+        let numbered = (2..).map(|number| format!("{plain}_{number}"));
+        let mut names = std::iter::once(plain.clone()).chain(numbered);
+        // There are fewer tags than numbers.
+        if let Some(free) = names.find(|name| !labels.contains_key(name)) {
+            labels.insert(free, value.clone());
+        }
+    }
+}
+
+fn sanitized(key: &str) -> String {
+    key.replace(|one: char| !one.is_ascii_alphanumeric() && one != '_', "_")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_become_one_label_are_told_apart() {
+        let keys = ["a-b", "a.b", "a_b", "a_b_2", "rack"];
+        let tags = keys.map(|key| (key.to_owned(), format!("of {key}"))).into();
+        let mut labels = BTreeMap::new();
+        add(&mut labels, "service_tag", &tags);
+        let found: Vec<_> = labels
+            .iter()
+            .map(|(name, value)| (name.trim_start_matches(PREFIX), value.as_str()))
+            .collect();
+        assert_eq!(
+            found,
+            [
+                ("_service_tag_a_b", "of a_b"),
+                ("_service_tag_a_b_2", "of a_b_2"),
+                ("_service_tag_a_b_3", "of a-b"),
+                ("_service_tag_a_b_4", "of a.b"),
+                ("_service_tag_rack", "of rack"),
+            ]
+        );
+    }
+
+    #[test]
+    fn a_list_of_tags_can_be_searched() {
+        let tags = Tags::from([("v".into(), "2".into()), ("green".into(), String::new())]);
+        assert_eq!(list(&tags), ",green,v=2,");
+        assert_eq!(list(&Tags::new()), "");
+    }
+}

@@ -1,0 +1,6 @@
+//! Parsers for the parts of a request. Each reports bad input as a problem document.
+
+pub(super) mod body;
+pub(super) mod etag;
+pub(super) mod path;
+pub(super) mod query;

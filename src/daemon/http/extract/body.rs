@@ -1,0 +1,151 @@
+//! Request bodies: JSON, small, and sent without dawdling.
+
+use std::fmt;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::extract::{DefaultBodyLimit, FromRequest, Request};
+use axum::http::{HeaderMap, StatusCode, header};
+use serde::Deserializer;
+use serde::de::{DeserializeOwned, Error, MapAccess, Visitor};
+
+use crate::daemon::http::problem::Problem;
+use crate::member::Tags;
+
+/// Largest request body, in bytes.
+pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
+/// Largest body that describes this node, in bytes: JSON may spell one byte in six.
+pub(crate) const METADATA_BODY_BYTES_MAX: usize = 512 * 1024;
+/// Largest body with an event, in bytes: for the same reason.
+pub(crate) const EVENT_BODY_BYTES_MAX: usize = 512 * 1024;
+/// How long a client may take to send its body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A JSON body; an empty one stands for `{}`.
+pub(crate) struct JsonBody<T>(pub(crate) T);
+
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let bytes = read(request, state, BODY_BYTES_MAX).await?;
+        parse(bytes.as_deref().unwrap_or(b"{}")).map(JsonBody)
+    }
+}
+
+/// A JSON body of a route that describes this node; an empty one is refused, because it would
+/// remove what is not named.
+pub(crate) struct RequiredBody<T>(pub(crate) T);
+
+impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let bytes = read(request, state, METADATA_BODY_BYTES_MAX).await?;
+        let Some(bytes) = bytes else {
+            let detail = "the body is empty; send a JSON object, see /openapi.json";
+            return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+        };
+        parse(&bytes).map(RequiredBody)
+    }
+}
+
+/// The body as it came; `None` when it is empty. `limit` is what the route's layer allows.
+async fn read<S: Send + Sync>(
+    request: Request,
+    state: &S,
+    limit: usize,
+) -> Result<Option<Bytes>, Problem> {
+    let is_json = is_json(request.headers());
+    let read = tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(request, state));
+    let bytes = read
+        .await
+        .map_err(|_| slow())?
+        .map_err(|error| unread(error.status(), limit))?;
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    if !is_json {
+        let detail = "the body must be JSON; send it with Content-Type: application/json";
+        return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
+    }
+    Ok(Some(bytes))
+}
+
+/// The whole of a body of at most `limit` bytes.
+pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> {
+    let mut request = Request::new(body);
+    DefaultBodyLimit::max(limit).apply(&mut request);
+    let read = tokio::time::timeout(BODY_TIMEOUT, Bytes::from_request(request, &()));
+    read.await
+        .map_err(|_| slow())?
+        .map_err(|error| unread(error.status(), limit))
+}
+
+/// Reads a JSON object into a type that takes no key twice: of two values nobody could say which
+/// one was meant.
+pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+    // A plain list would also pass for the fields in order.
+    if bytes.trim_ascii_start().first() != Some(&b'{') {
+        return Err(refuse("it is no JSON object"));
+    }
+    serde_json::from_slice(bytes).map_err(refuse)
+}
+
+/// Reads tags, no key twice.
+pub(crate) fn tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tags, D::Error> {
+    deserializer.deserialize_map(EachOnce)
+}
+
+/// Takes every key once.
+struct EachOnce;
+
+impl<'de> Visitor<'de> for EachOnce {
+    type Value = Tags;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object of texts")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Tags, A::Error> {
+        let mut tags = Tags::new();
+        while let Some((key, value)) = entries.next_entry::<String, String>()? {
+            if tags.contains_key(&key) {
+                return Err(A::Error::custom(format_args!("{key:?} is given twice")));
+            }
+            tags.insert(key, value);
+        }
+        Ok(tags)
+    }
+}
+
+fn refuse(error: impl fmt::Display) -> Problem {
+    let detail = format!("the body is not what this route takes: {error}; see /openapi.json");
+    Problem::new(StatusCode::BAD_REQUEST, detail)
+}
+
+fn is_json(headers: &HeaderMap) -> bool {
+    let Some(Ok(value)) = headers
+        .get(header::CONTENT_TYPE)
+        .map(|value| value.to_str())
+    else {
+        return false;
+    };
+    let essence = value.split(';').next().unwrap_or_default();
+    essence.trim().eq_ignore_ascii_case("application/json")
+}
+
+fn slow() -> Problem {
+    let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}; send it at once");
+    Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
+}
+
+fn unread(status: StatusCode, limit: usize) -> Problem {
+    let detail = match status {
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            format!("the body is larger than {limit} bytes; send less")
+        }
+        _ => "the body ended early; send it again".into(),
+    };
+    Problem::new(status, detail)
+}

@@ -1,0 +1,101 @@
+//! Everything that reads what a client may choose, applied to one request.
+//!
+//! For fuzzing: the routes run the same readers, each its own.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderName, HeaderValue};
+
+use super::access::Hosts;
+use super::compat::consul::ConsulQuery;
+use super::extract::body::parse;
+use super::extract::query::Parameters;
+use super::middleware::guard::check_host;
+use super::middleware::idempotency::key_of;
+use super::problem::Problem;
+use super::routes::events::filter::EventFilter;
+use super::routes::events::last_event_id;
+use super::routes::events::publish::{EventBody, payload};
+use super::routes::lifecycle::{self, JoinBody};
+use super::routes::maintenance::{self, MaintenanceBody};
+use super::routes::metadata::{ServiceBody, TagsBody, expected};
+use super::table::filter::Filter;
+
+/// Reads a request in every way that there is, and returns the status of each refusal. The request
+/// is its target in the first line, a header in each further one, and a body behind an empty line;
+/// lines that HTTP itself would refuse are skipped.
+#[doc(hidden)]
+#[must_use]
+pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
+    let (head, body) = split(request);
+    let Some(request) = request_of(head) else {
+        return Vec::new();
+    };
+    let headers = request.headers();
+    let mut outcomes = vec![
+        check_host(Hosts::Loopback, &request),
+        key_of(headers).map(drop),
+        expected(headers).map(drop),
+        last_event_id(headers).map(|_| ()),
+    ];
+    outcomes.extend(read_query(&request));
+    outcomes.extend(read_body(body));
+    let refusals = outcomes.into_iter().filter_map(Result::err);
+    refusals
+        .map(|problem| problem.into_answer().status)
+        .collect()
+}
+
+fn split(request: &[u8]) -> (&[u8], &[u8]) {
+    let end = request.windows(2).position(|pair| pair == b"\n\n");
+    match end {
+        Some(end) => (&request[..end], &request[end + 2..]),
+        None => (request, &[]),
+    }
+}
+
+fn request_of(head: &[u8]) -> Option<Request> {
+    let mut lines = head.split(|&byte| byte == b'\n');
+    let mut request = Request::new(Body::empty());
+    *request.uri_mut() = std::str::from_utf8(lines.next()?).ok()?.parse().ok()?;
+    let pair = |line: &[u8]| {
+        let colon = line.iter().position(|&byte| byte == b':')?;
+        let name = HeaderName::from_bytes(&line[..colon]).ok()?;
+        Some((
+            name,
+            HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?,
+        ))
+    };
+    // As many as a server takes.
+    for (name, value) in lines.filter_map(pair).take(100) {
+        request.headers_mut().append(name, value);
+    }
+    Some(request)
+}
+
+fn read_query(request: &Request) -> Vec<Result<(), Problem>> {
+    let query = match Parameters::of(request.uri()) {
+        Ok(query) => query,
+        Err(problem) => return vec![Err(problem)],
+    };
+    vec![
+        query.allow(&Filter::PARAMETERS),
+        Filter::from_query(&query).map(|filter| _ = filter.hash()),
+        EventFilter::from_query(&query).map(drop),
+        ConsulQuery::read(&query).map(drop),
+        query.integer("after").map(|_| ()),
+        query.duration("wait").map(|_| ()),
+    ]
+}
+
+fn read_body(body: &[u8]) -> Vec<Result<(), Problem>> {
+    let event = |body: EventBody| payload(body.payload, body.payload_base64).map(drop);
+    vec![
+        parse::<TagsBody>(body).map(drop),
+        parse::<ServiceBody>(body).map(drop),
+        parse::<EventBody>(body).and_then(event),
+        parse::<JoinBody>(body).and_then(|body| lifecycle::check(&body.addresses)),
+        parse::<MaintenanceBody>(body)
+            .and_then(|body| maintenance::length(&body.length).map(|_| ())),
+    ]
+}

@@ -1,0 +1,5 @@
+//! Checks that run before the handlers.
+
+pub(super) mod auth;
+pub(super) mod guard;
+pub(super) mod idempotency;

@@ -1,0 +1,113 @@
+//! Who asks: the bearer of a token, or of a client certificate.
+//!
+//! Only what changes something is asked for a proof, on loopback too; reads are not. A token that
+//! is shown counts for itself: a wrong one is refused whatever the certificate.
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode, header};
+
+use super::idempotency::Principal;
+use crate::daemon::credentials::Credentials;
+use crate::daemon::credentials::tokens::Tokens;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::server::slots::ConnectionState;
+use crate::daemon::telemetry::Refusal;
+
+/// What is said of a request without a token, and of one with a wrong token (RFC 6750).
+const CHALLENGE: &str = "Bearer realm=\"rumord\"";
+const WRONG_CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"invalid_token\"";
+
+/// Notes in `request` whose it is, and takes the proof out of it.
+///
+/// # Errors
+/// It has no proof, or a wrong one, where one is demanded.
+pub(crate) fn authenticate(
+    credentials: &Credentials,
+    request: &mut Request,
+) -> Result<(), (Refusal, Problem)> {
+    let seat = request.extensions().get::<Arc<ConnectionState>>();
+    let certified = seat.and_then(|seat| seat.principal().map(str::to_owned));
+    let principal = match credentials.tokens() {
+        Some(tokens) => by_token(&tokens, request.headers(), certified)?,
+        None if credentials.takes_certificates() => certified.ok_or_else(no_certificate)?,
+        None => String::new(),
+    };
+    // Nobody behind this needs it, and nobody can show it by mistake.
+    request.headers_mut().remove(header::AUTHORIZATION);
+    request.extensions_mut().insert(Principal(principal));
+    Ok(())
+}
+
+fn by_token(
+    tokens: &Tokens,
+    headers: &HeaderMap,
+    certified: Option<String>,
+) -> Result<String, (Refusal, Problem)> {
+    let mut shown = headers.get_all(header::AUTHORIZATION).iter();
+    let token = match (shown.next(), shown.next(), certified) {
+        (None, _, Some(certified)) => return Ok(certified),
+        (None, _, None) => return Err(no_token()),
+        (Some(header), None, _) => bearer(header.as_bytes()),
+        (Some(_), Some(_), _) => None,
+    };
+    let principal = token.and_then(|token| tokens.principal_of(token));
+    principal.map(str::to_owned).ok_or_else(wrong_token)
+}
+
+/// The token of `Bearer TOKEN`; the scheme's case does not matter.
+fn bearer(header: &[u8]) -> Option<&[u8]> {
+    let space = header.iter().position(|&byte| byte == b' ')?;
+    let (scheme, token) = header.split_at(space);
+    scheme
+        .eq_ignore_ascii_case(b"bearer")
+        .then(|| token.trim_ascii())
+}
+
+fn no_token() -> (Refusal, Problem) {
+    let detail = "changes of this node need a token; send Authorization: Bearer TOKEN, or give \
+                  rumord --token-file FILE";
+    let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
+    (Refusal::NoToken, problem.with_challenge(CHALLENGE))
+}
+
+fn wrong_token() -> (Refusal, Problem) {
+    let detail = "this is no token of this node; send Authorization: Bearer TOKEN with one of its \
+                  --http-token-file, which it reads again on SIGHUP";
+    let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
+    (Refusal::WrongToken, problem.with_challenge(WRONG_CHALLENGE))
+}
+
+fn no_certificate() -> (Refusal, Problem) {
+    let detail = "changes of this node need a client certificate; connect with one of an \
+                  authority in its --tls-client-ca (rumord --client-cert FILE --client-key FILE)";
+    (
+        Refusal::NoCertificate,
+        Problem::new(StatusCode::FORBIDDEN, detail),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bearer_token_follows_its_scheme() {
+        for (header, token) in [
+            ("Bearer abc", Some("abc")),
+            ("bearer  abc ", Some("abc")),
+            ("BEARER a:b==", Some("a:b==")),
+            ("Bearer", None),
+            ("Basic abc", None),
+            ("abc", None),
+            ("", None),
+        ] {
+            assert_eq!(
+                bearer(header.as_bytes()),
+                token.map(str::as_bytes),
+                "{header}"
+            );
+        }
+    }
+}

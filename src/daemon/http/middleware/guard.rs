@@ -1,0 +1,199 @@
+//! Who may ask: defences that need no configuration.
+//!
+//! A server on loopback is safe from other hosts, but not from a browser on its own: a page can
+//! point its host name at 127.0.0.1 (DNS rebinding; betrayed by `Host`), or post to it across
+//! origins (betrayed by `Origin`).
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::Extension;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http_body::{Frame, SizeHint};
+
+use super::auth::authenticate;
+use crate::daemon::http::access::{Hosts, Writes, is_loopback};
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::server::slots::{ConnectionState, Unread};
+use crate::daemon::http::state::App;
+use crate::daemon::telemetry::Refusal;
+
+/// The body of a request; its connection waits for the rest of it until it is dropped.
+struct Watched {
+    body: Body,
+    _unread: Unread,
+}
+
+impl HttpBody for Watched {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Lets a request through to the routes, and marks its connection as busy meanwhile.
+pub(crate) async fn admit(
+    State(app): State<App>,
+    Extension(seat): Extension<Arc<ConnectionState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let _busy = seat.busy();
+    let unread = seat.unread();
+    if let Err(problem) = check_host(app.hosts, &request) {
+        app.metrics.refused(Refusal::Host);
+        return problem.into_response();
+    }
+    let request = request.map(|body| match body.is_end_stream() {
+        // All of it is there.
+        true => body,
+        false => Body::new(Watched {
+            body,
+            _unread: unread,
+        }),
+    });
+    next.run(request).await
+}
+
+/// Lets a request that changes something through, and notes whose it is.
+pub(crate) async fn admit_write(
+    State(app): State<App>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let checked = check_write(&app, request.headers())
+        .and_then(|()| authenticate(&app.credentials, &mut request));
+    match checked {
+        Ok(()) => next.run(request).await,
+        Err((refusal, problem)) => {
+            app.metrics.refused(refusal);
+            problem.into_response()
+        }
+    }
+}
+
+pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem> {
+    if hosts == Hosts::Any {
+        return Ok(());
+    }
+    // Browsers always send Host, so its absence (HTTP/1.0 health checks) is no rebinding.
+    let named = request
+        .headers()
+        .get_all(header::HOST)
+        .iter()
+        .map(|host| host.to_str().ok());
+    let target = request
+        .uri()
+        .authority()
+        .map(|authority| Some(authority.as_str()));
+    let mut hosts = named.chain(target);
+    if hosts.all(|host| host.is_some_and(is_loopback_host)) {
+        return Ok(());
+    }
+    let detail = "Host names another server; on loopback ask for localhost, 127.0.0.1 or [::1]";
+    Err(Problem::new(StatusCode::FORBIDDEN, detail))
+}
+
+fn check_write(app: &App, headers: &HeaderMap) -> Result<(), (Refusal, Problem)> {
+    let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
+    if app.writes == Writes::Off {
+        let detail = "changes over HTTP are off on this address; ask on loopback, or see \
+                      --http-writes";
+        return Err((Refusal::Writes, forbidden(detail)));
+    }
+    let scheme = match app.credentials.tls() {
+        Some(_) => "https://",
+        None => "http://",
+    };
+    if is_cross_origin(headers, scheme) {
+        let detail = "a page of another origin may not change this node; use the command line";
+        return Err((Refusal::Origin, forbidden(detail)));
+    }
+    Ok(())
+}
+
+/// Whether a browser says that a page of another origin sent this to a server of `scheme`.
+fn is_cross_origin(headers: &HeaderMap, scheme: &str) -> bool {
+    let host = headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok());
+    headers.get_all(header::ORIGIN).iter().any(|origin| {
+        let origin = origin
+            .to_str()
+            .ok()
+            .and_then(|origin| origin.strip_prefix(scheme));
+        origin.is_none() || origin != host
+    })
+}
+
+fn is_loopback_host(host: &str) -> bool {
+    let Ok(authority) = host.parse::<Authority>() else {
+        return false;
+    };
+    if authority.as_str().contains('@') {
+        return false;
+    }
+    let name = authority.host();
+    let bare = name
+        .strip_prefix('[')
+        .and_then(|name| name.strip_suffix(']'))
+        .unwrap_or(name);
+    name.eq_ignore_ascii_case("localhost") || bare.parse().is_ok_and(is_loopback)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_hosts_are_told_from_others() {
+        for host in [
+            "localhost",
+            "LOCALHOST:7481",
+            "127.0.0.1",
+            "127.8.9.1:80",
+            "[::1]:7481",
+        ] {
+            assert!(is_loopback_host(host), "{host}");
+        }
+        for host in [
+            "",
+            "evil.example",
+            "localhost.evil.example",
+            "127.0.0.1.nip.io",
+            "10.0.0.1",
+        ] {
+            assert!(!is_loopback_host(host), "{host}");
+        }
+        assert!(!is_loopback_host("localhost@evil.example"));
+    }
+
+    #[test]
+    fn a_page_of_the_other_scheme_is_of_another_origin() {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::HOST, "n1:7481".parse().expect("valid"));
+        assert!(!is_cross_origin(&headers, "https://"));
+        headers.insert(header::ORIGIN, "https://n1:7481".parse().expect("valid"));
+        assert!(!is_cross_origin(&headers, "https://"));
+        assert!(is_cross_origin(&headers, "http://"));
+    }
+}

@@ -1,0 +1,17 @@
+//! Handlers for rumord's own API, one module per resource.
+
+pub(super) mod agreement;
+pub(super) mod events;
+pub(super) mod explain;
+pub(super) mod forget;
+pub(super) mod health;
+pub(super) mod keys;
+pub(super) mod lifecycle;
+pub(super) mod local;
+pub(super) mod maintenance;
+pub(super) mod members;
+pub(super) mod metadata;
+pub(super) mod outbox;
+pub(super) mod paths;
+pub(super) mod reachability;
+pub(super) mod ring;

@@ -1,0 +1,142 @@
+//! `/v1/keys`: the ring of keys, and which members hold which. No answer holds a key.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::daemon::http::extract::body::RequiredBody;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::keyring::{KeyTextError, key_name, read_key};
+use crate::member::{KeyId, KeyringChange, KeyringError};
+use crate::node::KeysError;
+use crate::protocol::KeyringReport;
+
+#[derive(Deserialize)]
+#[serde(try_from = "Zeroizing<String>")]
+pub(crate) enum Operation {
+    Install,
+    Use,
+    Remove,
+}
+
+impl TryFrom<Zeroizing<String>> for Operation {
+    type Error = &'static str;
+
+    /// An error does not repeat the word: it may be a key in the wrong place.
+    fn try_from(word: Zeroizing<String>) -> Result<Self, Self::Error> {
+        match word.as_str() {
+            "install" => Ok(Operation::Install),
+            "use" => Ok(Operation::Use),
+            "remove" => Ok(Operation::Remove),
+            _ => Err("\"op\" is none of install, use and remove"),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KeysBody {
+    op: Operation,
+    key: Zeroizing<String>,
+}
+
+#[derive(Serialize)]
+struct KeysJson<'a> {
+    /// How strictly this node seals.
+    sealing: Option<&'static str>,
+    primary: String,
+    /// Alive members, this one included.
+    members: usize,
+    /// Those of them that did not say which keys they hold.
+    silent: Vec<&'a str>,
+    keys: Vec<KeyJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct KeyJson<'a> {
+    id: String,
+    primary: bool,
+    /// Members that can open what it seals.
+    held_by: usize,
+    /// Members that seal with it.
+    used_by: usize,
+    /// Members that said not to hold it.
+    missing_at: Vec<&'a str>,
+}
+
+/// Which members hold which keys.
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let report = app.node.keys().await?;
+    Ok(Json(json(&app, &report)).into_response())
+}
+
+/// Changes the ring, cluster-wide.
+pub(crate) async fn change(
+    State(app): State<App>,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<KeysBody>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let change = read(&body)?;
+    tracing::info!(change = ?change, "change of the keys over HTTP");
+    let report = app.node.change_keys(change).await?;
+    Ok((StatusCode::ACCEPTED, Json(json(&app, &report))).into_response())
+}
+
+fn read(body: &KeysBody) -> Result<KeyringChange, Problem> {
+    let wrong =
+        |error: KeyTextError| Problem::new(StatusCode::BAD_REQUEST, format!("\"key\" {error}"));
+    match body.op {
+        Operation::Install => read_key(&body.key).map(KeyringChange::Install),
+        Operation::Use => key_name(&body.key).map(KeyringChange::Use),
+        Operation::Remove => key_name(&body.key).map(KeyringChange::Remove),
+    }
+    .map_err(wrong)
+}
+
+fn json<'a>(app: &App, report: &'a KeyringReport) -> KeysJson<'a> {
+    let primary = report.ring.primary().0;
+    let ids = report.ring.keys().map(|key| key.id());
+    let mode = app.node.snapshot().node.sealing.mode;
+    KeysJson {
+        sealing: mode.map(|mode| mode.as_str()),
+        primary: primary.to_string(),
+        members: report.held.len() + report.silent.len(),
+        silent: report.silent.iter().map(|name| name.as_str()).collect(),
+        keys: ids.map(|id| key_json(id, id == primary, report)).collect(),
+    }
+}
+
+fn key_json(id: KeyId, primary: bool, report: &KeyringReport) -> KeyJson<'_> {
+    let holders = report.held.iter();
+    let lacking = holders.filter(|(_, held)| !held.keys.contains(&id));
+    let missing_at: Vec<&str> = lacking.map(|(name, _)| name.as_str()).collect();
+    let users = report.held.iter().filter(|(_, held)| held.primary == id);
+    KeyJson {
+        id: id.to_string(),
+        primary,
+        held_by: report.held.len() - missing_at.len(),
+        used_by: users.count(),
+        missing_at,
+    }
+}
+
+impl From<KeysError> for Problem {
+    fn from(error: KeysError) -> Self {
+        let status = match &error {
+            KeysError::Stopped(_) | KeysError::Silent { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            KeysError::Ring(KeyringError::Unknown(_)) => StatusCode::NOT_FOUND,
+            KeysError::Unsealed
+            | KeysError::Ring(_)
+            | KeysError::Lacking { .. }
+            | KeysError::InUse { .. } => StatusCode::CONFLICT,
+        };
+        Problem::new(status, error.to_string())
+    }
+}

@@ -1,0 +1,124 @@
+//! `GET /v1/members` and `GET /v1/members/{name}`: the table, whole or filtered, now or when it
+//! has changed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+
+use crate::daemon::http::extract::etag::is_not_modified;
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::state::App;
+use crate::daemon::http::table::filter::Filter;
+use crate::daemon::http::table::json::MemberJson;
+use crate::node::{MemberView, Snapshot};
+
+/// How long a blocking read waits when it does not say.
+const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
+/// How long a blocking read may wait; longer wishes are cut to this.
+const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+/// Carries the snapshot's index.
+pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-rumord-index");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// The member table.
+pub(crate) async fn list(
+    State(app): State<App>,
+    query: Parameters,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let [status, tag, service, name] = Filter::PARAMETERS;
+    query.allow(&[status, tag, service, name, "index", "wait"])?;
+    let filter = Filter::from_query(&query)?;
+    let after = query.integer("index")?.unwrap_or(0);
+    let wait = query
+        .duration("wait")?
+        .unwrap_or(WAIT_DEFAULT)
+        .min(WAIT_MAX);
+    let snapshot = newer(&app, after, wait).await?;
+    let tag = entity_tag(&snapshot, &filter);
+    let head = [
+        (header::ETAG, text(&tag)),
+        (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
+        (INDEX_HEADER, HeaderValue::from(snapshot.index)),
+    ];
+    if is_not_modified(&headers, &tag) {
+        return Ok((StatusCode::NOT_MODIFIED, head).into_response());
+    }
+    let body = app.tables.body(&snapshot, filter).map_err(unencoded)?;
+    Ok((head, [(header::CONTENT_TYPE, JSON)], body).into_response())
+}
+
+fn unencoded(error: serde_json::Error) -> Problem {
+    let detail = format!("the table cannot be written as JSON ({error}); report this");
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+}
+
+/// One member.
+pub(crate) async fn one(
+    State(app): State<App>,
+    path: Result<Path<String>, PathRejection>,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let snapshot = app.node.snapshot();
+    let member = listed(&snapshot, path)?;
+    let index = [(INDEX_HEADER, HeaderValue::from(snapshot.index))];
+    Ok((index, Json(MemberJson::new(member))).into_response())
+}
+
+/// The member of the name in the path.
+pub(crate) fn listed(
+    snapshot: &Snapshot,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<&MemberView, Problem> {
+    let name = path_text(path)?;
+    let member = snapshot.member(&name);
+    member.ok_or_else(|| unknown(&name, snapshot))
+}
+
+/// Nobody is called `name`.
+pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
+    let cluster = &snapshot.cluster;
+    let detail = format!(
+        "no member {name:?} in cluster {cluster:?}; `rumord members`, or GET /v1/members, \
+         lists them"
+    );
+    Problem::new(StatusCode::NOT_FOUND, detail)
+}
+
+/// The snapshot once its index is above `after`, or whatever there is when `wait` is over, the
+/// node has stopped or the server stops. An index of 0 never waits.
+async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, Problem> {
+    if after > 0 && app.node.snapshot().index <= after {
+        let _place = app
+            .blocked
+            .try_acquire()
+            .map_err(|_| too_many_blocked("index"))?;
+        let mut changes = app.node.changes();
+        let grown = async {
+            while app.node.snapshot().index <= after && changes.changed().await.is_ok() {}
+        };
+        tokio::select! {
+            () = grown => {}
+            () = tokio::time::sleep(wait) => {}
+            () = app.stopping() => {}
+        }
+    }
+    Ok(app.node.snapshot())
+}
+
+/// Weak, because the samples in the answer (phi, round trips) move without it.
+fn entity_tag(snapshot: &Snapshot, filter: &Filter) -> String {
+    format!("W/\"{:x}-{:x}\"", snapshot.index, filter.hash())
+}
+
+fn text(tag: &str) -> HeaderValue {
+    HeaderValue::from_str(tag).unwrap_or(HeaderValue::from_static("W/\"\""))
+}

@@ -1,0 +1,152 @@
+//! `/v1/outbox`: which handlers and webhooks are still to be told of which events.
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+
+use crate::daemon::handlers::{CallCursor, CallView, Calls, Redriven};
+use crate::daemon::http::extract::path::path_id;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::json::timestamp;
+
+const LIST: &str = "/v1/outbox";
+/// Calls in one answer unless fewer are asked for.
+const LIMIT_MAX: u64 = 1000;
+
+#[derive(Serialize)]
+struct CallsJson {
+    calls: Vec<CallJson>,
+    /// The cursor to go on with; absent where these are the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+/// One call that has not succeeded yet.
+#[derive(Serialize)]
+struct CallJson {
+    id: u64,
+    target: String,
+    /// The event's id in the log.
+    event: u64,
+    /// `waiting`, or `parked` when it is not tried again by itself.
+    state: &'static str,
+    /// Attempts that have failed.
+    attempts: u32,
+    /// When it is tried next; absent for one that is parked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due: Option<String>,
+    /// What went wrong last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    created: String,
+}
+
+const PARKED: &str = "parked";
+const WAITING: &str = "waiting";
+
+const fn state(parked: bool) -> &'static str {
+    if parked { PARKED } else { WAITING }
+}
+
+impl From<CallView> for CallJson {
+    fn from(call: CallView) -> Self {
+        CallJson {
+            id: call.id,
+            target: call.target,
+            event: call.event,
+            state: state(call.parked),
+            attempts: call.attempts,
+            due: (!call.parked).then(|| timestamp(call.due)),
+            error: call.error,
+            created: timestamp(call.created),
+        }
+    }
+}
+
+/// `parked-17`: behind that call.
+fn cursor(text: &str) -> Option<CallCursor> {
+    let (word, id) = text.split_once('-')?;
+    let parked = [true, false].into_iter().find(|&it| state(it) == word)?;
+    let id = id.parse().ok()?;
+    Some(CallCursor { parked, id })
+}
+
+/// The calls that have not succeeded, those that are parked first.
+pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&["after", "limit"])?;
+    let wrong = || Problem::parameter("after", "must be what next says in the answer before");
+    let after = query.one("after")?;
+    let after = after
+        .map(|text| cursor(text).ok_or_else(wrong))
+        .transpose()?;
+    let limit = query.integer("limit")?.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
+    let calls = app.store.list_calls(after, limit as usize).await;
+    let calls = calls.map_err(|_| no_store())?;
+    let last = calls.last().filter(|_| calls.len() as u64 == limit);
+    let json = CallsJson {
+        next: last.map(|last| format!("{}-{}", state(last.parked), last.id)),
+        calls: calls.into_iter().map(CallJson::from).collect(),
+    };
+    Ok(([(header::CACHE_CONTROL, "no-store")], Json(json)).into_response())
+}
+
+/// The call in the path of a request that has no parameters.
+fn named_call(
+    path: Result<Path<String>, PathRejection>,
+    query: &Parameters,
+) -> Result<u64, Problem> {
+    query.allow(&[])?;
+    path_id(path, LIST)
+}
+
+/// Has a call made again, with all its attempts.
+pub(crate) async fn redrive(
+    State(app): State<App>,
+    path: Result<Path<String>, PathRejection>,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    let id = named_call(path, &query)?;
+    tracing::info!(call = id, "redrive asked for over HTTP");
+    match app.store.redrive_call(id).await.map_err(|_| no_store())? {
+        Redriven::Again(call) => {
+            Ok((StatusCode::ACCEPTED, Json(CallJson::from(call))).into_response())
+        }
+        Redriven::Unknown => Err(unknown(id)),
+        Redriven::NoTarget(target) => {
+            let detail = format!(
+                "call {id} is for {target:?}, which the configuration does not have any more; add \
+                 it, and reload the agent (SIGHUP)"
+            );
+            Err(Problem::new(StatusCode::CONFLICT, detail))
+        }
+    }
+}
+
+/// Drops a call: nobody is told of its event any more.
+pub(crate) async fn discard(
+    State(app): State<App>,
+    path: Result<Path<String>, PathRejection>,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    let id = named_call(path, &query)?;
+    tracing::info!(call = id, "discard asked for over HTTP");
+    match app.store.discard_call(id).await.map_err(|_| no_store())? {
+        true => Ok(StatusCode::NO_CONTENT.into_response()),
+        false => Err(unknown(id)),
+    }
+}
+
+fn unknown(id: u64) -> Problem {
+    let detail = format!("no call {id} waits; GET {LIST} lists those that do");
+    Problem::new(StatusCode::NOT_FOUND, detail)
+}
+
+fn no_store() -> Problem {
+    let detail = "the store cannot be used now; /readyz?verbose says why";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}

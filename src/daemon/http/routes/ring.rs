@@ -1,0 +1,136 @@
+//! `GET /v1/ring/{key}`: who owns a key.
+
+use std::net::SocketAddr;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+
+use super::members::INDEX_HEADER;
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::http::table::json::fingerprint;
+use crate::member::NodeName;
+use crate::member::ring::ZONE_TAG;
+use crate::node::{Readiness, Selection, Snapshot};
+
+/// Owners named when nobody says how many.
+const OWNERS_DEFAULT: u64 = 3;
+/// Most owners named.
+const OWNERS_MAX: u64 = 1000;
+/// Longest key, in bytes.
+const KEY_BYTES_MAX: usize = 1024;
+
+#[derive(Serialize)]
+struct RingJson<'a> {
+    key: &'a str,
+    /// The table that this follows from: nodes with the same one name the same owners.
+    fingerprint: String,
+    index: u64,
+    /// Members among which the owners are.
+    members: usize,
+    /// The owner, then those that hold its replicas.
+    owners: Vec<OwnerJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct OwnerJson<'a> {
+    name: &'a str,
+    address: Option<SocketAddr>,
+    status: &'static str,
+    zone: Option<&'a str>,
+    /// Where it offers the service that was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_address: Option<SocketAddr>,
+}
+
+/// The owners of a key, now.
+pub(crate) async fn show(
+    State(app): State<App>,
+    path: Result<Path<String>, PathRejection>,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    query.allow(&["n", "service", "tag"])?;
+    let key = path_text(path)?;
+    if key.len() > KEY_BYTES_MAX {
+        let detail = format!(
+            "the key has {} bytes, at most {KEY_BYTES_MAX} fit",
+            key.len()
+        );
+        return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+    }
+    let wanted = match query.integer("n")?.unwrap_or(OWNERS_DEFAULT) {
+        wanted @ 1..=OWNERS_MAX => usize::try_from(wanted).unwrap_or(usize::MAX),
+        _ => return Err(Problem::parameter("n", "must be from 1 to 1000")),
+    };
+    let selection = selection(&query)?;
+    let snapshot = app.node.snapshot();
+    check(&snapshot)?;
+    let ring = snapshot.ring(&selection);
+    let owners = ring.owners(&key, wanted).into_iter();
+    let body = RingJson {
+        key: &key,
+        fingerprint: fingerprint(&snapshot),
+        index: snapshot.index,
+        members: ring.len(),
+        owners: owners
+            .map(|owner| OwnerJson::new(&snapshot, owner, &selection))
+            .collect(),
+    };
+    let head = [
+        (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
+        (INDEX_HEADER, HeaderValue::from(snapshot.index)),
+    ];
+    Ok((head, Json(body)).into_response())
+}
+
+/// Which members share the keys.
+fn selection(query: &Parameters) -> Result<Selection, Problem> {
+    let mut selection = Selection::all();
+    match query.one("service")? {
+        Some("") => {
+            let remedy = "is empty; give a name or leave it out";
+            return Err(Problem::parameter("service", remedy));
+        }
+        Some(service) => selection = selection.with_service(service),
+        None => {}
+    }
+    for tag in query.all("tag") {
+        let Some((key, value)) = tag.split_once(':').filter(|(key, _)| !key.is_empty()) else {
+            return Err(Problem::parameter("tag", "must be KEY:VALUE"));
+        };
+        selection = selection.with_tag(key, value);
+    }
+    Ok(selection)
+}
+
+/// A node that has not joined knows nobody, and would call itself the owner of everything.
+fn check(snapshot: &Snapshot) -> Result<(), Problem> {
+    match snapshot.node.readiness {
+        Readiness::Ready | Readiness::Leaving => Ok(()),
+        _ => {
+            let detail = "this node is not part of the cluster; /readyz?verbose says why";
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1))
+        }
+    }
+}
+
+impl<'a> OwnerJson<'a> {
+    fn new(snapshot: &'a Snapshot, owner: &NodeName, selection: &Selection) -> Self {
+        let member = snapshot.member(owner.as_str());
+        OwnerJson {
+            name: member.map_or("", |member| member.name.as_str()),
+            address: member.and_then(|member| member.address),
+            status: member.map_or("", |member| member.status.as_str()),
+            zone: member.and_then(|member| member.tag(ZONE_TAG)),
+            service_address: member
+                .zip(selection.service())
+                .and_then(|(member, service)| member.service_address(service)),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Requests that the HTTP library cannot read: it answers them by itself, and without a word. Here
+//! its answers get a body, as every other error has one.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use axum::http::StatusCode;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::daemon::http::problem::{KIND, Problem};
+
+/// How the library says that an answer has no body.
+const NO_BODY: &[u8] = b"content-length: 0\r\n";
+
+/// A connection, as the library writes to it.
+pub(super) struct Explained<S> {
+    stream: S,
+    /// What goes out in the place of the library's answer, and how much of it has.
+    answer: Option<(Vec<u8>, usize)>,
+}
+
+impl<S> Explained<S> {
+    pub(super) fn new(stream: S) -> Self {
+        let answer = None;
+        Explained { stream, answer }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Explained<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Explained<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let Explained { stream, answer } = &mut *self;
+        if answer.is_none() {
+            *answer = explained(bytes).map(|answer| (answer, 0));
+        }
+        while let Some((text, sent)) = answer {
+            if *sent == text.len() {
+                *answer = None;
+                return Poll::Ready(Ok(bytes.len()));
+            }
+            match ready!(Pin::new(&mut *stream).poll_write(context, &text[*sent..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => *sent += written,
+            }
+        }
+        Pin::new(stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+/// The same answer with a body; `None` for those of the routes, which have one.
+fn explained(answer: &[u8]) -> Option<Vec<u8>> {
+    let status = answer.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
+    let status = StatusCode::from_bytes(status).ok()?;
+    let detail = match status {
+        StatusCode::BAD_REQUEST => "this is no request of HTTP/1.1; send one, or use a client",
+        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
+            "the request has more than 100 headers, or more than 32 KiB before its body; send less"
+        }
+        _ => return None,
+    };
+    let place = answer
+        .windows(NO_BODY.len())
+        .position(|part| part == NO_BODY)?;
+    let body = Problem::new(status, detail).into_answer().body;
+    let fields = format!("content-type: {KIND}\r\ncontent-length: {}\r\n", body.len());
+    let (head, rest) = (&answer[..place], &answer[place + NO_BODY.len()..]);
+    Some([head, fields.as_bytes(), rest, &body].concat())
+}

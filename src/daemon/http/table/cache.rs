@@ -1,0 +1,91 @@
+//! The bodies of member tables: each is encoded once for as long as its snapshot is the newest, and
+//! shared by all who ask for it meanwhile.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::body::Bytes;
+
+use super::filter::Filter;
+use super::json::TableJson;
+use crate::node::Snapshot;
+
+/// Bodies that are kept of one snapshot: one for each filter. What is asked for beyond is encoded
+/// each time.
+const FILTERS_MAX: usize = 32;
+/// Larger ones are not kept: 32 of them would be too much.
+const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The bodies of the newest snapshot that was asked for.
+#[derive(Default)]
+pub(crate) struct TableCache(Mutex<Held>);
+
+#[derive(Default)]
+struct Held {
+    snapshot: Option<Arc<Snapshot>>,
+    bodies: Vec<(Filter, Bytes)>,
+}
+
+impl TableCache {
+    /// The members of `snapshot` that `filter` leaves, as JSON.
+    ///
+    /// # Errors
+    /// They cannot be encoded.
+    pub(crate) fn body(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        filter: Filter,
+    ) -> Result<Bytes, serde_json::Error> {
+        // Held while encoding: who waits for it would encode the same.
+        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let same = held.snapshot.as_ref();
+        if !same.is_some_and(|same| Arc::ptr_eq(same, snapshot)) {
+            held.snapshot = Some(Arc::clone(snapshot));
+            held.bodies.clear();
+        }
+        if let Some((_, body)) = held.bodies.iter().find(|(known, _)| *known == filter) {
+            return Ok(body.clone());
+        }
+        let body = Bytes::from(serde_json::to_vec(&TableJson::new(snapshot, &filter))?);
+        if held.bodies.len() < FILTERS_MAX && body.len() <= BODY_BYTES_MAX {
+            held.bodies.push((filter, body.clone()));
+        }
+        Ok(body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::http::extract::query::Parameters;
+    use crate::daemon::http::tests::snapshot;
+
+    fn filter(query: &str) -> Filter {
+        let uri = format!("/?{query}").parse().expect("a URI");
+        let query = Parameters::of(&uri).unwrap_or_else(|_| panic!("no query"));
+        Filter::from_query(&query).unwrap_or_else(|_| panic!("no filter"))
+    }
+
+    #[test]
+    fn a_body_is_encoded_once_for_each_filter_and_snapshot() {
+        let tables = TableCache::default();
+        let first = Arc::new(snapshot());
+        let get = |snapshot: &Arc<Snapshot>, query: &str| {
+            tables.body(snapshot, filter(query)).expect("it is JSON")
+        };
+        let all = get(&first, "");
+        assert_eq!(all.as_ptr(), get(&first, "").as_ptr(), "shared");
+        let alive = get(&first, "status=alive");
+        assert_ne!(alive, all);
+        assert_eq!(alive.as_ptr(), get(&first, "status=alive").as_ptr());
+        let mut next = snapshot();
+        next.members[1].status = crate::member::Status::Dead;
+        let next = Arc::new(next);
+        assert_ne!(get(&next, ""), all, "another snapshot");
+        assert_eq!(get(&first, ""), all, "who read the older one gets it");
+        for number in 0..2 * FILTERS_MAX {
+            let name = format!("name=x{number}");
+            assert!(!get(&first, &name).is_empty());
+        }
+        assert_eq!(tables.0.lock().expect("no panic").bodies.len(), FILTERS_MAX);
+    }
+}
