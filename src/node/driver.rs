@@ -1,10 +1,14 @@
 //! The event loop: one task that owns the core and feeds it.
 
-mod describing;
-mod eventing;
-mod examining;
-mod flushing;
-mod keying;
+pub(super) mod clock;
+pub(super) mod command;
+mod encryption;
+mod events;
+mod metadata;
+mod output;
+mod paths;
+pub(super) mod publisher;
+pub(super) mod traffic;
 
 use std::collections::HashMap;
 use std::future::pending;
@@ -17,25 +21,25 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Sleep, sleep};
 
-use super::backlog::Backlog;
-use super::clock::{Clock, WallClock};
-use super::event_log::EventLog;
-use super::handle::{Command, LeaveReport};
-use super::inbound;
-use super::inbound::StreamInput;
-use super::joins::{Joined, Joins, Lookup};
-use super::marks::Marks;
-use super::options::{Observer, Options};
-use super::publish::Publisher;
-use super::resolve::Family;
-use super::seals::Seals;
-use super::sockets::{Sockets, drop_waiting};
-use super::sources::Sources;
-use super::store::{Arrival, Durable, Store};
-use super::traffic::Traffic;
 use crate::member::NameHash;
+use crate::node::crypto::encryption::Seals;
+use crate::node::discovery::joins::{Joined, Joins, Lookup};
+use crate::node::discovery::resolve::Family;
+use crate::node::events::backlog::Backlog;
+use crate::node::events::log::EventLog;
+use crate::node::events::marks::Marks;
+use crate::node::events::store::{Arrival, Durable, Store};
+use crate::node::net::inbound;
+use crate::node::net::rate_limit::Sources;
+use crate::node::net::sockets::{Sockets, drop_waiting};
+use crate::node::net::stream::StreamInput;
+use crate::node::options::{Observer, Options};
 use crate::protocol::{Event, Input, KeyringReport, Node, Outbox, PathsReport, StreamId};
 use crate::time::Instant;
+use clock::{Clock, WallClock};
+use command::{Command, LeaveReport};
+use publisher::Publisher;
+use traffic::Traffic;
 
 /// Datagrams received in one wake-up before timers get their turn: a flood cannot starve them, and
 /// a whole kernel buffer of answers is heard before a stall is taken for silence.
@@ -113,7 +117,7 @@ pub(super) struct Driver {
     leave_timeout: Duration,
     leaving: Vec<oneshot::Sender<LeaveReport>>,
     /// Told once what they changed is published.
-    described: Vec<describing::Waiting>,
+    described: Vec<metadata::Waiting>,
     /// Who waits for what members say of their keys.
     polling: Vec<oneshot::Sender<KeyringReport>>,
     /// Who waits for how members answer by every way.

@@ -1,19 +1,21 @@
 //! What readers see: an immutable picture of the table, replaced as a whole.
 
+pub(super) mod quality;
+pub(super) mod selection;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use super::quality::Quality;
-use super::seals::SealingView;
-use super::store::{Remembered, StoreCondition};
 use crate::member::{
     Generation, Incarnation, Metadata, NameHash, NodeId, NodeName, Status, Version,
 };
+use crate::node::crypto::encryption::SealingView;
 use crate::protocol::{
     AgreementState, EventBacklog, Explanation, Queue, Reach, ReachCause, Rival, Stats,
 };
+use quality::Quality;
 
 /// One consistent picture of the node and its table.
 #[derive(Clone, Debug)]
@@ -215,6 +217,36 @@ pub enum Readiness {
     Leaving,
     /// Was removed from the cluster, and keeps silent until it is told to join, or restarted.
     Forgotten,
+}
+
+/// A member that is not in the table, or was in the table of an earlier run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Remembered {
+    /// Name.
+    pub name: NodeName,
+    /// Gossip address.
+    pub address: SocketAddr,
+    /// Which process held the name.
+    pub node_id: NodeId,
+    /// Restart number.
+    pub generation: Generation,
+    /// When it was last known to be alive.
+    pub last_seen: SystemTime,
+}
+
+/// How a store is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoreCondition {
+    /// What it reports while it cannot write; nothing is lost that memory still holds.
+    pub failure: Option<String>,
+    /// Writes that failed since the start.
+    pub failures: u64,
+    /// Entries of the log that are not written yet.
+    pub unsaved_events: u64,
+    /// Events of others that are not written yet.
+    pub unsaved_arrivals: u64,
+    /// Idempotency keys that are remembered.
+    pub keys: u64,
 }
 
 #[cfg(test)]

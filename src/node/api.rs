@@ -1,0 +1,10 @@
+//! The embedding API: starting a node and using it through its handle.
+
+pub(super) mod builder;
+pub(super) mod embedding;
+#[cfg(feature = "tower")]
+pub(super) mod endpoints;
+pub(super) mod handle;
+pub(super) mod keys;
+pub(super) mod start;
+pub(super) mod subscription;

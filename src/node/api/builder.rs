@@ -1,0 +1,288 @@
+//! Starting a node inside a program, one choice at a time.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::handle::Node;
+use super::start::{random, start};
+use crate::member::{Generation, Key, Keyring, NodeId, NodeName, Service, Tags};
+use crate::node::error::StartError;
+use crate::node::events::store::Store;
+use crate::node::options::{Observer, Options};
+use crate::protocol::Config;
+use crate::wire::SealingMode;
+
+/// What a node is started with. Begin with [`Node::builder`], change what differs, and
+/// [`spawn`](Builder::spawn) it. Every choice is checked then, and the first that cannot be used is
+/// named.
+///
+/// Without any choice it is a member named after the host, of the cluster `default`, on a free
+/// loopback port, that knows nobody, says nothing of itself and keeps nothing.
+#[derive(Clone)]
+#[must_use = "a builder does nothing until it is spawned"]
+pub struct Builder {
+    name: Option<String>,
+    services: Vec<(String, u16, Tags)>,
+    keys: Vec<Key>,
+    identity: Option<(Generation, NodeId)>,
+    /// All else; its name, services, keys and identity are put in when it is spawned.
+    options: Options,
+}
+
+impl Builder {
+    pub(super) fn new() -> Self {
+        let placeholder = NodeName::from_bytes(b"unnamed").expect("these are letters");
+        Builder {
+            name: None,
+            services: Vec::new(),
+            keys: Vec::new(),
+            identity: None,
+            options: Options::new(placeholder, Generation(0), NodeId(0)),
+        }
+    }
+
+    /// The member's name: 1 to 63 bytes of `A-Z a-z 0-9 . _ -`, in the cluster nobody else's,
+    /// ignoring case. The host's name unless given: several nodes on one host need names.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// The cluster's name, `default` unless given. Nodes of other clusters are refused.
+    pub fn cluster(mut self, name: impl Into<String>) -> Self {
+        self.options.cluster = name.into();
+        self
+    }
+
+    /// Where to listen for gossip, UDP and TCP on one port; port 0 takes any free one. A free port
+    /// of 127.0.0.1 unless given, which only this host reaches; agents listen on port 7480.
+    pub fn bind(mut self, address: impl Into<SocketAddr>) -> Self {
+        self.options.bind = address.into();
+        self
+    }
+
+    /// What others are told instead of the address it is bound to, behind a translation of
+    /// addresses or where a host has several. Found out unless given.
+    pub fn advertise(mut self, address: impl Into<SocketAddr>) -> Self {
+        self.options.advertise = Some(address.into());
+        self
+    }
+
+    /// Members to join through, in addition to those given before: `host`, `host:port`, or a
+    /// service's name (SRV), which begins with `_` and is refused without the feature `srv`. Names
+    /// are looked up again and all are retried for ever, in the background. Those that never answer
+    /// hold up nothing; without any, the node begins a cluster, or waits to be found.
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let addresses = addresses.into_iter().map(Into::into);
+        self.options.join.extend(addresses);
+        self
+    }
+
+    /// A label of this member; it replaces one of the same key. `zone` and `weight` mean something
+    /// to the [ring](crate::member::ring).
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.options.tags.insert(key.into(), value.into());
+        self
+    }
+
+    /// A service that this member offers on its address, at this port.
+    pub fn service(self, name: impl Into<String>, port: u16) -> Self {
+        self.labelled_service(name, port, Tags::new())
+    }
+
+    /// A service with labels of its own, such as `Tags::from([("version".into(), "2".into())])`.
+    pub fn labelled_service(mut self, name: impl Into<String>, port: u16, tags: Tags) -> Self {
+        self.services.push((name.into(), port, tags));
+        self
+    }
+
+    /// A key that all members have: messages sealed with it are opened, and the first one given
+    /// seals. Without keys, whoever reaches the address can speak for any member.
+    pub fn key(mut self, key: Key) -> Self {
+        self.keys.push(key);
+        self
+    }
+
+    /// A ring of keys that an earlier run left, instead of keys given one by one.
+    pub fn keyring(mut self, ring: Arc<Keyring>) -> Self {
+        self.options.keyring = Some(ring);
+        self
+    }
+
+    /// How strictly messages are sealed, where there are keys; only sealed ones are taken unless
+    /// given.
+    pub fn sealing(mut self, mode: SealingMode) -> Self {
+        self.options.sealing = mode;
+        self
+    }
+
+    /// Where the generation, the members, the log and the keys are kept beyond the process; in
+    /// memory unless given. A store that knows [which life](Store::life) of which node this is says
+    /// so, else give [`identity`](Builder::identity).
+    pub fn store(mut self, store: Arc<dyn Store>) -> Self {
+        self.options.store = store;
+        self
+    }
+
+    /// Which life of which node this is. Unless given, what the store says, else the clock's second
+    /// and a random id: then a restart is admitted once its former life does not answer any more.
+    pub fn identity(mut self, generation: Generation, node_id: NodeId) -> Self {
+        self.identity = Some((generation, node_id));
+        self
+    }
+
+    /// The protocol's parameters: [`Config::lan`] unless given, [`Config::local`] within a machine,
+    /// [`Config::wan`] between sites, or one of them with changes.
+    pub fn config(mut self, config: Config) -> Self {
+        self.options.config = config;
+        self
+    }
+
+    /// How long [`Node::leave`] waits for acknowledgements; 5 s unless given.
+    pub fn leave_timeout(mut self, timeout: Duration) -> Self {
+        self.options.leave_timeout = timeout;
+        self
+    }
+
+    /// Is shown every event of the core, on the node's task, for metrics: it must be quick.
+    pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {
+        self.options.observer = observer;
+        self
+    }
+
+    /// Binds the sockets, starts the node on the current tokio runtime, whose IO and time must be
+    /// enabled, and returns once it serves. It has joined nobody by then: see
+    /// [`Node::wait_for`].
+    ///
+    /// # Errors
+    /// What cannot be used, or what the host refused; [`StartError::fault`] tells the two apart.
+    /// Nothing is left behind.
+    pub async fn spawn(self) -> Result<Node, StartError> {
+        start(self.into_options()?).await
+    }
+
+    fn into_options(self) -> Result<Options, StartError> {
+        let name = match self.name {
+            Some(name) => checked("member", name)?,
+            None => host_name()?,
+        };
+        let services = self.services.into_iter();
+        let services: Result<Vec<Service>, StartError> = services
+            .map(|(name, port, tags)| {
+                let name = checked("service", name)?;
+                Ok(Service { name, port, tags })
+            })
+            .collect();
+        let keyring = match self.keys.is_empty() {
+            true => self.options.keyring,
+            false => Some(ring(&self.keys)?),
+        };
+        let (generation, node_id) = match self.identity.or_else(|| self.options.store.life()) {
+            Some(life) => life,
+            None => (this_second(), NodeId(random()?)),
+        };
+        Ok(Options {
+            name,
+            services: services?,
+            keyring,
+            generation,
+            node_id,
+            ..self.options
+        })
+    }
+}
+
+fn checked(whose: &'static str, name: String) -> Result<NodeName, StartError> {
+    let parsed = name.parse();
+    parsed.map_err(|source| StartError::Name {
+        whose,
+        name,
+        source,
+    })
+}
+
+fn ring(keys: &[Key]) -> Result<Arc<Keyring>, StartError> {
+    let ring = Keyring::of_file(keys).map(Arc::new);
+    ring.ok_or(StartError::Keys { given: keys.len() })
+}
+
+fn this_second() -> Generation {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    Generation(now.unwrap_or_default().as_secs())
+}
+
+/// The host's name as a member name.
+fn host_name() -> Result<NodeName, StartError> {
+    let host = rustix::system::uname();
+    let name = NodeName::from_bytes(host.nodename().to_bytes());
+    name.map_err(|source| StartError::Name {
+        whose: "host's",
+        name: host.nodename().to_string_lossy().into_owned(),
+        source,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::error::Fault;
+
+    async fn refused(builder: Builder) -> StartError {
+        match builder.spawn().await {
+            Err(error) => error,
+            Ok(_) => panic!("it starts"),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_choice_that_cannot_be_used_is_named_as_the_callers() {
+        let n1 = || Node::builder().name("n1");
+        let wrong = [
+            (Node::builder().name("n 1"), "name"),
+            (n1().service("w b", 80), "name"),
+            (n1().service("web", 0), "port 0"),
+            (n1().service("web", 80).service("WEB", 81), "twice"),
+            (n1().tag("a b", ""), "tag key"),
+            (n1().advertise(([0, 0, 0, 0], 80)), "0.0.0.0:80"),
+        ];
+        for (builder, what) in wrong {
+            let error = refused(builder).await;
+            assert_eq!(error.fault(), Fault::Caller, "{error}");
+            assert!(error.to_string().contains(what), "{error}");
+        }
+        let config = Config {
+            pause_tolerance: Duration::ZERO,
+            ..Config::lan()
+        };
+        assert_eq!(refused(n1().config(config)).await.fault(), Fault::Caller);
+    }
+
+    #[tokio::test]
+    async fn what_the_host_refuses_is_the_hosts() {
+        let taken = std::net::UdpSocket::bind("127.0.0.1:0").expect("loopback");
+        let address = taken.local_addr().expect("bound");
+        let error = refused(Node::builder().name("n1").bind(address)).await;
+        assert_eq!(error.fault(), Fault::Host, "{error}");
+    }
+
+    #[test]
+    fn a_program_without_a_runtime_gets_an_error() {
+        let mut future = Box::pin(Node::builder().name("n1").spawn());
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        let outcome = future.as_mut().poll(&mut context);
+        assert!(
+            matches!(outcome, std::task::Poll::Ready(Err(StartError::NoRuntime))),
+            "no panic"
+        );
+    }
+
+    #[test]
+    fn without_choices_it_is_named_after_the_host_and_lives_since_now() {
+        let options = Node::builder().into_options().expect("the host has a name");
+        assert!(options.bind.ip().is_loopback());
+        assert!(options.generation.0 > 1_700_000_000);
+        let other = Node::builder().into_options().expect("again");
+        assert_ne!(options.node_id, other.node_id);
+    }
+}

@@ -1,0 +1,301 @@
+//! The members that offer a service, as `tower` discovers them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_core::Stream;
+use tokio::sync::watch;
+use tower::discover::Change;
+
+use super::handle::Node;
+use crate::member::{Generation, NodeName, Status};
+use crate::node::snapshot::selection::Selection;
+use crate::node::snapshot::{MemberView, Snapshot};
+
+/// Where a member offers a service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Endpoint {
+    /// The member.
+    pub member: NodeName,
+    /// Its address with the service's port.
+    pub address: SocketAddr,
+    /// Its life: connections to an earlier one are dead.
+    pub generation: Generation,
+}
+
+/// The endpoints of a service, for a balancer: a `tower::discover::Discover`, keyed by member.
+///
+/// An endpoint is removed when its member is suspected, dies, leaves, announces a maintenance or
+/// stops offering the service, and inserted anew when its address or its life changes. Where nobody
+/// is free of suspicion, suspects are offered: a client that is itself cut off had better try than
+/// have nowhere to go. Together with [`Node::report_failed`] a client drops a member within about a
+/// second of its first failure, long before its death is certain.
+///
+/// It ends when the node has stopped; a balancer then goes on with what it knows.
+pub struct Endpoints<M> {
+    /// Where the service is offered now.
+    shown: Box<dyn Fn() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+    make: M,
+    changes: watch::Receiver<u64>,
+    held: BTreeMap<NodeName, Endpoint>,
+    due: VecDeque<Difference>,
+    changed: Option<Changed>,
+    stopped: bool,
+}
+
+type Changed = Pin<Box<dyn Future<Output = Result<(), watch::error::RecvError>> + Send + Sync>>;
+
+#[derive(Debug)]
+enum Difference {
+    Insert(Endpoint),
+    Remove(NodeName),
+}
+
+impl Node {
+    /// Follows who offers the service of `selection`, which must name one: `make` turns each
+    /// endpoint into what a balancer calls.
+    ///
+    /// ```no_run
+    /// # async fn run(node: rumord::node::Node) {
+    /// use rumord::node::{Endpoint, Selection};
+    ///
+    /// let web = Selection::all().with_service("web");
+    /// let discover = node.endpoints(web, |endpoint: &Endpoint| endpoint.address);
+    /// # }
+    /// ```
+    pub fn endpoints<S, M: FnMut(&Endpoint) -> S>(
+        &self,
+        selection: Selection,
+        make: M,
+    ) -> Endpoints<M> {
+        let snapshot = Arc::clone(&self.snapshot);
+        let shown = move || shown(&snapshot.load(), &selection);
+        Endpoints::new(Box::new(shown), self.changes(), make)
+    }
+}
+
+/// The endpoints that `snapshot` shows: those of alive members, else those of suspects.
+fn shown(snapshot: &Snapshot, selection: &Selection) -> BTreeMap<NodeName, Endpoint> {
+    let of = |status: Status| {
+        let members = snapshot.members.iter();
+        let meant = members.filter(move |it| it.status == status && selection.matches(it));
+        meant.filter_map(|member| endpoint(member, selection))
+    };
+    let alive: BTreeMap<NodeName, Endpoint> = of(Status::Alive)
+        .map(|it| (it.member.clone(), it))
+        .collect();
+    match alive.is_empty() {
+        true => of(Status::Suspect)
+            .map(|it| (it.member.clone(), it))
+            .collect(),
+        false => alive,
+    }
+}
+
+fn endpoint(member: &MemberView, selection: &Selection) -> Option<Endpoint> {
+    if member.maintenance_until.is_some() {
+        return None;
+    }
+    Some(Endpoint {
+        member: member.name.clone(),
+        address: member.service_address(selection.service()?)?,
+        generation: member.generation,
+    })
+}
+
+impl<M> Endpoints<M> {
+    /// What `shown` gives, now and whenever `changes` wakes.
+    pub(crate) fn new(
+        shown: Box<dyn Fn() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
+        mut changes: watch::Receiver<u64>,
+        make: M,
+    ) -> Self {
+        changes.mark_changed();
+        Endpoints {
+            shown,
+            make,
+            changes,
+            held: BTreeMap::new(),
+            due: VecDeque::new(),
+            changed: None,
+            stopped: false,
+        }
+    }
+
+    /// Queues what differs from what was yielded so far.
+    fn compare(&mut self) {
+        let now = (self.shown)();
+        let gone = self.held.keys().filter(|name| !now.contains_key(*name));
+        self.due.extend(gone.cloned().map(Difference::Remove));
+        for (name, endpoint) in &now {
+            match self.held.get(name) {
+                Some(held) if held == endpoint => {}
+                Some(_) => {
+                    self.due.push_back(Difference::Remove(name.clone()));
+                    self.due.push_back(Difference::Insert(endpoint.clone()));
+                }
+                None => self.due.push_back(Difference::Insert(endpoint.clone())),
+            }
+        }
+        self.held = now;
+    }
+}
+
+impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
+    type Item = Result<Change<NodeName, S>, Infallible>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        loop {
+            match this.due.pop_front() {
+                Some(Difference::Remove(name)) => {
+                    return Poll::Ready(Some(Ok(Change::Remove(name))));
+                }
+                Some(Difference::Insert(endpoint)) => {
+                    let made = (this.make)(&endpoint);
+                    return Poll::Ready(Some(Ok(Change::Insert(endpoint.member, made))));
+                }
+                None if this.stopped => return Poll::Ready(None),
+                None => {}
+            }
+            let changes = &this.changes;
+            let changed = this.changed.get_or_insert_with(|| {
+                let mut changes = changes.clone();
+                Box::pin(async move { changes.changed().await })
+            });
+            match changed.as_mut().poll(context) {
+                Poll::Pending => return Poll::Pending,
+                Poll::Ready(Ok(())) => {
+                    this.changed = None;
+                    this.changes.borrow_and_update();
+                    this.compare();
+                }
+                Poll::Ready(Err(_)) => {
+                    this.changed = None;
+                    this.stopped = true;
+                }
+            }
+        }
+    }
+}
+
+impl<M> std::fmt::Debug for Endpoints<M> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Endpoints")
+            .field("held", &self.held)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use arc_swap::ArcSwap;
+
+    use super::*;
+    use crate::member::Service;
+    use crate::node::snapshot::tests::{empty, member};
+
+    fn web(name: &str, status: Status) -> MemberView {
+        let mut member = member(name, status);
+        let mut metadata = (**member.metadata.as_ref().expect("it says something")).clone();
+        metadata.services = vec![Service {
+            name: "web".parse().expect("valid"),
+            port: 8080,
+            tags: Default::default(),
+        }];
+        member.metadata = Some(metadata.into());
+        member
+    }
+
+    struct Stage {
+        slot: Arc<ArcSwap<Snapshot>>,
+        sender: watch::Sender<u64>,
+        endpoints: Endpoints<fn(&Endpoint) -> SocketAddr>,
+    }
+
+    impl Stage {
+        fn new(members: Vec<MemberView>) -> Self {
+            let slot = Arc::new(ArcSwap::from_pointee(empty()));
+            let (sender, changes) = watch::channel(0);
+            let (web, kept) = (Selection::all().with_service("web"), Arc::clone(&slot));
+            let shown = move || shown(&kept.load(), &web);
+            let make: fn(&Endpoint) -> SocketAddr = |endpoint| endpoint.address;
+            let stage = Stage {
+                endpoints: Endpoints::new(Box::new(shown), changes, make),
+                slot,
+                sender,
+            };
+            stage.show(members);
+            stage
+        }
+
+        fn show(&self, members: Vec<MemberView>) {
+            self.slot.store(Arc::new(Snapshot { members, ..empty() }));
+            self.sender.send_modify(|index| *index += 1);
+        }
+
+        /// What comes at once.
+        async fn differences(&mut self) -> Vec<String> {
+            let mut said = Vec::new();
+            while let Some(item) = self.next().await {
+                said.push(match item {
+                    Ok(Change::Insert(name, at)) => format!("+{name} {at}"),
+                    Ok(Change::Remove(name)) => format!("-{name}"),
+                });
+            }
+            said
+        }
+
+        async fn next(&mut self) -> Option<Result<Change<NodeName, SocketAddr>, Infallible>> {
+            poll_fn(|context| Poll::Ready(self.poll(context)))
+                .await
+                .flatten()
+        }
+
+        /// `None` where nothing comes at once.
+        fn poll(
+            &mut self,
+            context: &mut Context<'_>,
+        ) -> Option<Option<Result<Change<NodeName, SocketAddr>, Infallible>>> {
+            match Pin::new(&mut self.endpoints).poll_next(context) {
+                Poll::Ready(item) => Some(item),
+                Poll::Pending => None,
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_balancer_hears_of_whom_it_may_ask() {
+        let alive = |name| web(name, Status::Alive);
+        let mut stage = Stage::new(vec![alive("n1"), alive("n2"), member("n3", Status::Alive)]);
+        let both = ["+n1 127.0.0.1:8080", "+n2 127.0.0.1:8080"];
+        assert_eq!(stage.differences().await, both);
+        stage.show(vec![alive("n1"), web("n2", Status::Suspect)]);
+        assert_eq!(stage.differences().await, ["-n2"]);
+        let mut restarted = alive("n1");
+        restarted.generation = Generation(2);
+        stage.show(vec![restarted.clone(), alive("n2")]);
+        assert_eq!(
+            stage.differences().await,
+            ["-n1", "+n1 127.0.0.1:8080", "+n2 127.0.0.1:8080"]
+        );
+        restarted.maintenance_until = Some(std::time::SystemTime::UNIX_EPOCH);
+        stage.show(vec![restarted, alive("n2")]);
+        assert_eq!(stage.differences().await, ["-n1"]);
+    }
+
+    #[tokio::test]
+    async fn suspects_are_better_than_nobody_and_it_ends_with_the_node() {
+        let mut stage = Stage::new(vec![web("n1", Status::Suspect), web("n2", Status::Dead)]);
+        assert_eq!(stage.differences().await, ["+n1 127.0.0.1:8080"]);
+        stage.sender = watch::channel(0).0;
+        let end = poll_fn(|context| Poll::Ready(stage.poll(context))).await;
+        assert!(matches!(end, Some(None)), "it has ended");
+    }
+}

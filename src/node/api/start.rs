@@ -1,0 +1,180 @@
+//! Assembles a node from its options and spawns the driver.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, watch};
+
+use super::handle::Node;
+use crate::node::crypto::encryption::Seals;
+use crate::node::discovery::resolve;
+use crate::node::driver::clock::Clock;
+use crate::node::driver::publisher::Publisher;
+use crate::node::driver::traffic::Traffic;
+use crate::node::driver::{Driver, Parts};
+use crate::node::error::StartError;
+use crate::node::events::first_second::FirstSecond;
+use crate::node::events::log::EventLog;
+use crate::node::events::marks::Marks;
+use crate::node::events::store::{self, Kept, Restored};
+use crate::node::net::advertise;
+use crate::node::net::sockets::Sockets;
+use crate::node::options::Options;
+use crate::protocol::{self, Bootstrap, Identity, Input, NodeError, Outbox};
+
+/// Commands that may wait for the driver.
+const COMMANDS_MAX: usize = 64;
+
+/// Binds the sockets, starts the node on the current tokio runtime and returns once it serves.
+/// [`Node::builder`] is the way of programs; this one takes everything at once.
+///
+/// # Errors
+/// Says which socket could not be had or which option is unusable.
+pub async fn start(options: Options) -> Result<Node, StartError> {
+    // Sockets and tasks would panic without one.
+    tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
+    resolve::check(&options.join)?;
+    let sockets = Sockets::bind(options.bind)?;
+    let bound = sockets.address;
+    let address = advertised(options.advertise, bound)?;
+    let clock = Clock::start()?;
+    let identity = Identity {
+        name: options.name.clone(),
+        cluster: options.cluster.clone(),
+        generation: options.generation,
+        node_id: options.node_id,
+        address,
+        tags: options.tags.clone(),
+        services: options.services.clone(),
+    };
+    let restored = options.store.load();
+    let rng_seed = random()?;
+    tracing::debug!(rng_seed, %bound, %address, "the node starts");
+    let core = core(identity, &options, &restored, rng_seed, &clock)?;
+    let seals = seals(&options, bound);
+    let publisher = Publisher::new(&core, &options, bound, &clock, &seals);
+    let events = EventLog::new(options.generation, restored.events, restored.next_event_id);
+    let (durable, made_durable) = mpsc::unbounded_channel();
+    options.store.follow(Kept {
+        events: events.clone(),
+        snapshot: Arc::clone(publisher.slot()),
+        local: options.name.clone(),
+        generation: options.generation,
+        durable,
+    });
+    let first_second = match options.store.life() {
+        Some(_) => FirstSecond::passed(),
+        None => FirstSecond::of(options.generation),
+    };
+    let backlog = publisher.backlog().clone();
+    let traffic = Traffic::default();
+    let (commands, requests) = mpsc::channel(COMMANDS_MAX);
+    let (changed, changes) = watch::channel(publisher.index());
+    let node = Node {
+        snapshot: Arc::clone(publisher.slot()),
+        changes,
+        converged: publisher.converged(),
+        commands,
+        events: events.clone(),
+        store: Arc::clone(&options.store),
+        first_second,
+        backlog: backlog.clone(),
+        traffic: traffic.clone(),
+    };
+    let parts = Parts {
+        core,
+        clock,
+        sockets,
+        publisher,
+        changed,
+        events,
+        durable: made_durable,
+        backlog,
+        marks: Marks::of(&restored.marks),
+        seals,
+        traffic,
+    };
+    let driver = Driver::new(parts, options);
+    tokio::spawn(driver.run(requests));
+    Ok(node)
+}
+
+/// What others are told: the choice, else what is found out.
+fn advertised(choice: Option<SocketAddr>, bound: SocketAddr) -> Result<SocketAddr, StartError> {
+    let address = match choice {
+        Some(address) => address,
+        None => advertise::detect(bound)?,
+    };
+    if bound.ip().is_unspecified() && address.ip().is_loopback() {
+        tracing::warn!(
+            %address,
+            "other hosts cannot reach the advertised address, and no better one was found for \
+             this version of IP; choose with --advertise or --bind"
+        );
+    }
+    if bound.is_ipv4() != address.is_ipv4() {
+        tracing::warn!(
+            %address,
+            %bound,
+            "the advertised address is of another version of IP than the one listened on: right \
+             only where something translates between them; choose with --advertise or --bind"
+        );
+    }
+    Ok(address)
+}
+
+/// What seals with the keys given. Without any, an address that others reach is open to them.
+fn seals(options: &Options, bound: SocketAddr) -> Seals {
+    let seals = Seals::new(&options.cluster, options.keyring.clone(), options.sealing);
+    if !seals.has_keys() && !bound.ip().is_loopback() {
+        tracing::warn!(
+            %bound,
+            "messages are not sealed: whoever reaches this address can join and speak for any \
+             member; give all members a --key-file"
+        );
+    }
+    seals
+}
+
+/// A core that knows what earlier runs left.
+fn core(
+    identity: Identity,
+    options: &Options,
+    restored: &Restored,
+    rng_seed: u64,
+    clock: &Clock,
+) -> Result<protocol::Node, StartError> {
+    let bootstrap = if options.join.is_empty() {
+        Bootstrap::Alone
+    } else {
+        Bootstrap::Join
+    };
+    let now = clock.now();
+    let mut core = protocol::Node::new(identity, options.config.clone(), bootstrap, rng_seed, now)
+        .map_err(|error| match error {
+            NodeError::Config(error) => StartError::Config(error),
+            NodeError::Metadata(error) => StartError::Metadata(error),
+        })?;
+    // Nothing comes out of it before the first deadline.
+    let mut outbox = Outbox::new();
+    // A node without a past begins with what its cluster says now.
+    if *restored != Restored::default() {
+        let known = Input::RestoreEvents {
+            events: &restored.user_events,
+            marks: &restored.marks,
+        };
+        core.handle(now, known, &mut outbox);
+    }
+    if let Some(ring) = &options.keyring {
+        core.handle(now, Input::Keyring { ring }, &mut outbox);
+    }
+    let members = store::remembered(&restored.members, clock.wall_now());
+    core.handle(now, Input::Remember { members: &members }, &mut outbox);
+    Ok(core)
+}
+
+pub(super) fn random() -> Result<u64, StartError> {
+    let mut bytes = [0; 8];
+    getrandom::fill(&mut bytes).map_err(|error| StartError::Random(error.to_string()))?;
+    Ok(u64::from_le_bytes(bytes))
+}

@@ -1,0 +1,259 @@
+//! What happens to the table and the log, as a stream that begins with the whole table.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use arc_swap::ArcSwap;
+use futures_core::Stream;
+use tokio::sync::watch;
+
+use crate::node::events::log::{EventLog, LogEntry};
+use crate::node::snapshot::Snapshot;
+
+/// Entries of the log that a subscription takes at a time.
+const PAGE_MAX: usize = 256;
+
+/// One item of a [`Subscription`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The whole table: first of all, and again after a gap. What follows may tell of changes that
+    /// it shows already.
+    Table(Arc<Snapshot>),
+    /// Something happened.
+    Event(Arc<LogEntry>),
+    /// The subscriber was so slow that the log dropped what it had not read, or its cursor is of
+    /// another log: events are missing here. The table follows.
+    Gap {
+        /// The cursor until now.
+        after: u64,
+        /// The cursor from now on.
+        next: u64,
+    },
+}
+
+/// Membership transitions and events of clients, in the order of this node's log.
+///
+/// It begins with the table, marks gaps, and ends when the node has stopped and everything was
+/// read. It is a [`Stream`], and [`next`](Subscription::next) reads it without further crates. A
+/// slow subscriber costs the node nothing, and misses nothing until the log is full (16,384 entries
+/// or 32 MiB of payloads): that is a [`Notice::Gap`]. It keeps no node running.
+///
+/// To go on after a restart of the program: keep [`cursor`](Subscription::cursor) with the effects
+/// of what was read, in one transaction, and begin with
+/// [`Node::subscribe_after`](crate::node::Node::subscribe_after). That needs a node whose store keeps the
+/// log, else the new one numbers anew, which shows as a gap.
+pub struct Subscription {
+    events: EventLog,
+    snapshot: Arc<ArcSwap<Snapshot>>,
+    /// Closed when the node has stopped.
+    running: watch::Receiver<u64>,
+    cursor: u64,
+    page: VecDeque<Arc<LogEntry>>,
+    table_is_due: bool,
+    /// Is over when there is more to read, with false when there will be no more.
+    grown: Option<Pin<Box<dyn Future<Output = bool> + Send + Sync>>>,
+    ended: bool,
+}
+
+impl Subscription {
+    pub(super) fn new(
+        events: EventLog,
+        snapshot: Arc<ArcSwap<Snapshot>>,
+        running: watch::Receiver<u64>,
+        cursor: u64,
+    ) -> Self {
+        Subscription {
+            events,
+            snapshot,
+            running,
+            cursor,
+            page: VecDeque::new(),
+            table_is_due: true,
+            grown: None,
+            ended: false,
+        }
+    }
+
+    /// The next item, as soon as there is one; `None` when the node has stopped and everything was
+    /// read. Dropping the future loses nothing.
+    pub async fn next(&mut self) -> Option<Notice> {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    /// The id of the last event that was read, or passed over in a gap: the cursor to go on with.
+    #[must_use]
+    pub fn cursor(&self) -> u64 {
+        self.cursor
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Notice>> {
+        loop {
+            if let Some(notice) = self.read() {
+                return Poll::Ready(Some(notice));
+            }
+            if self.ended {
+                return Poll::Ready(None);
+            }
+            let (head, running, cursor) = (self.events.changes(), &self.running, self.cursor);
+            let grown = self
+                .grown
+                .get_or_insert_with(|| Box::pin(grown(head, running.clone(), cursor)));
+            match grown.as_mut().poll(context) {
+                Poll::Pending => return Poll::Pending,
+                Poll::Ready(more) => {
+                    self.grown = None;
+                    self.ended = !more;
+                }
+            }
+        }
+    }
+
+    /// What there is now.
+    fn read(&mut self) -> Option<Notice> {
+        if self.table_is_due {
+            self.table_is_due = false;
+            return Some(Notice::Table(self.snapshot.load_full()));
+        }
+        if self.page.is_empty() {
+            let page = self.events.read(self.cursor, PAGE_MAX);
+            let first = page.entries.first().map(|entry| entry.id);
+            self.page = page.entries.into();
+            let next = first.map_or(page.next, |first| first - 1);
+            if page.reset.is_some() {
+                let after = std::mem::replace(&mut self.cursor, next);
+                self.table_is_due = true;
+                return Some(Notice::Gap { after, next });
+            }
+            self.cursor = next;
+        }
+        let entry = self.page.pop_front()?;
+        self.cursor = entry.id;
+        Some(Notice::Event(entry))
+    }
+}
+
+/// Is over when the log has grown beyond `cursor`, with true, or when the node has stopped.
+async fn grown(
+    mut head: watch::Receiver<u64>,
+    mut running: watch::Receiver<u64>,
+    cursor: u64,
+) -> bool {
+    let stopped = async { while running.changed().await.is_ok() {} };
+    tokio::select! {
+        biased;
+        more = head.wait_for(|&head| head > cursor) => more.is_ok(),
+        () = stopped => false,
+    }
+}
+
+impl Stream for Subscription {
+    type Item = Notice;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Notice>> {
+        self.get_mut().poll(context)
+    }
+}
+
+impl std::fmt::Debug for Subscription {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Subscription")
+            .field("cursor", &self.cursor)
+            .field("ended", &self.ended)
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+    use crate::member::{Delivery, EventName, Generation, UserEvent};
+    use crate::node::events::log::{EVENTS_MAX, Logged};
+    use crate::node::snapshot::tests::empty;
+
+    fn happen(log: &EventLog, sequence: u64) {
+        let event = UserEvent {
+            origin: "n1".parse().expect("valid"),
+            generation: Generation(1),
+            delivery: Delivery::AtLeastOnce,
+            sequence,
+            key: None,
+            unix_ms: 0,
+            name: EventName::new("tick").expect("valid"),
+            payload: Vec::new(),
+        };
+        log.append(SystemTime::UNIX_EPOCH, Logged::User(Arc::new(event)));
+    }
+
+    fn begin(log: &EventLog) -> (Subscription, watch::Sender<u64>) {
+        let (sender, receiver) = watch::channel(0);
+        let slot = Arc::new(ArcSwap::from_pointee(empty()));
+        let subscription = Subscription::new(log.clone(), slot, receiver, log.head());
+        (subscription, sender)
+    }
+
+    fn id(notice: Option<Notice>) -> u64 {
+        match notice {
+            Some(Notice::Event(entry)) => entry.id,
+            other => panic!("no event: {other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn the_table_comes_first_then_what_happens_then_the_end() {
+        let log = EventLog::new(Generation(0), Vec::new(), Some(5));
+        let (mut subscription, running) = begin(&log);
+        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        happen(&log, 1);
+        assert_eq!(id(subscription.next().await), 5);
+        let later = log.clone();
+        let waiting = tokio::spawn(async move { (subscription.next().await, subscription) });
+        tokio::task::yield_now().await;
+        happen(&later, 2);
+        let (notice, mut subscription) = waiting.await.expect("it runs");
+        assert_eq!(id(notice), 6);
+        happen(&log, 3);
+        drop(running);
+        assert_eq!(id(subscription.next().await), 7, "what came before the end");
+        assert!(subscription.next().await.is_none());
+        assert!(subscription.next().await.is_none(), "it stays so");
+        assert_eq!(subscription.cursor(), 7);
+    }
+
+    #[tokio::test]
+    async fn who_is_too_slow_sees_a_gap_and_the_table_again() {
+        let log = EventLog::new(Generation(0), Vec::new(), Some(1));
+        happen(&log, 1);
+        let (mut subscription, _running) = begin(&log);
+        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        (0..EVENTS_MAX as u64 + 3).for_each(|n| happen(&log, n + 2));
+        match subscription.next().await {
+            Some(Notice::Gap { after: 1, next: 4 }) => {}
+            other => panic!("{other:?}"),
+        }
+        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        assert_eq!(id(subscription.next().await), 5);
+    }
+
+    /// A future that is dropped before it is over takes nothing with it.
+    #[tokio::test]
+    async fn a_wait_that_is_given_up_loses_nothing() {
+        let log = EventLog::new(Generation(0), Vec::new(), Some(1));
+        let (mut subscription, _running) = begin(&log);
+        assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
+        for n in 1..=3 {
+            tokio::select! {
+                biased;
+                notice = subscription.next() => panic!("nothing has happened: {notice:?}"),
+                () = tokio::task::yield_now() => {}
+            }
+            happen(&log, n);
+            assert_eq!(id(subscription.next().await), n);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! What one step of the core has brought: published, told and sent.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use super::Driver;
+use super::command::LeaveReport;
+use crate::member::EventRef;
+use crate::node::events::log::Logged;
+use crate::node::events::store::Arrival;
+use crate::node::net::outbound;
+use crate::node::net::stream::StreamInput;
+use crate::protocol::{Event, Transmit};
+
+impl Driver {
+    /// Publishes the table, tells the events, wakes who waits for another table, and sends what is
+    /// to be sent. The table first: who gets an answer finds in it what that speaks of. Events
+    /// second: who is woken by the table finds them in the log, and a raised generation must be
+    /// durable before it is told to anybody.
+    pub(super) fn flush(&mut self) {
+        let now = self.clock.now();
+        self.publisher.count_refused(self.sources.refused());
+        let changed = self
+            .publisher
+            .update(&self.core, now, &self.clock, &self.seals);
+        let publisher = &self.publisher;
+        let addresses = || publisher.addresses();
+        self.sources.follow(publisher.index(), now, addresses);
+        let mut outbox = std::mem::take(&mut self.outbox);
+        let logged = |event: &Event| matches!(event, Event::Member(_));
+        let grown = outbox.events.iter().any(logged);
+        for event in &outbox.events {
+            self.observer.event(event);
+            self.publisher.note(event, SystemTime::now());
+            self.on_event(event);
+        }
+        if let Some(index) = changed {
+            self.changed.send_replace(index);
+        }
+        if grown {
+            self.store.wake();
+        }
+        self.hand_over_arrivals();
+        for transmit in outbox.transmits.drain(..) {
+            self.transmit(transmit);
+        }
+        outbox.clear();
+        self.outbox = outbox;
+        // Whoever is told of a change must find it in the snapshot.
+        for (reply, outcome) in self.described.drain(..) {
+            // An error means that the caller has gone.
+            let _ = reply.send(outcome);
+        }
+    }
+
+    fn on_event(&mut self, event: &Event) {
+        match event {
+            Event::Join { address, outcome } => self.joins.settle(*address, outcome),
+            Event::GenerationRaised(generation) => {
+                if let Err(error) = self.store.persist_generation(*generation) {
+                    tracing::error!(%generation, %error, "cannot persist the generation");
+                }
+            }
+            &Event::LeaveCompleted {
+                acknowledged,
+                expected,
+            } => {
+                for reply in self.leaving.drain(..) {
+                    // An error means that the caller has gone.
+                    let _ = reply.send(LeaveReport {
+                        acknowledged,
+                        expected,
+                    });
+                }
+                self.stopped = true;
+            }
+            Event::Member(event) => {
+                let what = Logged::Member(event.clone());
+                self.events.append(SystemTime::now(), what);
+            }
+            Event::User(event) => {
+                self.marks.advance(&event.event_ref());
+                self.arrivals.push(Arrival::Event(Arc::clone(event)));
+            }
+            Event::UserMissed { first, last } => {
+                let upto = EventRef {
+                    sequence: *last,
+                    ..*first
+                };
+                self.marks.advance(&upto);
+                self.arrivals.push(Arrival::Missed(upto));
+            }
+            Event::KeyringChanged(ring) => self.use_ring(ring),
+            Event::KeyringPolled(report) => self.report_keyrings(report),
+            Event::Examined(report) => self.report_paths(report),
+            Event::KeyringSet(_)
+            | Event::MetadataSet(_)
+            | Event::StartedOver { .. }
+            | Event::ProbeAnswered(_)
+            | Event::Late(_)
+            | Event::Mistake { .. }
+            | Event::ClockSkew { .. } => {}
+        }
+    }
+
+    fn transmit(&mut self, transmit: Transmit) {
+        match transmit {
+            Transmit::Datagram { to, payload } => {
+                let Some(payload) = self.seals.seal_datagram(to, payload) else {
+                    return;
+                };
+                // A full buffer or an unreachable network loses the datagram, as networks do.
+                if let Err(error) = self.udp.try_send_to(&payload, to) {
+                    tracing::debug!(%to, %error, "sending failed");
+                }
+            }
+            Transmit::Open {
+                exchange,
+                to,
+                frames,
+                timeout,
+            } => {
+                let frames = self.seals.seal_request(to, frames);
+                self.open(outbound::Request {
+                    exchange,
+                    to,
+                    frames,
+                    timeout,
+                });
+            }
+            Transmit::Answer { stream, frames } => {
+                let frames = self.seals.seal_answer(stream, frames);
+                if let Some(reply) = self.answers.remove(&stream) {
+                    // An error means that the peer has gone.
+                    let _ = reply.send(frames);
+                }
+            }
+        }
+    }
+
+    fn open(&mut self, request: outbound::Request) {
+        while self.opened.try_join_next().is_some() {}
+        let inputs = self.stream_sender.clone();
+        let places = Arc::clone(&self.outbound);
+        self.opened.spawn(async move {
+            match places.try_acquire_owned() {
+                Ok(_place) => outbound::run(request, inputs).await,
+                Err(_) => {
+                    let exchange = request.exchange;
+                    // An error means that the driver has stopped.
+                    let _ = inputs.send(StreamInput::Ended { exchange }).await;
+                }
+            }
+        });
+    }
+}

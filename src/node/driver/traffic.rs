@@ -1,0 +1,89 @@
+//! What the program reports of other members, on its way to the core.
+//!
+//! Reports come as often as a program talks to members. They are summed up here until the driver
+//! takes them: a call costs a lock that nobody holds for long, and no number of them fills a queue.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use crate::member::NameHash;
+use crate::protocol::TrafficTally;
+use crate::sorted::SortedMap;
+
+/// Members that reports wait of; further ones are dropped.
+const WAITING_MAX: usize = 1024;
+
+/// Reports that the driver has not taken. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub(in crate::node) struct Traffic(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    waiting: Mutex<SortedMap<NameHash, TrafficTally>>,
+    failed: Notify,
+}
+
+impl Traffic {
+    pub(in crate::node) fn answered(&self, member: NameHash) {
+        self.count(member, |tally| {
+            tally.answered = tally.answered.saturating_add(1)
+        });
+    }
+
+    pub(in crate::node) fn failed(&self, member: NameHash) {
+        self.count(member, |tally| {
+            tally.failed = tally.failed.saturating_add(1)
+        });
+        self.0.failed.notify_one();
+    }
+
+    /// Is over when a failure was reported. Answers wait until the driver wakes anyway.
+    pub(in crate::node) async fn has_failure(&self) {
+        self.0.failed.notified().await;
+    }
+
+    /// All that waits.
+    pub(in crate::node) fn take(&self) -> SortedMap<NameHash, TrafficTally> {
+        std::mem::take(&mut *self.waiting())
+    }
+
+    fn count(&self, member: NameHash, count: impl FnOnce(&mut TrafficTally)) {
+        let mut waiting = self.waiting();
+        if waiting.len() < WAITING_MAX || waiting.contains_key(&member) {
+            count(waiting.get_or_insert_with(member, Default::default));
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, SortedMap<NameHash, TrafficTally>> {
+        self.0
+            .waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn reports_are_summed_up_and_bounded() {
+        let traffic = Traffic::default();
+        let member = |n: u64| NameHash::from_wire(n.to_be_bytes());
+        for n in 0..2000 {
+            traffic.answered(member(n));
+        }
+        traffic.failed(member(7));
+        traffic.failed(member(7));
+        traffic.has_failure().await;
+        let taken = traffic.take();
+        assert_eq!(taken.len(), WAITING_MAX);
+        let tally = TrafficTally {
+            answered: 1,
+            failed: 2,
+        };
+        assert_eq!(taken.get(&member(7)), Some(&tally));
+        assert!(traffic.take().is_empty());
+    }
+}

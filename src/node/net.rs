@@ -1,0 +1,10 @@
+//! The UDP and TCP transport, and the addresses it uses.
+
+pub(super) mod accept_errors;
+pub(super) mod address;
+pub(super) mod advertise;
+pub(super) mod inbound;
+pub(super) mod outbound;
+pub(super) mod rate_limit;
+pub(super) mod sockets;
+pub(super) mod stream;

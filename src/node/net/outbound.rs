@@ -1,0 +1,65 @@
+//! Streams that this node opens: one request, the frames that answer it, and its end.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::stream::{StreamInput, read_frame, write_frames};
+use crate::protocol::ExchangeId;
+
+/// A stream to be opened.
+#[derive(Debug)]
+pub(in crate::node) struct Request {
+    pub(in crate::node) exchange: ExchangeId,
+    pub(in crate::node) to: SocketAddr,
+    pub(in crate::node) frames: Vec<Vec<u8>>,
+    pub(in crate::node) timeout: Duration,
+}
+
+/// Opens the stream, sends the request, hands on every frame that comes back, and reports the end.
+pub(in crate::node) async fn run(request: Request, inputs: mpsc::Sender<StreamInput>) {
+    let Request {
+        exchange,
+        to,
+        frames,
+        timeout: limit,
+    } = request;
+    let outcome = timeout(limit, converse(exchange, to, &frames, &inputs)).await;
+    match outcome {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%to, %error, "a stream failed"),
+        Err(_) => tracing::debug!(%to, ?limit, "a stream took too long"),
+    }
+    // An error means that the driver has stopped: nobody waits for this end.
+    let _ = inputs.send(StreamInput::Ended { exchange }).await;
+}
+
+async fn converse(
+    exchange: ExchangeId,
+    to: SocketAddr,
+    frames: &[Vec<u8>],
+    inputs: &mpsc::Sender<StreamInput>,
+) -> io::Result<()> {
+    let stream = TcpStream::connect(to).await?;
+    stream.set_nodelay(true)?;
+    let (mut reader, mut writer) = stream.into_split();
+    write_frames(&mut writer, frames).await?;
+    while let Some(frame) = read_frame(&mut reader).await? {
+        if inputs
+            .send(StreamInput::Reply {
+                exchange,
+                from: to,
+                frame,
+            })
+            .await
+            .is_err()
+        {
+            break;
+        }
+    }
+    Ok(())
+}

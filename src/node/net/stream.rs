@@ -1,0 +1,119 @@
+//! Length-prefixed framing on TCP, and the inputs that connection tasks send to the driver.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::OwnedWriteHalf;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::protocol::{ExchangeId, StreamId};
+use crate::wire::STREAM_FRAME_BYTES_MAX;
+
+/// How long a chunk of a frame may take to be sent: a peer that takes nothing is given up.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(2);
+const CHUNK_BYTES: usize = 16 * 1024;
+
+/// What the tasks that serve streams tell the driver.
+#[derive(Debug)]
+pub(in crate::node) enum StreamInput {
+    /// A peer has opened a stream; its answer goes to `reply`.
+    Opened {
+        stream: StreamId,
+        reply: oneshot::Sender<Vec<Vec<u8>>>,
+    },
+    /// A frame of a peer's request.
+    Request {
+        stream: StreamId,
+        from: SocketAddr,
+        frame: Vec<u8>,
+    },
+    /// A peer's stream is closed.
+    Closed { stream: StreamId },
+    /// A frame that answers a request of this node.
+    Reply {
+        exchange: ExchangeId,
+        from: SocketAddr,
+        frame: Vec<u8>,
+    },
+    /// A stream of this node has ended.
+    Ended { exchange: ExchangeId },
+}
+
+/// Sends `frames`, each after its length, and closes the sending side.
+pub(in crate::node) async fn write_frames(
+    writer: &mut OwnedWriteHalf,
+    frames: &[Vec<u8>],
+) -> io::Result<()> {
+    for frame in frames {
+        let length = u32::try_from(frame.len()).map_err(io::Error::other)?;
+        let mut bytes = Vec::with_capacity(frame.len() + 4);
+        bytes.extend_from_slice(&length.to_be_bytes());
+        bytes.extend_from_slice(frame);
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            match timeout(CHUNK_TIMEOUT, writer.write_all(chunk)).await {
+                Ok(sent) => sent?,
+                Err(_) => return Err(io::ErrorKind::TimedOut.into()),
+            }
+        }
+    }
+    writer.shutdown().await
+}
+
+/// The next frame; `None` when the peer has closed its side.
+pub(in crate::node) async fn read_frame(
+    reader: &mut (impl AsyncRead + Unpin),
+) -> io::Result<Option<Vec<u8>>> {
+    let mut length = [0; 4];
+    match reader.read_exact(&mut length).await {
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        Err(error) => return Err(error),
+    }
+    let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+    if length > STREAM_FRAME_BYTES_MAX {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "a frame exceeds its limit",
+        ));
+    }
+    // Read as it arrives: a claimed length takes no memory before the bytes are there.
+    let mut frame = Vec::new();
+    reader.take(length as u64).read_to_end(&mut frame).await?;
+    if frame.len() < length {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(Some(frame))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    /// More than the kernel takes for both ends.
+    const FRAMES: usize = 96;
+
+    /// grafana/dskit#192, weaveworks/weave#445, #3795, asynkron/protoactor-dotnet#1058: a peer that
+    /// advertises a window of nothing for ever held its sender for ever.
+    #[tokio::test]
+    async fn a_peer_whose_window_stays_closed_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("bound");
+        let client = TcpStream::connect(address).await.expect("it listens");
+        let (served, _) = listener.accept().await.expect("it connects");
+        let (_reader, mut writer) = served.into_split();
+        let frames = vec![vec![0; STREAM_FRAME_BYTES_MAX]; FRAMES];
+        let began = Instant::now();
+        let written = timeout(CHUNK_TIMEOUT * 10, write_frames(&mut writer, &frames)).await;
+        let error = written.expect("in time").expect_err("nobody reads");
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        assert!(began.elapsed() >= CHUNK_TIMEOUT);
+        drop(client);
+    }
+}

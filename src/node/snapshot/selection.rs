@@ -1,0 +1,201 @@
+//! Which members a reader means: by tag and by service.
+
+use super::{MemberView, Snapshot};
+use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
+use crate::member::{NodeName, Service, Status, Tags};
+
+/// Conditions on members; all must hold. Without any, every member is meant.
+///
+/// ```
+/// use rumord::node::Selection;
+///
+/// let web_in_a = Selection::all().with_service("web").with_tag("zone", "a");
+/// ```
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Selection {
+    tags: Vec<(String, String)>,
+    service: Option<String>,
+}
+
+impl Selection {
+    /// Every member.
+    #[must_use]
+    pub fn all() -> Self {
+        Self::default()
+    }
+
+    /// Those of them whose own tag `key` has this `value`; the labels of a service do not count.
+    #[must_use]
+    pub fn with_tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.tags.push((key.into(), value.into()));
+        self
+    }
+
+    /// Those of them that offer this service, ignoring case. Given again, the last one counts.
+    #[must_use]
+    pub fn with_service(mut self, name: impl Into<String>) -> Self {
+        self.service = Some(name.into());
+        self
+    }
+
+    /// The service that is meant.
+    #[must_use]
+    pub fn service(&self) -> Option<&str> {
+        self.service.as_deref()
+    }
+
+    /// Whether `member` fulfils every condition, whatever its status.
+    #[must_use]
+    pub fn matches(&self, member: &MemberView) -> bool {
+        match member.metadata.as_deref() {
+            Some(metadata) => self.fits(&metadata.tags, &metadata.services),
+            None => *self == Self::default(),
+        }
+    }
+
+    /// Whether a member of these tags and services fulfils every condition.
+    #[must_use]
+    pub fn fits(&self, tags: &Tags, services: &[Service]) -> bool {
+        let tagged = |(key, value): &(String, String)| tags.get(key) == Some(value);
+        let offered = |name: &String| named(services, name).is_some();
+        self.tags.iter().all(tagged) && self.service.iter().all(offered)
+    }
+
+    /// A member as the ring sees it: the tags of the service that is meant, else those of the
+    /// member, say its weight; the member's say its zone.
+    #[must_use]
+    pub fn place(&self, name: &NodeName, tags: &Tags, services: &[Service]) -> RingMember {
+        let service = self.service().and_then(|name| named(services, name));
+        let said = service.and_then(|service| service.tags.get(WEIGHT_TAG));
+        let weight = said.or_else(|| tags.get(WEIGHT_TAG));
+        RingMember {
+            name: name.clone(),
+            zone: tags.get(ZONE_TAG).cloned(),
+            weight: weight_of(weight.map(String::as_str)),
+        }
+    }
+}
+
+/// The one of `services` under `name`, ignoring case.
+fn named<'a>(services: &'a [Service], name: &str) -> Option<&'a Service> {
+    let called = |service: &&Service| service.name.as_str().eq_ignore_ascii_case(name);
+    services.iter().find(called)
+}
+
+impl MemberView {
+    /// The value of its tag `key`.
+    #[must_use]
+    pub fn tag(&self, key: &str) -> Option<&str> {
+        let metadata = self.metadata.as_deref()?;
+        metadata.tags.get(key).map(String::as_str)
+    }
+
+    /// The service that it offers under `name`, ignoring case.
+    #[must_use]
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        named(&self.metadata.as_deref()?.services, name)
+    }
+
+    /// Where it offers the service `name`: its own address with the service's port.
+    #[must_use]
+    pub fn service_address(&self, name: &str) -> Option<std::net::SocketAddr> {
+        let port = self.service(name)?.port;
+        Some((self.address?.ip(), port).into())
+    }
+
+    /// Whether the cluster counts it as a member that runs: alive, or suspect and not yet judged.
+    /// The verdict of a node that has lost contact with everybody is its own, and does not count.
+    #[must_use]
+    pub fn is_present(&self) -> bool {
+        self.status.is_active() || self.isolated_verdict
+    }
+}
+
+impl Snapshot {
+    /// The alive members that `selection` means, sorted by name.
+    pub fn alive<'a>(&'a self, selection: &'a Selection) -> impl Iterator<Item = &'a MemberView> {
+        let members = self.members.iter();
+        members.filter(|member| member.status == Status::Alive && selection.matches(member))
+    }
+
+    /// The ring of the members that `selection` means: who owns which key. Nodes with equal
+    /// fingerprints have equal rings.
+    ///
+    /// Suspects keep their keys, and so do members in maintenance: a suspicion is known to few,
+    /// mostly wrong, and over in seconds, and a planned absence moves nothing that comes back. So
+    /// does everybody in the eyes of a node that has lost contact with all others: it does not own
+    /// the world because its cable was pulled. The tag `zone` spreads replicas, the tag `weight`
+    /// shares keys unequally: see [`ring`](crate::member::ring).
+    #[must_use]
+    pub fn ring(&self, selection: &Selection) -> Ring {
+        let members = self.members.iter();
+        let meant = members.filter(|member| member.is_present() && selection.matches(member));
+        Ring::new(meant.map(|member| match member.metadata.as_deref() {
+            Some(it) => selection.place(&member.name, &it.tags, &it.services),
+            None => RingMember::new(member.name.clone()),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::snapshot::tests::{empty, member};
+
+    #[test]
+    fn suspects_and_those_only_an_isolated_node_calls_dead_keep_their_keys() {
+        let mut snapshot = empty();
+        snapshot.members = vec![
+            member("n1", Status::Alive),
+            member("n2", Status::Suspect),
+            member("n3", Status::Dead),
+            member("n4", Status::Left),
+            member("n5", Status::Dead),
+        ];
+        snapshot.members[4].isolated_verdict = true;
+        let ring = snapshot.ring(&Selection::all());
+        let mut names: Vec<&str> = ring.members().map(|member| member.name.as_str()).collect();
+        names.sort_unstable();
+        assert_eq!(names, ["n1", "n2", "n5"]);
+        let alive = Selection::all();
+        let alive: Vec<_> = snapshot.alive(&alive).collect();
+        assert_eq!(alive.len(), 1);
+    }
+
+    #[test]
+    fn a_selection_needs_every_condition_and_says_zone_and_weight() {
+        let mut snapshot = empty();
+        let mut labelled = member("n1", Status::Alive);
+        let mut metadata = (**labelled.metadata.as_ref().expect("it says something")).clone();
+        metadata.tags = [("zone", "a"), ("weight", "3")]
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .into();
+        let service = |name: &str, weight: Option<&str>| Service {
+            name: name.parse().expect("valid"),
+            port: 80,
+            tags: weight
+                .map(|weight| (WEIGHT_TAG.to_owned(), weight.to_owned()))
+                .into_iter()
+                .collect(),
+        };
+        metadata.services = vec![service("web", Some("7")), service("db", None)];
+        labelled.metadata = Some(metadata.into());
+        snapshot.members = vec![labelled, member("n2", Status::Alive)];
+        let weight = |selection: &Selection| {
+            let ring = snapshot.ring(selection);
+            let members: Vec<RingMember> = ring.members().cloned().collect();
+            members.first().map(|it| (it.zone.clone(), it.weight))
+        };
+        let in_a = Selection::all().with_tag("zone", "a");
+        let zone = Some("a".to_owned());
+        assert_eq!(weight(&in_a), Some((zone.clone(), 3)));
+        assert_eq!(
+            weight(&in_a.clone().with_service("WEB")),
+            Some((zone.clone(), 7))
+        );
+        assert_eq!(weight(&in_a.clone().with_service("db")), Some((zone, 3)));
+        assert_eq!(weight(&in_a.with_service("mail")), None);
+        let found = snapshot.members[0].service_address("web");
+        assert_eq!(found, Some(([127, 0, 0, 1], 80).into()));
+    }
+}
