@@ -1,18 +1,16 @@
-//! What an agent keeps, in one SQLite database: across restarts in its data directory, or in memory
-//! where it has none.
+//! The agent's SQLite store, in the data directory or, without one, in memory.
 //!
-//! The generation must grow with every start, or the cluster takes the new process for an echo of
-//! the old one. It is therefore on disk before the first packet is sent. A lock, held for as long
-//! as the process lives, keeps two processes from being one member.
+//! The generation must increase at every start, or peers would discard the new process's messages
+//! as stale. It is therefore committed before the first packet is sent. A lock on the directory
+//! keeps two processes from sharing one identity.
 //!
-//! Members and events are written by a thread of their own, in groups: nothing of the protocol
-//! waits for the disk but a raised generation. While the disk fails, memory is the truth about
-//! members, and it is written out as soon as the disk takes it. A crash loses the last milliseconds
-//! of what happened to them, and no id of the log is given out twice: that of the next run starts
-//! at its generation times 2^20.
+//! A dedicated thread writes members and events with group commit. The protocol waits for the disk
+//! only when it raises its generation. While writes fail, membership continues in memory and is
+//! saved once the disk recovers. A crash loses the last few milliseconds of member events. Log ids
+//! are never reused: after a crash they restart at the generation times 2^20.
 //!
-//! What clients are told is durable before they are told it: an event, the answer under its
-//! idempotency key, and its place in the log are one transaction.
+//! A user event, its log entry and the response stored under its idempotency key are committed in
+//! one transaction before the client gets that response.
 
 mod batch;
 mod call_rows;
@@ -20,11 +18,12 @@ mod calls;
 mod database;
 mod error;
 mod event_rows;
+mod files;
 mod generation;
 mod inbox;
 mod journal;
-mod kept_ring;
 mod key_rows;
+mod keyring_writer;
 mod keys;
 mod lock;
 mod parking;
@@ -57,18 +56,17 @@ pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Ver
 use batch::{Task, Waiting};
 use generation::next_generation;
 use inbox::{Request, Shared};
-use kept_ring::KeptRing;
+use keyring_writer::KeyringWriter;
 use lock::lock;
 use rows::Identity;
 use writer::{Medium, Writer};
 
-/// Requests that may wait for the writer: further ones that only wake it are not needed, and others
-/// are turned away.
+/// Capacity of the writer's queue. When it is full, requests are refused and wake-ups are dropped.
 const REQUESTS_MAX: usize = 4096;
-/// How long a raised generation, or the last write at the end, may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Timeout for saving a raised generation and for the final write at shutdown.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The store of this run. Its data directory stays locked until it is dropped.
+/// An open store. The data directory stays locked until it is dropped.
 pub struct SqliteStore {
     node_id: NodeId,
     generation: Generation,
@@ -76,20 +74,19 @@ pub struct SqliteStore {
     restored: Mutex<Restored>,
     requests: Option<SyncSender<Request>>,
     writer: Option<JoinHandle<()>>,
-    /// Whether the writer was given up waiting for.
+    /// Whether dropping the store skips waiting for the writer thread.
     stuck: AtomicBool,
     shared: Arc<Shared>,
-    /// The log that is kept, once there is one.
+    /// The event log being persisted, set when the node starts.
     events: OnceLock<EventLog>,
     _lock: Option<File>,
 }
 
 impl SqliteStore {
-    /// Locks `dir`, which is created where absent, and starts a new generation of the identity in
-    /// it: larger than the last one, and at least the clock's `now_unix_seconds`. It is on disk
-    /// when this returns. `random` makes the node id of a directory that has none.
+    /// Creates and locks `dir`, then commits a new generation that is greater than the previous one
+    /// and at least `now_unix_seconds`. `random` supplies the node id for a new database.
     ///
-    /// A damaged database is moved aside and replaced by an empty one, loudly.
+    /// A damaged database is moved aside and replaced by an empty one, and an error is logged.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -119,7 +116,7 @@ impl SqliteStore {
         let (mut connection, restored) = match found {
             Some(found) => {
                 let stored = &found.identity.cluster;
-                let restored = of_cluster(found.restored, stored, cluster, &path)?;
+                let restored = check_cluster(found.restored, stored, cluster, &path)?;
                 (found.connection, restored)
             }
             None => {
@@ -132,10 +129,10 @@ impl SqliteStore {
         Self::start(medium, connection, identity, restored, Some(lock)).map_err(failed)
     }
 
-    /// A store of an agent without a data directory: nothing outlives the process.
+    /// Creates an in-memory store, for an agent without a data directory.
     ///
     /// # Errors
-    /// The system gave no memory or no thread.
+    /// Fails if memory or a thread cannot be allocated.
     pub fn in_memory(
         cluster: &str,
         generation: Generation,
@@ -188,31 +185,29 @@ impl SqliteStore {
         })
     }
 
-    /// Keeps the ring of keys in `file` from now on.
+    /// Saves future keyring changes to `file`. Only the first call has an effect.
     pub fn keep_keyring(&self, file: RingFile) {
-        // Whoever came first stays.
-        let _ = self.shared.ring.set(KeptRing::new(file));
+        let _ = self.shared.ring.set(KeyringWriter::new(file));
     }
 
-    /// Has commits, and events of clients, counted in `metrics` from now on.
+    /// Records commits and user events in `metrics`. Only the first call has an effect.
     pub fn count_in(&self, metrics: &Arc<Metrics>) {
-        // Whoever came first stays.
         let _ = self.shared.metrics.set(Arc::clone(metrics));
     }
 
-    /// Takes an event of a client, under a key or without one.
+    /// Stores a user event, with or without an idempotency key.
     pub async fn post(&self, post: Post) -> Outcome {
         self.first_second.over().await;
         let (reply, answer) = oneshot::channel();
         let task = Task::Post(post);
-        if self.hand_over(task, Waiting::Outcome(reply)).is_err() {
+        if self.submit(task, Waiting::Outcome(reply)).is_err() {
             return Outcome::Full;
         }
         answer.await.unwrap_or_else(|_| ended())
     }
 
-    /// Takes a key for a request, so that the caller works on it, or says what has become of it.
-    /// Waits up to `patience` while somebody else works on it.
+    /// Claims an idempotency key, or returns the result already stored under it. Waits up to
+    /// `patience` while another request holds the key.
     pub async fn begin(&self, keyed: Keyed, patience: Duration) -> Outcome {
         self.begin_for(keyed, key_rows::LEASE, patience).await
     }
@@ -224,7 +219,7 @@ impl SqliteStore {
         };
         let (reply, mut answer) = oneshot::channel();
         if self
-            .hand_over(task, Waiting::Begin(keyed, lease, reply))
+            .submit(task, Waiting::Begin(keyed, lease, reply))
             .is_err()
         {
             return Outcome::Full;
@@ -232,15 +227,15 @@ impl SqliteStore {
         match tokio::time::timeout(patience, &mut answer).await {
             Ok(answered) => answered.unwrap_or_else(|_| ended()),
             Err(_) => {
-                // What was said in this moment counts.
+                // Use a reply that arrived just as the timeout expired.
                 answer.close();
                 answer.try_recv().unwrap_or(Outcome::Running)
             }
         }
     }
 
-    /// Remembers the answer to a request. False when it is in other hands by now, or cannot be
-    /// written.
+    /// Stores the response to a request. Returns false if `token` no longer holds the key or the
+    /// write fails.
     pub async fn complete(&self, keyed: Keyed, token: Token, answer: Answer) -> bool {
         self.settle(Task::Complete {
             keyed,
@@ -250,18 +245,19 @@ impl SqliteStore {
         .await
     }
 
-    /// Forgets a request that had no effect, so that a repeat is worked on. False as above.
+    /// Releases the key of a request that had no effect, so that a retry is processed. Returns
+    /// false in the same cases as [`Self::complete`].
     pub async fn abandon(&self, keyed: Keyed, token: Token) -> bool {
         self.settle(Task::Abandon { keyed, token }).await
     }
 
     async fn settle(&self, task: Task) -> bool {
         let (reply, answer) = oneshot::channel();
-        self.hand_over(task, Waiting::Done(reply)).is_ok() && answer.await.unwrap_or(false)
+        self.submit(task, Waiting::Done(reply)).is_ok() && answer.await.unwrap_or(false)
     }
 
-    /// Gives the writer something to do, unless too much waits.
-    fn hand_over(&self, task: Task, waiting: Waiting) -> Result<(), Waiting> {
+    /// Queues a task for the writer, unless the queue is full.
+    fn submit(&self, task: Task, waiting: Waiting) -> Result<(), Waiting> {
         let request = Request::Task(Box::new(task), waiting);
         let sent = self
             .requests
@@ -269,12 +265,12 @@ impl SqliteStore {
             .map(|requests| requests.try_send(request));
         match sent {
             Some(Err(TrySendError::Full(Request::Task(_, waiting)))) => Err(waiting),
-            // Dropped, who waits learns that the writer has ended.
+            // If the writer has stopped, the caller sees its reply channel close.
             _ => Ok(()),
         }
     }
 
-    /// Tells a restart of this node from a stranger with its name.
+    /// Returns the node id, which distinguishes a restart from another host with the same name.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.node_id
@@ -286,25 +282,24 @@ impl SqliteStore {
         self.generation
     }
 
-    /// Writes what is not written yet, and notes that the run ended in order, so that the log goes
-    /// on without a gap. Waits for the disk, but not for ever.
+    /// Flushes pending writes and records a clean shutdown, so that log ids continue without a gap.
+    /// Waits up to five seconds for the disk.
     pub fn close(&self) {
         let (done, wait) = sync_channel(1);
         if self.request(Request::Close { done })
-            && wait.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout)
+            && wait.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout)
         {
             self.give_up();
-            tracing::warn!("the data directory takes too long to write; the last events are lost");
+            tracing::warn!("timed out flushing the store at shutdown");
         }
     }
 
-    /// Whoever ends now does not wait for the writer, which may hang. What it has not written yet
-    /// is lost.
+    /// Makes drop return without waiting for the writer thread. Uncommitted changes are lost.
     pub fn give_up(&self) {
         self.stuck.store(true, Ordering::Relaxed);
     }
 
-    /// False when the writer has ended.
+    /// Sends a request to the writer. Returns false if it has stopped.
     fn request(&self, request: Request) -> bool {
         let requests = self.requests.as_ref();
         requests.is_some_and(|requests| requests.send(request).is_ok())
@@ -322,10 +317,9 @@ impl Store for SqliteStore {
     }
 
     fn follow(&self, kept: Kept) {
-        // A writer that has ended keeps nothing.
         let written = kept.events.head();
         self.shared.progress().written = written;
-        // A second log would be none of this run.
+        // A store serves one node, so the log is set only once.
         let _ = self.events.set(kept.events.clone());
         let _ = self.request(Request::Follow {
             kept: Box::new(kept),
@@ -334,7 +328,7 @@ impl Store for SqliteStore {
     }
 
     fn wake(&self) {
-        // A full queue wakes it as well.
+        // With a full queue the writer is already awake.
         let _ = self
             .requests
             .as_ref()
@@ -348,7 +342,7 @@ impl Store for SqliteStore {
             reply,
         } = offer;
         let task = Task::Accept { draft, place };
-        if let Err(Waiting::Accept(reply)) = self.hand_over(task, Waiting::Accept(reply)) {
+        if let Err(Waiting::Accept(reply)) = self.submit(task, Waiting::Accept(reply)) {
             // An error means that the caller has gone.
             let _ = reply.send(Err(AcceptError::Busy));
         }
@@ -359,18 +353,18 @@ impl Store for SqliteStore {
         self.wake();
     }
 
-    /// Never lowers what is stored.
+    /// Never lowers the stored generation.
     fn persist_generation(&self, generation: Generation) -> io::Result<()> {
         let (done, wait) = sync_channel(1);
         let request = Request::Generation {
             generation: generation.0,
             done,
         };
-        let ended = || io::Error::other("the store's writer has ended");
+        let ended = || io::Error::other("the store's writer thread has stopped");
         if !self.request(request) {
             return Err(ended());
         }
-        match wait.recv_timeout(PATIENCE) {
+        match wait.recv_timeout(TIMEOUT) {
             Ok(result) => result.map_err(io::Error::other),
             Err(RecvTimeoutError::Timeout) => Err(io::ErrorKind::TimedOut.into()),
             Err(RecvTimeoutError::Disconnected) => Err(ended()),
@@ -395,24 +389,24 @@ impl Store for SqliteStore {
 }
 
 impl Drop for SqliteStore {
-    /// The lock goes when nobody writes any more; a writer that is stuck is left behind.
+    /// Waits for the writer before releasing the lock, unless [`Self::give_up`] was called.
     fn drop(&mut self) {
         self.requests = None;
         let stuck = self.stuck.load(Ordering::Relaxed);
         if let Some(writer) = self.writer.take().filter(|_| !stuck) {
-            // A panic of the writer has been told by its thread.
+            // The thread has already printed any panic.
             let _ = writer.join();
         }
     }
 }
 
 fn ended() -> Outcome {
-    Outcome::Failed("its writer has ended".into())
+    Outcome::Failed("the writer thread has stopped".into())
 }
 
-/// What was restored, if it is of this `cluster`. Of another only where its log ended, and nothing
-/// where members or events would be lost.
-fn of_cluster(
+/// Checks that the restored state belongs to `cluster`. The cluster name may change only if no
+/// members or user events would be lost; the next log id is then all that is kept.
+fn check_cluster(
     restored: Restored,
     stored: &str,
     cluster: &str,

@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod crashes;
+mod data_files;
 mod encryption;
 mod events;
 mod forget;

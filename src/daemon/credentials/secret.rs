@@ -1,9 +1,9 @@
 //! Text that is kept out of every output, and wiped when it is no longer needed.
 
 use std::fmt;
-use std::fs::{Metadata, OpenOptions};
+use std::fs::{self, Metadata, OpenOptions, Permissions};
 use std::io::Read;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use rustix::fs::OFlags;
@@ -81,6 +81,27 @@ pub(crate) fn read(
     Ok(bytes)
 }
 
+/// Removes group and world access from a file that the agent itself maintains. Kubernetes adds
+/// group access to every file of a volume with `fsGroup`, and a restored backup has the mode of
+/// whatever copied it. Files of other users and symbolic links are left alone.
+pub(crate) fn restrict_permissions(path: &Path) {
+    let Ok(metadata) = fs::symlink_metadata(path) else {
+        return;
+    };
+    let mode = metadata.mode() & 0o777;
+    if !metadata.is_file() || metadata.uid() != own_user() || mode & OTHERS == 0 {
+        return;
+    }
+    let result = fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS));
+    let (path, found_mode) = (path.display(), format!("{mode:03o}"));
+    match result {
+        Ok(()) => tracing::info!(%path, %found_mode, "restricted a data file to its owner"),
+        Err(error) => {
+            tracing::warn!(%path, %found_mode, %error, "cannot restrict a data file to its owner");
+        }
+    }
+}
+
 fn own_user() -> u32 {
     rustix::process::geteuid().as_raw()
 }
@@ -109,8 +130,6 @@ fn check(path: &Path, access: Access, metadata: &Metadata) -> Result<(), Credent
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use rustix::fs::{CWD, Mode, mkfifoat};
 
     use super::*;

@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use super::key_file::with_text;
 use super::{KeyringError, key_text, read_key};
+use crate::daemon::credentials::secret::restrict_permissions;
 use crate::member::{KeyId, Keyring, KeyringEntry, NameHash, Stamp};
 
 /// Its name in the data directory.
@@ -74,6 +75,7 @@ impl RingFile {
     /// # Errors
     /// It cannot be read, others may read it, or it is no ring.
     pub fn read(&self) -> Result<Option<Keyring>, KeyringError> {
+        restrict_permissions(&self.path);
         match self.path.try_exists() {
             Ok(false) => Ok(None),
             // Where that cannot be told, reading says why.

@@ -1,4 +1,4 @@
-//! The rows of the outbox: who is still to be told of which event.
+//! Queries on the `call` table, the outbox of handler and webhook deliveries.
 
 use std::time::SystemTime;
 
@@ -7,9 +7,9 @@ use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 use super::rows::{millis, time};
 use crate::daemon::handlers::{Call, CallCursor, CallView, NextCall, Redriven, Settled, Target};
 
-/// Calls of one target that wait; what comes beyond parks the oldest.
+/// Maximum pending deliveries per target. Beyond it the oldest are parked.
 const WAITING_MAX: i64 = 10_000;
-/// Calls of one target that are parked; what comes beyond drops the oldest.
+/// Maximum parked deliveries per target. Beyond it the oldest are dropped.
 const PARKED_MAX: i64 = 10_000;
 
 /// The table of calls, since schema 2.
@@ -29,11 +29,11 @@ pub(super) const TABLE: &str = "
     create unique index call_event on call (event_id, target);
 ";
 
-/// What cannot be made any more without an operator.
-const OVERFLOW: &str = "too many calls waited for this target";
-const NO_TARGET: &str = "the configuration has no target of this name any more";
+/// Error texts for deliveries that the store itself parks.
+const OVERFLOW: &str = "too many pending deliveries for this target";
+const NO_TARGET: &str = "the target is no longer configured";
 
-/// Writes a call of `target` for the event `event_id`, which is `body`, unless it is there.
+/// Queues a delivery of `body` to `target`, unless one exists for `event_id`.
 pub(super) fn write(
     transaction: &Transaction<'_>,
     target: &Target,
@@ -53,15 +53,14 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Removes the calls for the event `first` and those after it, which came of a transaction that is
-/// not durable after all.
+/// Removes the deliveries for event `first` and later, which a failed commit may have left.
 pub(super) fn undo(transaction: &Transaction<'_>, first: u64) -> rusqlite::Result<()> {
     let first = first.cast_signed();
     transaction.execute("delete from call where event_id >= ?1", [first])?;
     Ok(())
 }
 
-/// What `target` is to do next at `now`: the oldest call that is due.
+/// Returns the oldest delivery that is due for `target`, or when to check again.
 pub(super) fn next(
     connection: &Connection,
     target: &str,
@@ -88,7 +87,7 @@ pub(super) fn next(
     Ok(at.map_or(NextCall::Later, |at| NextCall::At(time(at))))
 }
 
-/// Keeps how the call `id` has ended.
+/// Records the result of an attempt.
 pub(super) fn settle(
     transaction: &Transaction<'_>,
     id: u64,
@@ -109,7 +108,7 @@ pub(super) fn settle(
     Ok(())
 }
 
-/// Up to `limit` calls behind `after`, those that are parked first, then in their order.
+/// Lists up to `limit` deliveries after the cursor: parked ones first, then by id.
 pub(super) fn list(
     connection: &Connection,
     after: Option<CallCursor>,
@@ -119,7 +118,7 @@ pub(super) fn list(
         "select id, target, event_id, attempts, parked, due_ms, error, created_ms from call
          where (not parked, id) > (?1, ?2) order by not parked, id limit ?3",
     )?;
-    // Before the first one, without a cursor.
+    // Without a cursor, start before the first row.
     let (parked, id) = after.map_or((true, 0), |after| (after.parked, after.id));
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let rows = statement.query_map(params![!parked, id.cast_signed(), limit], view)?;
@@ -139,7 +138,7 @@ fn view(row: &Row<'_>) -> rusqlite::Result<CallView> {
     })
 }
 
-/// Has the call `id` made again at `now`, with all its attempts, if one of `targets` is its own.
+/// Makes a delivery due at `now` and resets its attempts, if its target is still configured.
 pub(super) fn redrive(
     transaction: &Transaction<'_>,
     id: u64,
@@ -168,13 +167,13 @@ pub(super) fn redrive(
         .map(Redriven::Again)
 }
 
-/// Drops the call `id`; false when there is none.
+/// Deletes a delivery. Returns false if it does not exist.
 pub(super) fn discard(transaction: &Transaction<'_>, id: u64) -> rusqlite::Result<bool> {
     let dropped = transaction.execute("delete from call where id = ?1", [id.cast_signed()])?;
     Ok(dropped > 0)
 }
 
-/// Parks what waits for none of `targets`.
+/// Parks the pending deliveries of targets that are not in `targets`.
 pub(super) fn park_others(
     transaction: &Transaction<'_>,
     targets: &[Target],
@@ -195,7 +194,7 @@ pub(super) fn park_others(
     Ok(parked)
 }
 
-/// Parks and drops what is too much; how many calls were dropped.
+/// Enforces the per-target limits and returns the number of dropped deliveries.
 pub(super) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqlite::Result<usize> {
     let mut dropped = 0;
     for target in targets {
@@ -216,7 +215,7 @@ pub(super) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqli
     Ok(dropped)
 }
 
-/// How many calls wait, and how many are parked.
+/// Returns the numbers of pending and parked deliveries.
 pub(super) fn count(connection: &Connection) -> rusqlite::Result<(u64, u64)> {
     let mut statement = connection.prepare_cached(
         "select count(*) - coalesce(sum(parked), 0), coalesce(sum(parked), 0) from call",
@@ -272,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_waits_its_turn_and_others_go_before_it() {
+    fn later_deliveries_overtake_one_that_awaits_a_retry() {
         let mut connection = database();
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "a", 7..9);
@@ -306,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_parked_is_made_again_when_told_to() {
+    fn redrive_makes_a_parked_delivery_due() {
         let mut connection = database();
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "a", 7..8);
@@ -325,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn all_calls_are_listed_page_by_page_and_one_can_be_discarded() {
+    fn deliveries_are_paginated_and_can_be_discarded() {
         let mut connection = database();
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "a", 1..8);
@@ -354,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_of_nobody_are_parked_and_the_oldest_make_room() {
+    fn orphaned_and_overflowing_deliveries_are_parked() {
         let mut connection = database();
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "gone", 1..3);

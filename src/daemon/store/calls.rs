@@ -1,4 +1,4 @@
-//! The outbox in the store: what targets are still to be told, and how that ended.
+//! The store's implementation of the delivery outbox.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -11,12 +11,12 @@ use super::{SqliteStore, call_rows};
 use crate::daemon::handlers::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
 
 impl SqliteStore {
-    /// From now on `targets` are told of events; what waits for others is parked.
+    /// Sets the handlers and webhooks that receive events. Pending deliveries to others are parked.
     pub fn tell(&self, targets: Vec<Target>) {
         self.shared.targets.store(targets.into());
     }
 
-    /// Does a job in the next transaction; what it returns is told once that is durable.
+    /// Runs `work` in the next transaction and returns its result after the commit.
     fn job<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<T> + Send + 'static,
@@ -28,8 +28,8 @@ impl SqliteStore {
             let told: Told = Box::new(move || drop(reply.send(done)));
             Ok(told)
         });
-        // Turned away, who waits learns it by getting no answer.
-        let _ = self.hand_over(Task::Job(job), Waiting::Nobody);
+        // If the queue is full, the caller sees its reply channel close.
+        let _ = self.submit(Task::Job(job), Waiting::Nobody);
         answer
     }
 }
@@ -55,7 +55,7 @@ impl Calls for SqliteStore {
     fn redrive_call(&self, id: u64) -> oneshot::Receiver<Redriven> {
         let shared = Arc::clone(&self.shared);
         self.job(move |transaction, targets| {
-            // Who wakes asks the writer, and hears of it after this transaction.
+            // Waking early is safe: the writer answers a woken task only after this transaction.
             shared.wake_callers();
             call_rows::redrive(transaction, id, targets, SystemTime::now())
         })
@@ -70,8 +70,7 @@ impl Calls for SqliteStore {
     }
 }
 
-/// Parks what nobody is told any more, and drops what is too much; how many calls wait, and how
-/// many are parked.
+/// Parks orphaned deliveries and enforces the limits. Returns the pending and parked counts.
 pub(super) fn sweep(
     transaction: &Transaction<'_>,
     targets: &[Target],
@@ -80,14 +79,14 @@ pub(super) fn sweep(
     if parked > 0 {
         tracing::warn!(
             parked,
-            "calls wait for targets that are not configured any more"
+            "parked deliveries whose target is no longer configured"
         );
     }
     let dropped = call_rows::bound(transaction, targets)?;
     if dropped > 0 {
         tracing::error!(
             dropped,
-            "too many calls were parked: the oldest are dropped"
+            "dropped the oldest parked deliveries because the outbox is full"
         );
     }
     call_rows::count(transaction)

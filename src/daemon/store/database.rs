@@ -1,28 +1,30 @@
-//! The database file: found, created, or moved aside when damaged.
+//! Opens, creates and migrates the database.
 
-use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
 
 use super::call_rows;
+use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
 use super::{StoreError, event_rows};
 use crate::node::Restored;
 
-/// Its name in the data directory.
+/// File name in the data directory.
 pub(super) const FILE: &str = "rumord.db";
-/// What every SQLite database begins with.
+/// The first bytes of every SQLite database.
 const MAGIC: &[u8; 16] = b"SQLite format 3\0";
-/// Marks a database as one of this daemon: "rumd".
+/// SQLite application id: "rumd" in ASCII.
 const APPLICATION_ID: u32 = 0x7275_6d64;
-/// The schema written here.
+/// The schema version that this release writes.
 const SCHEMA: u32 = 2;
-/// How long to wait for somebody who reads the file with another program.
+/// How long to wait for a lock held by another program, such as `sqlite3`.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const TABLES: &str = "
@@ -43,9 +45,9 @@ const TABLES: &str = "
     ) strict, without rowid;
     create table event (id integer primary key, body text not null) strict;
 ";
-/// What schema 2 has beyond schema 1. `user_event` holds what clients sent, with its number in the
-/// log, if it is there; `event_key` which of them counts under a key; `event_mark` how far every
-/// origin is known; `idempotency` what was answered under a key, or who works on it.
+/// Tables added by schema 2. `user_event` holds user events and their log ids, `event_key` the
+/// winning event for each key, `event_mark` the high-water mark of each origin, and `idempotency`
+/// the stored response or lease for each idempotency key.
 const TABLES_SINCE_2: &str = "
     create table user_event (
         origin text not null,
@@ -98,26 +100,26 @@ const TABLES_SINCE_2: &str = "
     create index idempotency_expiry on idempotency (expires_ms);
     create index idempotency_event on idempotency (event_key) where event_key is not null;
 ";
-/// Statements that a connection keeps prepared.
+/// Capacity of the prepared statement cache.
 const STATEMENTS_MAX: usize = 64;
 
-/// An open database, who ran on it, and what they left.
+/// An existing database and the state restored from it.
 pub(super) struct Found {
     pub(super) connection: Connection,
-    /// As it was stored.
+    /// The identity of the previous run.
     pub(super) identity: Identity,
     pub(super) restored: Restored,
 }
 
-/// What the first bytes of a file say.
+/// The result of inspecting the file header.
 enum Header {
     Absent,
     Damaged,
     Foreign,
-    Ours { schema: u32 },
+    Ours { schema: u32, wal: bool },
 }
 
-/// Opens the database at `path`, if there is one. A damaged one is moved aside, and counts as none.
+/// Opens the database at `path`. Returns `None` if it is missing, or was damaged and moved aside.
 pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
     let failed = |reason: String| StoreError::File {
         path: path.into(),
@@ -126,27 +128,54 @@ pub(super) fn find(path: &Path) -> Result<Option<Found>, StoreError> {
     match header(path).map_err(|error| failed(error.to_string()))? {
         Header::Absent => return Ok(None),
         Header::Foreign => return Err(StoreError::Foreign { path: path.into() }),
-        Header::Ours { schema } if schema > SCHEMA => {
-            return Err(StoreError::Newer {
-                path: path.into(),
-                found: schema,
-                known: SCHEMA,
-            });
+        Header::Ours { schema, wal } => {
+            check_schema(path, schema)?;
+            if !wal {
+                // A restored backup. SQLite would apply the previous database's WAL to it.
+                files::move_stale_wal(path).map_err(|error| failed(error.to_string()))?;
+            }
+            let opened = match committed_schema(path) {
+                Ok(schema) => {
+                    check_schema(path, schema)?;
+                    read(path, wal)
+                }
+                Err(error) => Err(error),
+            };
+            match opened {
+                Ok(found) => return Ok(Some(found)),
+                Err(error) if !is_damage(&error) => return Err(failed(error.to_string())),
+                Err(error) => tracing::error!(%error, "the database is damaged"),
+            }
         }
-        Header::Ours { .. } => match read(path) {
-            Ok(found) => return Ok(Some(found)),
-            Err(error) if !is_damage(&error) => return Err(failed(error.to_string())),
-            Err(error) => tracing::error!(%error, "the database is damaged"),
-        },
         Header::Damaged => tracing::error!("the database is damaged: it has no valid header"),
     }
-    let kept = move_aside(path).map_err(|error| failed(error.to_string()))?;
+    let kept = files::move_aside(path).map_err(|error| failed(error.to_string()))?;
     tracing::error!(
         kept = %kept.display(),
-        "started with an empty database instead: this node has a new node id, and has forgotten \
-         the members and events it knew"
+        "moved the damaged database aside; starting with a new node id and no stored members or \
+         events"
     );
     Ok(None)
+}
+
+fn check_schema(path: &Path, found: u32) -> Result<(), StoreError> {
+    if found > SCHEMA {
+        return Err(StoreError::Newer {
+            path: path.into(),
+            found,
+            known: SCHEMA,
+        });
+    }
+    Ok(())
+}
+
+/// Reads the schema version without modifying the database or its WAL. After a crash the header
+/// may be out of date, because the last migration can still be in the WAL.
+fn committed_schema(path: &Path) -> rusqlite::Result<u32> {
+    let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
+    connection.pragma_query_value(None, "user_version", |row| row.get(0))
 }
 
 fn header(path: &Path) -> io::Result<Header> {
@@ -165,19 +194,29 @@ fn header(path: &Path) -> io::Result<Header> {
         let [a, b, c, d] = [bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]];
         u32::from_be_bytes([a, b, c, d])
     };
-    // File format, offsets 60 (user version) and 68 (application id).
+    // File format, offsets 18 (2 in WAL mode), 60 (user version) and 68 (application id).
     Ok(match (bytes.starts_with(MAGIC), number(68)) {
         (false, _) => Header::Damaged,
-        (true, APPLICATION_ID) => Header::Ours { schema: number(60) },
+        (true, APPLICATION_ID) => Header::Ours {
+            schema: number(60),
+            wal: bytes[18] == 2,
+        },
         (true, _) => Header::Foreign,
     })
 }
 
-fn read(path: &Path) -> rusqlite::Result<Found> {
+fn read(path: &Path, wal: bool) -> rusqlite::Result<Found> {
+    files::restrict_permissions(path);
     let mut connection = connect(path)?;
     let verdict: String = connection.query_row("pragma quick_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
         return Err(damage(&verdict));
+    }
+    if !wal {
+        // `VACUUM INTO` writes backups in rollback mode. The agent may have issued more event ids
+        // after the backup was taken, so the stored next id must not be reused.
+        connection.execute("update node set next_event_id = null", [])?;
+        connection.pragma_update(None, "journal_mode", "wal")?;
     }
     migrate(&mut connection)?;
     let (identity, next_event_id, seen) = rows::read_node(&connection)?;
@@ -196,7 +235,7 @@ fn read(path: &Path) -> rusqlite::Result<Found> {
     })
 }
 
-/// Brings a database of an earlier version to the present schema, in place and in one step.
+/// Migrates an older database to the current schema in one transaction.
 fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
     let found: u32 = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
     if found >= SCHEMA {
@@ -207,15 +246,11 @@ fn migrate(connection: &mut Connection) -> rusqlite::Result<()> {
     transaction.execute_batch(call_rows::TABLE)?;
     transaction.pragma_update(None, "user_version", SCHEMA)?;
     transaction.commit()?;
-    tracing::info!(
-        from = found,
-        to = SCHEMA,
-        "the database was brought to the present schema"
-    );
+    tracing::info!(from = found, to = SCHEMA, "migrated the database schema");
     Ok(())
 }
 
-/// A database in memory, of a node that keeps nothing beyond its process.
+/// Creates an empty database in memory.
 pub(super) fn create_in_memory(identity: &Identity) -> rusqlite::Result<Connection> {
     let mut connection = Connection::open_in_memory()?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
@@ -223,7 +258,7 @@ pub(super) fn create_in_memory(identity: &Identity) -> rusqlite::Result<Connecti
     Ok(connection)
 }
 
-/// Puts all tables into an empty database.
+/// Creates all tables in an empty database.
 fn fill(connection: &mut Connection, identity: &Identity) -> rusqlite::Result<()> {
     let transaction = connection.transaction()?;
     transaction.execute_batch(TABLES)?;
@@ -240,18 +275,38 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open_with_flags(path, flags)?;
     connection.busy_timeout(BUSY_TIMEOUT)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
-    // Every commit is on the disk when it returns; readers of the file do not block it.
+    // Sync every commit to disk before it returns.
     connection.pragma_update(None, "synchronous", "full")?;
     connection.pragma_update(None, "mmap_size", 0)?;
     Ok(connection)
 }
 
-/// Creates the database with all its tables beside its place, and then puts it there: a file of
-/// this name is whole, whenever the process is killed.
+/// Creates an empty database atomically: a crash never leaves a partial file at `path`.
 pub(super) fn create(path: &Path, identity: &Identity) -> rusqlite::Result<Connection> {
-    let fresh = beside(path, ".new");
-    for file in with_companions(&fresh) {
-        // Absent as a rule; what cannot be removed fails below.
+    let staged = stage(path)?;
+    let mut connection = connect(&staged)?;
+    connection.pragma_update(None, "application_id", APPLICATION_ID)?;
+    fill(&mut connection, identity)?;
+    connection.close().map_err(|(_, error)| error)?;
+    install(&staged, path)
+}
+
+/// Copies an open database to a temporary file beside `path`, ready for [`install`]. This works
+/// even after the connection's own files have been deleted.
+pub(super) fn stage_copy(connection: &Connection, path: &Path) -> rusqlite::Result<PathBuf> {
+    let staged = stage(path)?;
+    connection.execute(
+        "vacuum into cast(?1 as text)",
+        [staged.as_os_str().as_bytes()],
+    )?;
+    Ok(staged)
+}
+
+/// Creates an empty, private temporary file beside `path`.
+fn stage(path: &Path) -> rusqlite::Result<PathBuf> {
+    let staged = with_suffix(path, ".new");
+    for file in files::all(&staged) {
+        // Normally absent. A file that cannot be removed causes an error below.
         let _ = fs::remove_file(file);
     }
     OpenOptions::new()
@@ -259,53 +314,37 @@ pub(super) fn create(path: &Path, identity: &Identity) -> rusqlite::Result<Conne
         .truncate(true)
         .write(true)
         .mode(0o600)
-        .open(&fresh)
-        .map_err(refused)?;
-    let mut connection = connect(&fresh)?;
-    connection.pragma_update(None, "application_id", APPLICATION_ID)?;
-    fill(&mut connection, identity)?;
+        .open(&staged)
+        .map_err(io_failure)?;
+    Ok(staged)
+}
+
+/// Renames the complete database `staged` to `path` and opens it.
+pub(super) fn install(staged: &Path, path: &Path) -> rusqlite::Result<Connection> {
+    let connection = connect(staged)?;
     connection.pragma_update(None, "journal_mode", "wal")?;
     connection.close().map_err(|(_, error)| error)?;
-    fs::rename(&fresh, path).map_err(refused)?;
+    files::move_stale_wal(path).map_err(io_failure)?;
+    fs::rename(staged, path).map_err(io_failure)?;
     let dir = path.parent().unwrap_or(Path::new("."));
     File::open(dir)
         .and_then(|dir| dir.sync_all())
-        .map_err(refused)?;
+        .map_err(io_failure)?;
     connect(path)
 }
 
-/// Moves a damaged database away, with the files that belong to it, and says where it is now.
-pub(super) fn move_aside(path: &Path) -> io::Result<PathBuf> {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let kept = beside(
-        path,
-        &format!(".damaged-{}", now.unwrap_or_default().as_secs()),
-    );
-    fs::rename(path, &kept)?;
-    let companions = with_companions(path)
-        .into_iter()
-        .zip(with_companions(&kept));
-    for (from, to) in companions.skip(1) {
-        match fs::rename(from, to) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(kept)
-}
-
-/// Whether an error says that the file is not what was written.
+/// Returns whether an error indicates corruption, as opposed to an I/O failure.
 pub(super) fn is_damage(error: &rusqlite::Error) -> bool {
     use rusqlite::Error;
     match error.sqlite_error_code() {
         Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => true,
-        // A table or column that is not there.
+        // A missing table or column.
         Some(ErrorCode::Unknown) => true,
         Some(_) => false,
         None => matches!(
             error,
             Error::QueryReturnedNoRows
-                // A table that is there already, or is not.
+                // An unexpected or missing table.
                 | Error::SqlInputError { .. }
                 | Error::InvalidColumnType(..)
                 | Error::FromSqlConversionFailure(..)
@@ -319,18 +358,7 @@ fn damage(reason: &str) -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(code, Some(reason.into()))
 }
 
-fn refused(error: io::Error) -> rusqlite::Error {
+pub(super) fn io_failure(error: io::Error) -> rusqlite::Error {
     let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_CANTOPEN);
     rusqlite::Error::SqliteFailure(code, Some(error.to_string()))
-}
-
-/// The file, its write-ahead log and the log's index.
-fn with_companions(path: &Path) -> [PathBuf; 3] {
-    [path.into(), beside(path, "-wal"), beside(path, "-shm")]
-}
-
-fn beside(path: &Path, suffix: &str) -> PathBuf {
-    let mut name: OsString = path.into();
-    name.push(suffix);
-    name.into()
 }

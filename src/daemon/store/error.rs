@@ -1,30 +1,30 @@
-//! Why there is no store.
+//! Errors from opening the store.
 
 use std::io;
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Exit code of what may be gone at the next start: a service manager tries it again.
+/// Exit code for a failure that may be temporary. The service manager restarts the agent.
 const FAILED: u8 = 1;
 /// Exit code of a bad configuration.
 const BAD_CONFIGURATION: u8 = 78;
 
-/// Why there is no store. The operator's to repair; nothing in the directory was changed, except
-/// that the directory and its lock file may have been created.
+/// An error from opening the store. No stored data was changed, but the directory and its lock file
+/// may have been created.
 #[derive(Debug, Error)]
 pub enum StoreError {
-    /// The directory cannot be had.
-    #[error("{}: cannot be made a data directory ({source}); check --data-dir", dir.display())]
+    /// The data directory cannot be created or locked.
+    #[error("{}: cannot create or lock the data directory ({source}); check --data-dir", dir.display())]
     Directory {
-        /// What --data-dir names.
+        /// The data directory.
         dir: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
     /// Another process uses the directory.
     #[error(
-        "{}: another rumord runs on this data directory; stop it, or give this one its own \
+        "{}: another rumord process is using this data directory; stop it, or use a different \
          --data-dir",
         dir.display()
     )]
@@ -40,67 +40,67 @@ pub enum StoreError {
     File {
         /// The database.
         path: PathBuf,
-        /// What the system or SQLite said.
+        /// The error from SQLite or the operating system.
         reason: String,
     },
-    /// There is no memory, or no thread.
-    #[error("cannot keep events in memory ({0}); check the process's limits")]
+    /// Memory or a thread could not be allocated.
+    #[error("cannot create the in-memory store ({0}); check the process's resource limits")]
     Memory(String),
-    /// The file is a database of something else.
+    /// The file is another application's SQLite database.
     #[error(
-        "{}: is a database, but none of rumord; move it away, or name another --data-dir",
+        "{}: not a rumord database; move it away, or use a different --data-dir",
         path.display()
     )]
     Foreign {
         /// The database.
         path: PathBuf,
     },
-    /// It holds what another cluster left.
+    /// The database contains another cluster's members or events.
     #[error(
-        "{}: holds members or events of cluster {stored:?}, and this node is of {cluster:?}; set \
-         --cluster {stored}, or name another --data-dir",
+        "{}: contains members or events of cluster {stored:?}, but the configured cluster is \
+         {cluster:?}; set --cluster {stored}, or use a different --data-dir",
         path.display()
     )]
     Cluster {
         /// The database.
         path: PathBuf,
-        /// Whose it is.
+        /// The cluster name in the database.
         stored: String,
-        /// The node's.
+        /// The configured cluster name.
         cluster: String,
     },
-    /// A later version wrote the file.
+    /// A newer release wrote the database.
     #[error(
-        "{}: was written by a later rumord (schema {found}, this one knows {known}); run that \
-         one, or move the file away to start as a new node",
+        "{}: written by a newer rumord (schema {found}; this version supports up to {known}); run \
+         the newer version, restore an older backup, or move the file away to start as a new node",
         path.display()
     )]
     Newer {
         /// The database.
         path: PathBuf,
-        /// Its schema.
+        /// The database's schema version.
         found: u32,
-        /// The newest schema known here.
+        /// The newest supported schema version.
         known: u32,
     },
-    /// The clock was once far ahead, or is now far behind.
+    /// The stored generation is too far ahead of the system clock.
     #[error(
-        "{}: generation {generation} is {ahead_days} days ahead of the clock, and peers would \
-         refuse it; set the clock right, or remove the file and accept that peers that remember \
-         this name may refuse it until then",
+        "{}: stored generation {generation} is {ahead_days} days ahead of the system clock, so \
+         peers would reject it; set the clock, or remove the file if the clock is correct (peers \
+         that remember the higher generation may then reject this member name)",
         path.display()
     )]
     Poisoned {
         /// The database.
         path: PathBuf,
-        /// The generation it holds.
+        /// The stored generation.
         generation: u64,
         /// How many days it is ahead, rounded down.
         ahead_days: u64,
     },
 }
 
-/// SQLite may quote a whole statement, and what a damaged file holds.
+/// Joins the lines of an SQLite error, which may quote a statement or damaged file contents.
 fn in_one_line(reason: &str) -> String {
     let words = reason.split(char::is_control).map(str::trim);
     words
@@ -110,8 +110,8 @@ fn in_one_line(reason: &str) -> String {
 }
 
 impl StoreError {
-    /// The process's exit code: 1 for a full disk, no memory, or a clock that is not set yet; 78
-    /// for what only the operator can change.
+    /// Returns the process exit code: 1 for conditions that may pass (a full disk, no memory, an
+    /// unset clock), and 78 for those that need an operator.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {

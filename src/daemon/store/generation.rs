@@ -1,17 +1,17 @@
-//! The number that tells a run from the earlier ones of its node: the clock's seconds, or more.
+//! Chooses the generation for a new run: the Unix time in seconds, or the previous one plus one.
 
 use std::path::Path;
 
 use super::error::StoreError;
 use crate::protocol::RELEASE_UNIX_SECONDS;
 
-/// How far ahead of the clock a generation may be: what peers accept, one day.
+/// Peers reject a generation more than one day ahead of their clock.
 const GENERATION_LEAD_SECONDS_MAX: u64 = 24 * 3600;
 
-/// The generation after `last`, by the clock's `now`, both in seconds.
+/// Returns the generation that follows `last` at Unix time `now`.
 ///
 /// # Errors
-/// Peers would refuse it: the last one is too far ahead of the clock. The store at `path` says so.
+/// Fails if `last` is so far ahead of the clock that peers would reject it.
 pub(super) fn next_generation(last: u64, now: u64, path: &Path) -> Result<u64, StoreError> {
     let latest = now
         .max(RELEASE_UNIX_SECONDS)

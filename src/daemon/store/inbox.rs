@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use super::batch::{Task, Waiting};
-use super::kept_ring::KeptRing;
+use super::keyring_writer::KeyringWriter;
 use crate::daemon::handlers::Target;
 use crate::daemon::telemetry::Metrics;
 use crate::member::{Delivery, Generation, Keyring, NameHash};
@@ -117,7 +117,7 @@ pub(super) struct Shared {
     arrivals: Mutex<Arrivals>,
     pub(super) metrics: OnceLock<Arc<Metrics>>,
     /// Where the ring of keys is kept, if anywhere.
-    pub(super) ring: OnceLock<KeptRing>,
+    pub(super) ring: OnceLock<KeyringWriter>,
     /// Who is told of events.
     pub(super) targets: ArcSwap<Vec<Target>>,
     /// Counts how often there were new calls.
@@ -167,7 +167,7 @@ impl Shared {
             return;
         };
         if outcome.is_ok() {
-            tracing::warn!("the ring of keys is written again");
+            tracing::warn!("the keyring file is writable again");
         }
         self.note_ring(&outcome);
     }
@@ -176,7 +176,7 @@ impl Shared {
         let mut progress = self.progress();
         progress.failures += u64::from(outcome.is_err());
         let failure = outcome.as_ref().err();
-        progress.ring_failure = failure.map(|error| format!("the ring of keys: {error}"));
+        progress.ring_failure = failure.map(|error| format!("cannot save the keyring: {error}"));
     }
 
     fn arrivals(&self) -> MutexGuard<'_, Arrivals> {

@@ -1,5 +1,4 @@
-//! What follows from an entry of the log, in the transaction that makes it durable: its row, and
-//! the calls of those who are to be told.
+//! Writes a log entry and its handler and webhook deliveries in one transaction.
 
 use std::sync::Arc;
 
@@ -11,24 +10,23 @@ use crate::daemon::json::{self, EventJson};
 use crate::member::Tags;
 use crate::node::{Kept, LogEntry, Logged, Snapshot};
 
-/// Entries that are read at a time.
+/// Entries read from the log per page.
 const PAGE: usize = 4096;
 
-/// Takes entries in, within one transaction.
+/// Writes log entries within one transaction.
 #[derive(Clone)]
 pub(super) struct Journal<'a> {
     pub(super) transaction: &'a Transaction<'a>,
-    /// Who is told of events.
+    /// The configured handlers and webhooks.
     pub(super) targets: &'a [Target],
-    /// The members, for what their tags say.
+    /// The member table, used to look up tags.
     snapshot: Arc<Snapshot>,
-    /// Whoever is to be told of this entry and those before it has a call already: a database that
-    /// is made anew gets the log once more.
+    /// The last entry whose deliveries were queued. A rebuilt database receives the log again, and
+    /// must not repeat them.
     told: u64,
 }
 
 impl<'a> Journal<'a> {
-    /// The journal of a transaction, for the log and the members in `kept`.
     pub(super) fn new(
         transaction: &'a Transaction<'a>,
         targets: &'a [Target],
@@ -43,7 +41,7 @@ impl<'a> Journal<'a> {
         }
     }
 
-    /// Takes in the entries of the log after `written`, and returns the last one.
+    /// Writes the log entries after `written` and returns the last id.
     pub(super) fn catch_up(&self, kept: &Kept, mut written: u64) -> rusqlite::Result<u64> {
         loop {
             let page = kept.events.read(written, PAGE);
@@ -57,7 +55,7 @@ impl<'a> Journal<'a> {
         }
     }
 
-    /// Takes an entry in: every entry comes through here, in the order of the log.
+    /// Writes one entry. Every entry passes through here, in log order.
     pub(super) fn log(&self, entry: &LogEntry) -> rusqlite::Result<()> {
         event_rows::log(self.transaction, entry)?;
         if self.targets.is_empty() || entry.id <= self.told {

@@ -1,4 +1,4 @@
-//! The rows of idempotency keys: who works on a request, and what was answered.
+//! Queries on the `idempotency` table of leases and stored responses.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,25 +9,25 @@ use super::keys::{Answer, Keyed, Token};
 use super::rows::millis;
 use crate::member::EventKey;
 
-/// For how long an answer is remembered.
+/// How long a response is stored.
 pub(super) const LIFETIME: Duration = Duration::from_secs(24 * 3600);
-/// For how long a request may be worked on before a repeat may be, too: several times what the
-/// longest, a leave or a join, takes.
+/// How long a request holds its key before a retry may take over. This is several times the
+/// duration of the slowest requests, join and leave.
 pub(super) const LEASE: Duration = Duration::from_secs(60);
-/// What a row takes beside its texts and its answer, in bytes.
+/// Estimated fixed overhead of a row, in bytes.
 const ROW_BYTES: usize = 128;
-/// Rows that expire in one step.
+/// Maximum expired rows deleted at once.
 const EXPIRE_MAX: i64 = 10_000;
 
-/// What is known under a key.
+/// The row stored for a key.
 pub(super) struct Known {
     pub(super) fingerprint: [u8; 32],
-    /// Until when somebody may work on it, and what was answered, if it was.
+    /// When the lease expires, in Unix milliseconds.
     pub(super) lease_ms: i64,
     pub(super) answer: Option<Answer>,
 }
 
-/// What is known under a key at `now`; what has expired is not.
+/// Looks up a key, ignoring a row that has expired at `now`.
 pub(super) fn find(
     transaction: &Transaction,
     keyed: &Keyed,
@@ -56,8 +56,7 @@ pub(super) fn find(
     row.optional()
 }
 
-/// Takes the key for `owner`, if it is free at `now`: unknown, expired, or in the hands of somebody
-/// whose lease is over. One statement decides.
+/// Atomically claims a key for `owner` if it is unknown, has expired, or its lease has run out.
 pub(super) fn take(
     transaction: &Transaction,
     keyed: &Keyed,
@@ -98,7 +97,7 @@ pub(super) fn take(
     Ok(taken.is_some())
 }
 
-/// Remembers the answer, if `owner` still has the key; and the event that it speaks of.
+/// Stores the response and its event key, if `owner` still holds the lease.
 pub(super) fn complete(
     transaction: &Transaction,
     keyed: &Keyed,
@@ -123,7 +122,7 @@ pub(super) fn complete(
     Ok(changed > 0)
 }
 
-/// Forgets the key, if `owner` still has it and has not answered.
+/// Deletes the key if `owner` still holds it and has stored no response.
 pub(super) fn abandon(
     transaction: &Transaction,
     keyed: &Keyed,
@@ -137,8 +136,8 @@ pub(super) fn abandon(
     Ok(changed > 0)
 }
 
-/// Forgets what was answered for the event of this key, which another one has overruled: who asks
-/// again is told what counts. What that frees.
+/// Deletes the responses for an event that lost a key conflict, so that a retry learns of the
+/// winner. Returns the space freed.
 pub(super) fn release(
     transaction: &Transaction,
     EventKey(event): EventKey,
@@ -154,7 +153,7 @@ pub(super) fn release(
     Ok(freed)
 }
 
-/// Removes what a commit that failed may have left.
+/// Removes a row that a failed commit may have left.
 pub(super) fn undo(transaction: &Transaction, keyed: &Keyed) -> rusqlite::Result<()> {
     transaction.execute(
         "delete from idempotency where scope = ?1 and key = ?2",
@@ -163,7 +162,7 @@ pub(super) fn undo(transaction: &Transaction, keyed: &Keyed) -> rusqlite::Result
     Ok(())
 }
 
-/// Drops some of what has expired at `now`.
+/// Deletes one batch of expired rows.
 pub(super) fn expire(transaction: &Transaction, now: SystemTime) -> rusqlite::Result<usize> {
     transaction.execute(
         "delete from idempotency where rowid in
@@ -172,7 +171,7 @@ pub(super) fn expire(transaction: &Transaction, now: SystemTime) -> rusqlite::Re
     )
 }
 
-/// How many keys there are, and how many bytes they take.
+/// Returns the number and total size of stored keys.
 pub(super) fn measure(connection: &Connection) -> rusqlite::Result<KeyCount> {
     let query = "select count(*), ifnull(sum(bytes), 0) from idempotency";
     connection.query_row(query, [], |row| {
@@ -184,7 +183,7 @@ pub(super) fn measure(connection: &Connection) -> rusqlite::Result<KeyCount> {
     })
 }
 
-/// What a key takes, whatever has become of it; `None` where it is not there.
+/// Returns the size of a key's row, even if it has expired.
 pub(super) fn held_bytes(
     transaction: &Transaction,
     keyed: &Keyed,
@@ -195,7 +194,7 @@ pub(super) fn held_bytes(
     Ok(bytes.optional()?.map(i64::unsigned_abs))
 }
 
-/// What a key and its answer take.
+/// Returns the accounted size of a key and its response.
 pub(super) fn bytes(keyed: &Keyed, answer: Option<&Answer>) -> usize {
     let answer = answer.map_or(0, |answer| {
         let headers = answer.headers.iter();

@@ -1,38 +1,38 @@
-//! Requests under an idempotency key: what is asked of the store, and what it answers.
+//! Request and response types for idempotency keys.
 
 use tokio::sync::oneshot;
 
 use crate::node::{Accepted, Draft, Place};
 
-/// Keys that are remembered; with more in use, a request under a new one is turned away.
+/// Maximum stored idempotency keys. At the limit, requests with a new key are refused.
 pub const KEYS_MAX: u64 = 100_000;
-/// What they and their answers may take, in bytes.
+/// Maximum total size of stored keys and responses, in bytes.
 pub const KEY_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Repeats that may wait for the first request at a time; further ones are told that it runs.
+/// Maximum retries that wait for an original request. Further ones get [`Outcome::Running`].
 pub(super) const PARKED_MAX: usize = 1024;
 
-/// A request that a client gave a key.
+/// A request with an idempotency key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Keyed {
-    /// Whose key it is: the principal's name; empty while requests are not authenticated.
+    /// The authenticated principal that owns the key; empty without authentication.
     pub scope: String,
     /// The key.
     pub key: String,
-    /// What the request is: see [`super::super::digest::fingerprint`].
+    /// A SHA-256 hash of the request's method, path, query and body.
     pub fingerprint: [u8; 32],
 }
 
-/// Who works on a request. Another one for each attempt, so that one whose lease is over cannot
-/// answer for its successor.
+/// A fencing token for one attempt at a request. It keeps an attempt whose lease has expired from
+/// storing a response for its successor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Token(pub u64);
 
-/// An answer, as it is remembered.
+/// A stored HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Answer {
     /// HTTP status code.
     pub status: u16,
-    /// The headers that a repeat gets too.
+    /// The headers to replay.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Vec<u8>,
@@ -52,55 +52,54 @@ impl Answer {
         }
     }
 
-    /// For an event under a key that stands for another event, here or on another node.
+    /// Returns the response for a key that already belongs to a different event in the cluster.
     #[must_use]
     pub fn key_reused() -> Self {
-        let detail = "this key stands for another event, here or on another node: its name, \
-                      payload or delivery differs; take a new key for a new event";
+        let detail = "this idempotency key was already used in the cluster for an event with a different \
+             name, payload or delivery mode; use a new key for each event";
         Self::problem(422, "Unprocessable Entity", detail)
     }
 }
 
-/// What the store says to a request.
+/// The result of submitting a request to the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Nobody has worked on it: do so, and complete it with this token.
+    /// The key was claimed. Process the request, then complete it with this token.
     Begun(Token),
-    /// It is done, just now.
+    /// The request was processed by this call.
     Done(Answer),
-    /// It was done before.
+    /// The request was processed earlier, with this response.
     Replayed(Answer),
     /// The key belongs to another request.
     OtherRequest,
-    /// Somebody works on it.
+    /// A request with this key is in progress.
     Running,
-    /// No further key can be remembered.
+    /// The key table or the writer's queue is full.
     Full,
-    /// The store cannot write; nothing was done.
+    /// The write failed and the request had no effect.
     Failed(String),
 }
 
-/// An event of a client, and what is to be answered.
+/// A user event submitted by a client.
 pub struct Post {
     /// The client's key.
     pub keyed: Option<Keyed>,
-    /// The event; else what is wrong with it, which is remembered under the key.
+    /// The event, or a validation error to store under the key.
     pub draft: Result<Draft, Answer>,
-    /// Its place among those that wait to be told; else why it cannot be taken now, which is not
-    /// remembered.
+    /// A slot in the send queue, or a temporary refusal that is not stored.
     pub place: Result<Place, Answer>,
-    /// Makes the answer.
+    /// Builds the HTTP response.
     pub render: fn(&Verdict) -> Answer,
 }
 
-/// What became of a posted event.
+/// The result of posting an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It is in the log.
+    /// The event is in the log.
     Accepted(Accepted),
-    /// Another one came under its key before, or counts more.
+    /// The key already belongs to a different event.
     KeyReused,
 }
 
-/// Where the store's answer goes.
+/// The channel on which the writer replies.
 pub(super) type Reply = oneshot::Sender<Outcome>;

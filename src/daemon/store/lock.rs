@@ -1,4 +1,4 @@
-//! One process a data directory.
+//! The lock that limits a data directory to one process.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use super::StoreError;
 
 const LOCK_FILE: &str = "lock";
-/// How long the lock is waited for: who was killed while it started a handler leaves it to that
-/// child until the handler's program runs.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long to wait for the lock. If an agent is killed while forking a handler, the child holds
+/// the lock until it calls `exec`.
+const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Creates `dir` for its owner alone, where absent, and takes its lock.
+/// Creates `dir` with mode 0700 if it is missing, and locks it.
 pub(super) fn lock(dir: &Path) -> Result<File, StoreError> {
     let failed = |source| StoreError::Directory {
         dir: dir.into(),
@@ -37,8 +37,15 @@ pub(super) fn lock(dir: &Path) -> Result<File, StoreError> {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::Error(source)) => return Err(failed(source)),
-            Err(TryLockError::WouldBlock) if begun.elapsed() < PATIENCE => sleep(PAUSE),
+            Err(TryLockError::WouldBlock) if begun.elapsed() < TIMEOUT => sleep(PAUSE),
             Err(TryLockError::WouldBlock) => return Err(StoreError::InUse { dir: dir.into() }),
         }
     }
+}
+
+/// Locks `dir` again if its lock file was deleted. A deleted directory is not recreated, because
+/// its volume may have been unmounted.
+pub(super) fn relock_if_deleted(dir: &Path) -> Result<Option<File>, StoreError> {
+    let deleted = dir.exists() && !dir.join(LOCK_FILE).exists();
+    deleted.then(|| lock(dir)).transpose()
 }

@@ -1,4 +1,4 @@
-//! Repeats that wait for the first request under their key.
+//! Holds retries until the original request with their idempotency key has finished.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::batch::{Task, Waiting};
 use super::keys::{Keyed, Outcome, PARKED_MAX, Reply, Token};
 
-/// A request that waits, the lease it wants, and who is told.
+/// A waiting request, its requested lease and its reply channel.
 type Parked = (Keyed, Duration, Reply);
 
-/// Who waits, and what is to be done next.
+/// Waiting retries, and tasks that are ready for the next transaction.
 #[derive(Default)]
 pub(super) struct Parking {
     parked: BTreeMap<(String, String), Vec<Parked>>,
@@ -18,7 +18,7 @@ pub(super) struct Parking {
 }
 
 impl Parking {
-    /// Leaves a request until its key is settled. Whoever asked may stop waiting before.
+    /// Holds a request until its key is completed or abandoned. The caller may time out first.
     pub(super) fn park(&mut self, keyed: Keyed, lease: Duration, reply: Reply) {
         if self.count >= PARKED_MAX {
             self.sweep();
@@ -34,7 +34,7 @@ impl Parking {
         waiting.push((keyed, lease, reply));
     }
 
-    /// The key is settled: those that wait for it ask again.
+    /// Resubmits the requests that were waiting for this key.
     pub(super) fn release(&mut self, keyed: &Keyed) {
         let place = (keyed.scope.clone(), keyed.key.clone());
         for (keyed, lease, reply) in self.parked.remove(&place).unwrap_or_default() {
@@ -45,18 +45,18 @@ impl Parking {
         }
     }
 
-    /// Gives up a key that was taken for somebody who has gone.
+    /// Releases a key that was claimed for a caller that has disconnected.
     pub(super) fn abandon(&mut self, keyed: Keyed, token: Token) {
         self.ready
             .push((Task::Abandon { keyed, token }, Waiting::Nobody));
     }
 
-    /// What is to be done next.
+    /// Takes the tasks for the next transaction.
     pub(super) fn ready(&mut self) -> Vec<(Task, Waiting)> {
         std::mem::take(&mut self.ready)
     }
 
-    /// Drops those that wait no longer.
+    /// Drops requests whose callers have stopped waiting.
     pub(super) fn sweep(&mut self) {
         self.parked.retain(|_, waiting| {
             waiting.retain(|(_, _, reply)| !reply.is_closed());
@@ -66,7 +66,7 @@ impl Parking {
     }
 }
 
-/// The same request once more.
+/// Builds the task that resubmits a request.
 fn again(keyed: Keyed, lease: Duration, reply: Reply) -> (Task, Waiting) {
     let task = Task::Begin {
         keyed: keyed.clone(),

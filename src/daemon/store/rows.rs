@@ -1,4 +1,4 @@
-//! The rows of the database: the node and the members.
+//! Queries on the `node` and `member` tables.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,14 +8,14 @@ use rusqlite::{Connection, Transaction, params};
 use crate::member::{Generation, NodeId, NodeName};
 use crate::node::Remembered;
 
-/// Who runs on the database.
+/// The identity of the node that owns the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     /// The cluster's name at the last start.
     pub(super) cluster: String,
     /// The node's id.
     pub(super) node_id: u64,
-    /// The generation last started, or raised to.
+    /// The highest generation used so far.
     pub(super) generation: u64,
 }
 
@@ -25,11 +25,11 @@ pub(super) struct MemberRow {
     pub(super) address: SocketAddr,
     pub(super) node_id: u64,
     pub(super) generation: u64,
-    /// None for a member that is alive: it is seen for as long as the database is written.
+    /// `None` for a live member, whose last-seen time is that of the node's last write.
     pub(super) last_seen: Option<SystemTime>,
 }
 
-/// Writes the row of the node; the end of the log is not known from here on.
+/// Inserts or updates the node's row.
 pub(super) fn write_node(transaction: &Transaction, identity: &Identity) -> rusqlite::Result<()> {
     transaction.execute(
         "insert into node (only, cluster, node_id, generation, seen_ms) values (0, ?1, ?2, ?3, 0)
@@ -43,7 +43,7 @@ pub(super) fn write_node(transaction: &Transaction, identity: &Identity) -> rusq
     Ok(())
 }
 
-/// The node, its next event id if it ended in order, and when it last wrote.
+/// Returns the identity, the next event id (after a clean shutdown only) and the last write time.
 pub(super) fn read_node(
     connection: &Connection,
 ) -> rusqlite::Result<(Identity, Option<u64>, SystemTime)> {
@@ -59,8 +59,8 @@ pub(super) fn read_node(
     })
 }
 
-/// Makes a new run durable: its generation, and that the end of its log is not known. What another
-/// cluster left is dropped.
+/// Commits a new run's generation and clears the clean-shutdown marker. If the cluster name
+/// changed, deletes the previous cluster's data.
 pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite::Result<()> {
     let transaction = connection.transaction()?;
     let stored: String = transaction.query_row("select cluster from node", [], |row| row.get(0))?;
@@ -70,14 +70,14 @@ pub(super) fn begin_run(connection: &mut Connection, run: &Identity) -> rusqlite
              delete from event_mark; delete from idempotency;",
         )?;
     }
-    // Whoever worked on a request under a key is gone.
+    // Release the keys of requests that were in progress when the last run ended.
     transaction.execute("delete from idempotency where status is null", [])?;
     write_node(&transaction, run)?;
     transaction.execute("update node set next_event_id = null", [])?;
     transaction.commit()
 }
 
-/// Notes when the database was last written, and the next event id at the end of a run.
+/// Records the last write time and, at a clean shutdown, the next event id.
 pub(super) fn note_time(
     transaction: &Transaction,
     seen: SystemTime,
@@ -90,8 +90,7 @@ pub(super) fn note_time(
     Ok(())
 }
 
-/// All members; those that were alive were last seen at `seen`. One that no member can be is left
-/// out.
+/// Reads all members, skipping invalid rows. Live members get `seen` as their last-seen time.
 pub(super) fn read_members(
     connection: &Connection,
     seen: SystemTime,
@@ -142,13 +141,13 @@ pub(super) fn delete_member(transaction: &Transaction, name: &NodeName) -> rusql
     Ok(())
 }
 
-/// Milliseconds since 1970; times before it count as then.
+/// Converts to Unix milliseconds, clamped to the epoch.
 pub(super) fn millis(time: SystemTime) -> i64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Times before 1970 count as then.
+/// Converts from Unix milliseconds, clamped to the epoch.
 pub(super) fn time(millis: i64) -> SystemTime {
     let since = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
     UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH)

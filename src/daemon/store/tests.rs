@@ -228,7 +228,7 @@ fn a_database_of_something_else_is_refused_and_left_alone() {
     drop(other);
     let bytes = fs::read(dir.file()).expect("there");
     let message = refusal(dir.open(NOW));
-    assert!(message.contains("none of rumord"), "{message}");
+    assert!(message.contains("not a rumord database"), "{message}");
     assert_eq!(fs::read(dir.file()).expect("there"), bytes);
     assert_eq!(dir.files(), ["lock", "rumord.db"]);
 }
@@ -244,7 +244,7 @@ fn a_database_of_a_later_version_is_refused_and_left_alone() {
     let bytes = fs::read(dir.file()).expect("there");
     let message = refusal(dir.open(NOW));
     assert!(
-        message.contains("schema 7") && message.contains("later rumord"),
+        message.contains("schema 7") && message.contains("newer rumord"),
         "{message}"
     );
     assert_eq!(fs::read(dir.file()).expect("there"), bytes);

@@ -8,6 +8,7 @@ mod disk;
 mod doubt;
 mod members;
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -19,6 +20,7 @@ use rusqlite::{Connection, TransactionBehavior};
 use super::batch::{Batch, KeyCount, Said, Scene, Task, Waiting, Work};
 use super::calls;
 use super::event_rows;
+use super::files::OpenFiles;
 use super::inbox::{Inbox, Request, Shared};
 use super::journal::Journal;
 use super::key_rows;
@@ -65,6 +67,9 @@ pub(super) struct Writer {
     medium: Medium,
     /// None after a failure, until it could be opened again.
     connection: Option<Connection>,
+    open_files: OpenFiles,
+    /// The directory lock, if the original lock file was deleted.
+    replacement_lock: Option<File>,
     identity: Identity,
     kept: Option<Kept>,
     written: Written,
@@ -93,6 +98,8 @@ impl Writer {
         let count = key_rows::measure(&connection)?;
         shared.progress().keys = count.keys;
         Ok(Writer {
+            open_files: medium.open_files(),
+            replacement_lock: None,
             medium,
             connection: Some(connection),
             identity,

@@ -161,7 +161,7 @@ fn what_another_cluster_left_is_neither_taken_nor_lost() {
     let refused = SqliteStore::open(&dir.data(), "b", NOW, || 0xabcd);
     let error = refused.err().expect("of another cluster").to_string();
     assert!(
-        error.contains("set --cluster a, or name another --data-dir"),
+        error.contains("set --cluster a, or use a different --data-dir"),
         "{error}"
     );
     let (_, restored) = Fed::open(&dir, "a", NOW);
@@ -277,7 +277,7 @@ fn a_ring_that_could_not_be_written_is_written_later() {
     let ring = Keyring::of_file(&keys).expect("two keys");
     run.store.persist_keyring(&ring).expect_err("in the way");
     let failure = run.store.condition().failure.expect("it is shown");
-    assert!(failure.contains("the ring of keys"), "{failure}");
+    assert!(failure.contains("cannot save the keyring"), "{failure}");
     assert_eq!(run.store.condition().failures, 1);
     fs::remove_dir(&blocker).expect("removed");
     run.settle("the ring is written", |shown| shown.failure.is_none());

@@ -1,25 +1,28 @@
-//! A disk that fails, a file that goes away, and the end of a run.
+//! Recovery from write errors and from damaged or deleted files, and the final flush.
 
-use std::fmt;
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
+use std::{fmt, io};
 
 use rusqlite::Connection;
+use rusqlite::config::DbConfig;
 
 use super::super::batch::KeyCount;
-use super::super::{database, rows};
+use super::super::files::{self, FileState, OpenFiles};
+use super::super::{database, lock, rows};
 use super::{Medium, Writer, Written};
 
-/// Pauses after failures in a row: the first, and the longest.
+/// Bounds of the exponential backoff after a failed write.
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
 impl Writer {
-    /// Does `work`, and keeps the books about its failures.
+    /// Runs `work` on an open database and records its success or failure.
     pub(super) fn attempt(
         &mut self,
         work: impl FnOnce(&mut Self) -> rusqlite::Result<()>,
     ) -> Result<(), String> {
-        match self.reopened().and_then(|()| work(self)) {
+        match self.ensure_open().and_then(|()| work(self)) {
             Ok(()) => {
                 self.recovered();
                 Ok(())
@@ -32,23 +35,57 @@ impl Writer {
         }
     }
 
-    fn reopened(&mut self) -> rusqlite::Result<()> {
+    fn ensure_open(&mut self) -> rusqlite::Result<()> {
         let Medium::File(path) = &self.medium else {
             return Ok(());
         };
-        if self.connection.is_none() && !path.exists() {
-            // Somebody removed it.
-            let connection = database::create(path, &self.identity)?;
-            self.begin_anew(connection);
-        } else if self.connection.is_none() {
-            self.connection = Some(database::connect(path)?);
+        match (&self.connection, self.open_files.state(path)) {
+            (Some(_), FileState::Intact) => {}
+            (Some(_), FileState::Deleted) => self.restore_deleted(&path.clone())?,
+            (Some(_), FileState::Replaced) => {
+                return Err(failure(
+                    "the database file was replaced while in use; restart the agent to open the \
+                     new file, or move that file away",
+                ));
+            }
+            (None, _) if path.exists() => self.set_connection(database::connect(path)?),
+            (None, _) => self.reset_to(database::create(path, &self.identity)?),
         }
         Ok(())
     }
 
-    /// Memory still holds all that matters, but for the keys of requests.
-    fn begin_anew(&mut self, connection: Connection) {
+    /// Writes a deleted database back from the open connection, which can still read all of it.
+    fn restore_deleted(&mut self, path: &Path) -> rusqlite::Result<()> {
+        let (Some(connection), Some(dir)) = (&self.connection, path.parent()) else {
+            return Ok(());
+        };
+        if !dir.exists() {
+            return Err(failure(
+                "the data directory is missing or inaccessible; recreate it",
+            ));
+        }
+        if let Some(lock) = lock::relock_if_deleted(dir).map_err(failure)? {
+            self.replacement_lock = Some(lock);
+        }
+        let staged = database::stage_copy(connection, path)?;
+        // The old connection stays open until the copy is in place. Closing it must not touch the
+        // WAL, whose name then belongs to the copy.
+        connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        self.set_connection(database::install(&staged, path)?);
+        self.shared.progress().failures += 1;
+        tracing::error!(path = %path.display(), "a database file was deleted while in use; restored it without loss");
+        Ok(())
+    }
+
+    fn set_connection(&mut self, connection: Connection) {
         self.connection = Some(connection);
+        self.open_files = self.medium.open_files();
+    }
+
+    /// Switches to an empty database, to be refilled from memory. Idempotency keys and pending
+    /// deliveries are lost.
+    fn reset_to(&mut self, connection: Connection) {
+        self.set_connection(connection);
         self.written = Written::default();
         self.count = KeyCount::default();
         self.doubt = None;
@@ -58,7 +95,7 @@ impl Writer {
         if self.failing == 0 {
             tracing::error!(
                 medium = %self.medium, reason,
-                "cannot write the store: the node goes on without, and tries again"
+                "cannot write to the store; retrying while membership continues in memory"
             );
         }
         let pause = RETRY_MIN
@@ -70,50 +107,54 @@ impl Writer {
         progress.failure = Some(reason.to_owned());
         progress.failures += 1;
         drop(progress);
-        if matches!(self.medium, Medium::File(_)) {
-            // A connection may keep an error of the disk; a new one does not.
+        let Medium::File(path) = &self.medium else {
+            return;
+        };
+        if database::is_damage(error) {
             self.connection = None;
-            if database::is_damage(error) {
-                self.rebuild();
-            }
+            self.rebuild();
+        } else if self.open_files.state(path) == FileState::Intact {
+            // Reconnect, because a connection can stay in an error state. A connection to deleted
+            // files is kept: it has the only copy of the data.
+            self.connection = None;
         }
     }
 
     fn recovered(&mut self) {
         if self.failing > 0 {
-            tracing::warn!(medium = %self.medium, "the store is written again");
+            tracing::warn!(medium = %self.medium, "the store is writable again");
             self.failing = 0;
             self.retry_at = Instant::now();
             self.shared.progress().failure = None;
         }
     }
 
-    /// The file was damaged under the running node.
+    /// Replaces a database that was damaged while in use.
     fn rebuild(&mut self) {
         let Medium::File(path) = &self.medium else {
             return;
         };
-        match database::move_aside(path) {
+        match files::move_aside(path) {
             Ok(kept) => tracing::error!(
                 kept = %kept.display(),
-                "the database was damaged and is written anew from memory"
+                "moved the damaged database aside; rebuilding it from memory"
             ),
             Err(error) => tracing::error!(%error, "cannot move the damaged database away"),
         }
         match database::create(path, &self.identity) {
             Ok(connection) => {
-                self.begin_anew(connection);
+                self.reset_to(connection);
                 self.retry_at = Instant::now();
             }
             Err(error) => tracing::error!(%error, "cannot create the database"),
         }
     }
 
-    /// The last words of a run.
+    /// Flushes everything and records a clean shutdown.
     pub(super) fn close(&mut self) {
         self.shared.settle_ring(true);
         let outcome = self.attempt(|writer| {
-            writer.written.members.is_seen_again();
+            writer.written.members.mark_dirty();
             writer.written.oldest = 0;
             writer.save()?;
             let next = writer.kept.as_ref().map(|kept| kept.events.head() + 1);
@@ -125,9 +166,21 @@ impl Writer {
             transaction.commit()
         });
         if let (Ok(()), Some(connection)) = (outcome, self.connection.take()) {
-            // The last connection to be closed puts the write-ahead log into the file; what it
-            // cannot put there, the next start does.
+            // Closing checkpoints the WAL. If that fails, the next start recovers it.
             let _ = connection.close();
+        }
+    }
+}
+
+fn failure(reason: impl fmt::Display) -> rusqlite::Error {
+    database::io_failure(io::Error::other(reason.to_string()))
+}
+
+impl Medium {
+    pub(super) fn open_files(&self) -> OpenFiles {
+        match self {
+            Medium::File(path) => OpenFiles::at(path),
+            Medium::Memory => OpenFiles::default(),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What a commit that failed may have left on the disk all the same: it was answered as failed,
-//! so it is taken back before anything else is written.
+//! Undoes in-doubt commits. A commit that reported an error may still have reached the disk.
+//! Clients were told that it failed, so its rows are deleted before the next write.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use super::super::keys::Keyed;
 use super::super::{call_rows, event_rows, key_rows};
 use crate::member::UserEvent;
 
-/// What is not known to be written, or not.
+/// Rows that may or may not have been committed.
 pub(super) struct Doubt {
-    /// The first entry of the log.
+    /// The id of the first affected log entry.
     first: u64,
     copies: Vec<Arc<UserEvent>>,
     taken: Vec<Keyed>,
 }
 
 impl Doubt {
-    /// What `work` leaves if its commit fails, and what an earlier one may have left.
+    /// Combines the rows of `work` with those of an earlier in-doubt commit.
     pub(super) fn of(work: &Work, first: u64, earlier: Option<Doubt>) -> Self {
         let mut doubt = Doubt {
             first,
@@ -35,7 +35,7 @@ impl Doubt {
     }
 }
 
-/// Takes it back, within the transaction that writes on.
+/// Deletes the in-doubt rows as part of the next transaction.
 pub(super) fn undo(transaction: &Transaction, doubt: Option<&Doubt>) -> rusqlite::Result<()> {
     let Some(doubt) = doubt else {
         return Ok(());

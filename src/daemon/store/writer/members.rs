@@ -1,4 +1,4 @@
-//! The members, as they are kept: whom the next run shall look for.
+//! Saves the member list, which the next run uses to rejoin.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
@@ -8,22 +8,22 @@ use super::{Medium, Writer};
 use crate::member::{NodeName, Status};
 use crate::node::Snapshot;
 
-/// How often it is noted that the members that are alive were seen.
+/// How often the last-seen time of live members is saved.
 const SEEN_PERIOD: Duration = Duration::from_secs(10);
 
-/// What has been written of them.
+/// The member rows as last written.
 #[derive(Default)]
 pub(super) struct WrittenMembers {
     rows: BTreeMap<NodeName, MemberRow>,
-    /// The snapshot's index that the rows are of.
+    /// The index of the snapshot that the rows came from.
     index: Option<u64>,
-    /// When it was noted that they are seen.
+    /// When the last-seen time was saved.
     seen: Option<Instant>,
 }
 
 impl WrittenMembers {
-    /// They are to be written once more, whenever that was last done.
-    pub(super) fn is_seen_again(&mut self) {
+    /// Forces the next save to write.
+    pub(super) fn mark_dirty(&mut self) {
         self.seen = None;
     }
 }
@@ -46,7 +46,7 @@ impl Writer {
         let held = &self.written.members.rows;
         let transaction = connection.transaction()?;
         if self.written.members.index.is_none() {
-            // What an earlier run left is in the snapshot, as far as it is still remembered.
+            // The snapshot includes every stored member that is still wanted.
             transaction.execute("delete from member", [])?;
         }
         for (name, row) in &members {
@@ -68,7 +68,7 @@ impl Writer {
     }
 }
 
-/// The members to be kept: all that have not left, and whom the table has forgotten.
+/// Returns the rows to store: members that have not left, and cached peers no longer in the table.
 fn member_rows(snapshot: &Snapshot) -> BTreeMap<NodeName, MemberRow> {
     let listed = snapshot.members.iter().filter_map(|member| {
         let wanted = !member.local && !member.stored && member.status != Status::Left;

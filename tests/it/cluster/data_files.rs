@@ -1,0 +1,262 @@
+//! Backup, restore and rollback, and data files that are deleted or changed by other programs.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::thread;
+
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::agent::{Agent, Answer, poll};
+use crate::support::{Dir, head, key_file, keygen, unstartable, user_events};
+
+/// A data directory, with room beside it for a backup.
+struct Data {
+    dir: Dir,
+    path: String,
+}
+
+impl Data {
+    fn new() -> Self {
+        let dir = Dir::new();
+        let path = dir.data("data");
+        Data { dir, path }
+    }
+
+    fn start(&self) -> Agent {
+        Agent::start("n1", &["--data-dir", &self.path])
+    }
+
+    fn file(&self, name: &str) -> String {
+        format!("{}/{name}", self.path)
+    }
+
+    fn connect(&self) -> Connection {
+        Connection::open(self.file("rumord.db")).expect("open the database")
+    }
+
+    /// Takes a backup with the statement from the manual.
+    fn back_up(&self) -> String {
+        let backup = self.dir.data("backup.db");
+        self.connect()
+            .execute("VACUUM INTO ?1", [&backup])
+            .expect("back up");
+        backup
+    }
+
+    fn has_file(&self, part: &str) -> bool {
+        let mut files = fs::read_dir(&self.path).expect("list files").flatten();
+        files.any(|file| file.file_name().to_string_lossy().contains(part))
+    }
+}
+
+/// Posts an event whose payload is also its idempotency key.
+fn post(agent: &Agent, payload: &str) -> Answer {
+    let body = json!({"name": "deploy", "payload": payload}).to_string();
+    agent
+        .post_once("/v1/events", &body, payload)
+        .expect("a response")
+}
+
+fn send(agent: &Agent, payload: &str) {
+    let response = post(agent, payload);
+    assert_eq!(response.status, 201, "{}", response.body);
+}
+
+fn payloads(agent: &Agent) -> Vec<Value> {
+    user_events(agent)
+        .iter()
+        .map(|event| event["payload"].clone())
+        .collect()
+}
+
+fn node_id(agent: &Agent) -> Value {
+    let body = agent.get("/v1/self").expect("a response").body;
+    serde_json::from_str::<Value>(&body).expect("JSON")["node_id"].clone()
+}
+
+fn wait_for_readiness(agent: &Agent, text: &str) {
+    poll(text, || {
+        agent
+            .get("/readyz?verbose")?
+            .body
+            .contains(text)
+            .then_some(())
+    });
+}
+
+#[test]
+fn newer_schema_in_the_wal_is_refused_without_changes() {
+    let data = Data::new();
+    data.start().kill();
+    let newer = data.connect();
+    newer
+        .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+        .expect("keep the WAL");
+    newer
+        .execute_batch("alter table member rename to peer; pragma user_version = 77")
+        .expect("migrate");
+    drop(newer);
+    let contents =
+        || ["rumord.db", "rumord.db-wal"].map(|name| fs::read(data.file(name)).expect(name));
+    let before = contents();
+    assert_ne!(before[0][63], 77, "the header still has the old version");
+    let error = unstartable(&["--data-dir", &data.path]);
+    assert!(error.contains("schema 77"), "{error}");
+    assert!(contents() == before && !data.has_file("damaged"));
+}
+
+#[test]
+fn backup_taken_under_load_restores_over_a_crashed_database() {
+    let data = Data::new();
+    let mut agent = data.start();
+    let id = node_id(&agent);
+    let mut sent = Vec::new();
+    let mut send_next = || {
+        let payload = format!("v{}", sent.len());
+        send(&agent, &payload);
+        sent.push(payload);
+    };
+    (0..20).for_each(|_| send_next());
+    let backup = thread::scope(|scope| {
+        let backup = scope.spawn(|| data.back_up());
+        poll("the backup finishes", || {
+            send_next();
+            backup.is_finished().then_some(())
+        });
+        backup.join().expect("a backup")
+    });
+    send_next();
+    agent.kill();
+    fs::copy(backup, data.file("rumord.db")).expect("restore");
+
+    let agent = data.start();
+    let restored = payloads(&agent);
+    assert!((20..sent.len()).contains(&restored.len()), "{restored:?}");
+    assert_eq!(restored, sent[..restored.len()]);
+    assert_eq!(node_id(&agent), id);
+    send(&agent, "v0");
+    assert_eq!(payloads(&agent), restored, "idempotency keys are restored");
+    let mode = data
+        .connect()
+        .pragma_query_value(None, "journal_mode", |row| row.get(0));
+    assert_eq!(mode, Ok("wal".to_owned()));
+    assert_eq!(agent.metric("rumord_store_failures_total", &[]), 0.0);
+}
+
+#[test]
+fn restored_backup_does_not_reuse_event_ids() {
+    let data = Data::new();
+    let mut agent = data.start();
+    agent.signal(Signal::TERM);
+    assert!(agent.wait_for_end().success());
+    let backup = data.back_up();
+    let mut agent = data.start();
+    send(&agent, "v1");
+    let used = head(&agent);
+    agent.kill();
+    fs::copy(backup, data.file("rumord.db")).expect("restore");
+    let agent = data.start();
+    send(&agent, "v2");
+    assert!(user_events(&agent)[0]["id"].as_u64() > Some(used));
+}
+
+#[test]
+fn stale_wal_is_not_applied_to_a_new_database() {
+    let data = Data::new();
+    let mut agent = data.start();
+    send(&agent, "old");
+    agent.kill();
+    fs::remove_file(data.file("rumord.db")).expect("delete");
+    let mut agent = data.start();
+    send(&agent, "new");
+    agent.kill();
+    assert_eq!(payloads(&data.start()), ["new"]);
+    assert!(data.has_file("stale") && !data.has_file("damaged"));
+}
+
+#[test]
+fn files_deleted_while_in_use_are_restored_without_loss() {
+    let cases: [&[&str]; 4] = [
+        &["rumord.db"],
+        &["rumord.db-wal"],
+        &["rumord.db-shm"],
+        &["lock", "rumord.db", "rumord.db-wal", "rumord.db-shm"],
+    ];
+    for deleted in cases {
+        let data = Data::new();
+        let mut agent = data.start();
+        let id = node_id(&agent);
+        send(&agent, "before");
+        agent.signal(Signal::STOP);
+        for name in deleted {
+            fs::remove_file(data.file(name)).expect(name);
+        }
+        agent.signal(Signal::CONT);
+        send(&agent, "after");
+        let error = unstartable(&["--data-dir", &data.path]);
+        let failures = agent.metric("rumord_store_failures_total", &[]);
+        assert!((1.0..=2.0).contains(&failures), "{failures}");
+        assert!(error.contains("another rumord"), "{error}");
+        agent.kill();
+        let agent = data.start();
+        send(&agent, "before");
+        assert_eq!(payloads(&agent), ["before", "after"], "{deleted:?}");
+        assert_eq!(node_id(&agent), id);
+    }
+}
+
+#[test]
+fn events_are_refused_while_the_data_directory_is_missing() {
+    let data = Data::new();
+    let mut agent = data.start();
+    send(&agent, "before");
+    let removed = data.dir.data("removed");
+    fs::rename(&data.path, &removed).expect("move away");
+    fs::remove_dir_all(removed).expect("delete");
+    assert_eq!(post(&agent, "refused").status, 503);
+    wait_for_readiness(&agent, "data directory is missing");
+    fs::create_dir(&data.path).expect("recreate");
+    wait_for_readiness(&agent, "[+]store ok");
+    send(&agent, "after");
+    agent.kill();
+    assert_eq!(payloads(&data.start()), ["before", "after"]);
+}
+
+#[test]
+fn database_replaced_while_in_use_is_reported_and_not_overwritten() {
+    let data = Data::new();
+    let mut agent = data.start();
+    send(&agent, "saved");
+    let backup = data.back_up();
+    send(&agent, "later");
+    fs::rename(backup, data.file("rumord.db")).expect("restore");
+    assert_eq!(post(&agent, "refused").status, 503);
+    wait_for_readiness(&agent, "replaced while in use");
+    agent.signal(Signal::TERM);
+    agent.wait_for_end();
+    assert_eq!(payloads(&data.start()), ["saved"]);
+}
+
+/// With `fsGroup`, the kubelet sets mode 0660 on every file of a volume when it mounts it.
+#[test]
+fn agent_restricts_its_own_files_at_startup() {
+    let data = Data::new();
+    let keys = key_file(&data.dir, "keys", &[&keygen()]);
+    let arguments = ["--data-dir", &data.path, "--key-file", &keys];
+    let mut agent = Agent::start("n1", &arguments);
+    let installed = agent.command(&["keys", "install", &keygen()]);
+    assert!(installed.status.success(), "{installed:?}");
+    agent.kill();
+    let files = ["keyring.json", "rumord.db", "rumord.db-wal"].map(|name| data.file(name));
+    for file in &files {
+        fs::set_permissions(file, Permissions::from_mode(0o660)).expect(file);
+    }
+    let _agent = Agent::start("n1", &arguments);
+    for file in &files {
+        let mode = fs::metadata(file).expect(file).permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{file}");
+    }
+}
