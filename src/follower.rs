@@ -1,17 +1,17 @@
 //! Following a cluster without being one of its members.
 //!
-//! A [`Follower`] reads the table of one agent at a time over HTTP and is told of each change. It
-//! sends no gossip and is not probed, listed or waited for: a thousand short-lived programs can
-//! follow a cluster of ten without the ten noticing, where a thousand members would be probed each.
+//! A [`Follower`] long-polls the member table of one agent at a time over HTTP. It sends no gossip
+//! and is not probed, listed or waited for, so a thousand short-lived programs can follow a cluster
+//! of ten without adding protocol load.
 //!
-//! It asks agents and not the gossip port, because nobody there answers strangers: a table is told
-//! to members only. The price is an agent's HTTP interface in reach, in clear: loopback, mostly,
-//! where an agent runs on each host.
+//! The gossip port serves the table only to members, so a follower needs access to an agent's HTTP
+//! API without TLS. This is usually the agent on the same host, over loopback.
 //!
-//! - When an agent ends, refuses, or says nothing for 15 s, the next is asked, in turn, for ever.
-//! - An agent that has lost contact with everybody calls all others dead. It is left for the next
-//!   one too, and believed only when no other answers.
-//! - While no agent answers the last table stays, and [`Follower::is_current`] says so.
+//! - If an agent exits, returns an error or is silent for 15 s, the follower tries the next one,
+//!   round robin.
+//! - An isolated agent reports all other members as dead. Its table is used only if no other agent
+//!   responds.
+//! - While no agent responds, the last table is kept and [`Follower::is_current`] returns false.
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -46,36 +46,36 @@ pub use table::{FollowedMember, View};
 use crate::member::Status;
 use crate::node::Selection;
 
-/// Pause when no agent answers; it doubles up to the longest.
-const PAUSE: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Most agents that are asked in turn.
+/// Initial backoff when no agent responds.
+const BACKOFF: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Maximum number of agent addresses.
 pub const AGENTS_MAX: usize = 256;
 
-/// Why a follower cannot start. The caller's fault.
+/// An error from [`Follower::start`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum FollowError {
-    /// Nobody to ask.
-    #[error("no agent to ask; give the HTTP address of at least one")]
+    /// The list of agents is empty.
+    #[error("no agents given; pass at least one HTTP address")]
     NoAgent,
     /// More than [`AGENTS_MAX`].
-    #[error("{0} agents to ask, at most {AGENTS_MAX} are of use; leave some out")]
+    #[error("{0} agents given, but the limit is {AGENTS_MAX}; remove some")]
     TooManyAgents(usize),
-    /// An address that cannot be used.
+    /// An invalid address.
     #[error("{address:?} {reason}; give HOST:PORT or http://HOST:PORT of an agent")]
     Address {
-        /// What was given.
+        /// The address as given.
         address: String,
-        /// What is wrong with it.
+        /// The reason it is invalid.
         reason: &'static str,
     },
     /// There is no tokio runtime to run on.
-    #[error("there is no tokio runtime here; start the follower within one")]
+    #[error("no tokio runtime is running; start the follower inside one")]
     NoRuntime,
 }
 
-/// The follower's task has ended, with the runtime that it ran on.
+/// The follower's task has stopped because its runtime shut down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the follower has stopped")]
 pub struct Stopped;
@@ -104,12 +104,12 @@ impl Drop for Task {
 }
 
 impl Follower {
-    /// Begins to follow through these agents, each `host:port` or `http://host:port`, on the
-    /// current tokio runtime. The view is empty until the first has answered.
+    /// Starts following `agents`, each `host:port` or `http://host:port`, on the current tokio
+    /// runtime. The view is empty until an agent responds.
     ///
     /// # Errors
-    /// An address cannot be used, or there is none. That no agent answers is none: it is tried for
-    /// ever.
+    /// The list is empty, too long or has an invalid address, or there is no runtime. Unreachable
+    /// agents are not an error: they are retried indefinitely.
     pub fn start(agents: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, FollowError> {
         let agents = agents.into_iter().map(|text| Agent::parse(text.as_ref()));
         let agents: Vec<Agent> = agents.collect::<Result<_, _>>()?;
@@ -133,46 +133,46 @@ impl Follower {
         })))
     }
 
-    /// The newest table. Never waits.
+    /// The latest table. Never blocks.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.0.shared.view.load_full()
     }
 
-    /// Whether an agent is there that would tell of a change. Without one the view grows old.
+    /// Whether the follower is connected to an agent. If not, the view may be stale.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.0.shared.current.load(Ordering::Acquire)
     }
 
-    /// Wakes with each new view; counts them.
+    /// A counter that increases with each new view.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.clone()
     }
 
-    /// Waits until the view shows at least `count` alive members, and gives it. It waits for ever:
-    /// bound it with `tokio::time::timeout`.
+    /// Waits for a view with at least `count` alive members. Use `tokio::time::timeout` to limit
+    /// the wait.
     ///
     /// # Errors
-    /// [`Stopped`] with the runtime.
+    /// [`Stopped`] if the runtime shuts down.
     pub async fn wait_for(&self, count: usize) -> Result<Arc<View>, Stopped> {
         let all = Selection::all();
         self.wait_until(|view| view.alive(&all).count() >= count)
             .await
     }
 
-    /// Waits for a view that fulfils `condition`, and gives it.
+    /// Waits for a view that satisfies `condition`.
     ///
     /// # Errors
-    /// [`Stopped`] with the runtime.
+    /// [`Stopped`] if the runtime shuts down.
     pub async fn wait_until(
         &self,
         mut condition: impl FnMut(&View) -> bool,
     ) -> Result<Arc<View>, Stopped> {
         let mut changes = self.changes();
         loop {
-            // Before the look: what comes after it wakes.
+            // Mark as seen before reading, so that no later change is missed.
             changes.borrow_and_update();
             let view = self.view();
             if condition(&view) {
@@ -182,8 +182,8 @@ impl Follower {
         }
     }
 
-    /// Follows who offers the service of `selection`, for a balancer: as
-    /// [`Node::endpoints`](crate::node::Node::endpoints) of a member.
+    /// Tracks the endpoints of the selected service for a load balancer, like
+    /// [`Node::endpoints`](crate::node::Node::endpoints).
     #[cfg(feature = "tower")]
     pub fn endpoints<S, M: FnMut(&crate::node::Endpoint) -> S>(
         &self,
@@ -196,13 +196,13 @@ impl Follower {
     }
 }
 
-/// Asks the agents in turn, for ever.
+/// Polls the agents round robin until cancelled.
 async fn run(agents: Vec<Agent>, shared: Arc<Shared>, changed: watch::Sender<u64>) {
-    let mut pause = PAUSE;
-    // Agents that failed since one told something.
+    let mut backoff = BACKOFF;
+    // Consecutive agent failures.
     let mut failed = 0;
     for agent in agents.iter().cycle() {
-        let mut told = false;
+        let mut received = false;
         let believed = failed >= agents.len() || agents.len() == 1;
         let publish = |view: View| {
             let isolated = view.is_of_an_isolated_agent();
@@ -213,26 +213,26 @@ async fn run(agents: Vec<Agent>, shared: Arc<Shared>, changed: watch::Sender<u64
             if isolated {
                 return Err(AgentError::Isolated);
             }
-            told = true;
+            received = true;
             shared.current.store(true, Ordering::Release);
             Ok(())
         };
         let error = agent.follow(publish).await;
         shared.current.store(false, Ordering::Release);
-        tracing::debug!(agent = agent.address(), %error, "the next agent is asked");
-        if told {
-            (failed, pause) = (0, PAUSE);
+        tracing::debug!(agent = agent.address(), %error, "trying the next agent");
+        if received {
+            (failed, backoff) = (0, BACKOFF);
         }
         failed += 1;
         if failed >= agents.len() {
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }
 }
 
 impl View {
-    /// How many members have this status.
+    /// The number of members with this status.
     #[must_use]
     pub fn count(&self, status: Status) -> usize {
         let members = self.members.iter();

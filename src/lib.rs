@@ -1,33 +1,30 @@
-//! rumord keeps a table of the members of a cluster on every host, by gossip.
+//! Gossip-based cluster membership and failure detection.
 //!
-//! This page is for programs that embed a node, and for readers of the code. It begins with a
-//! tutorial, says how the protocol works, and ends with the architecture. The README says how to
-//! run the daemon.
+//! This page covers embedding a node in a Rust program: a tutorial, then an overview of the
+//! protocol and the crate. To run the daemon, see the README.
 //!
 #![cfg_attr(feature = "runtime", doc = include_str!("embedding.md"))]
 //! # How it works
 //!
-//! **Finding the dead.** Every member is pinged once per period (1 s), by its *observers* in turn.
-//! A ping that is not answered opens a *case*: the observer asks others, the *relays*, to ping the
-//! member too. A relay that gets no answer either, though it and the observer reach each other, is
-//! a *witness*. All of this is evidence, in decades: phi = -log10 P(all this silence | the member
-//! is alive). At phi 4 the member is *suspect*, and is told so; it refutes by raising its
-//! *incarnation*. When the silence has outlasted the *pause tolerance* (5 s), fresh evidence has to
-//! say the same again before the member is *dead*. A node whose own timers are late blames itself
-//! and concludes nothing. A node that nobody answers keeps its conclusions to itself.
+//! **Failure detection.** Each member is probed once per period (1 s) by a set of *observers* that
+//! take turns. After a missed ack, the observer asks other members to probe indirectly. Missed
+//! acks, failed indirect probes and overdue heartbeats add up to a suspicion level,
+//! phi = -log10 P(this silence | the member is alive). At phi 4 the member becomes *suspect* and is
+//! notified, so that it can refute by raising its *incarnation*. It becomes *dead* once it has been
+//! silent for longer than the *pause tolerance* (5 s) and fresh probes still fail. A node whose own
+//! timers are late draws no conclusions, and an isolated node does not gossip its verdicts.
 //!
-//! **Spreading news.** A change of the table is pushed at once to a few random members and to the
-//! next members on a hash ring, and rides on pings and acks. Each of these carries a *fingerprint*
-//! of the sender's table. Where two stay different, a digest finds the records that differ, and
-//! those are exchanged. Merging is idempotent and commutative, so nothing depends on the order,
-//! number or path of messages.
+//! **Dissemination.** A change is pushed immediately to a few random members and to the node's
+//! successors on a hash ring, and is piggybacked on pings and acks. These also carry a
+//! *fingerprint* of the sender's table. If two fingerprints keep differing, an anti-entropy sync
+//! exchanges the differing records. Merging is idempotent and commutative, so the order, number and
+//! path of messages do not matter.
 //!
-//! **Knowing that all agree.** A set of bits, one for each member, says who holds the table with
-//! this fingerprint. It rides along until all bits are set; a change of the table empties it.
+//! **Convergence.** Nodes gossip a bitmap of the members known to hold the current fingerprint. The
+//! cluster has converged when all bits are set. Any change to the table clears the bitmap.
 //!
-//! Pings through relays, and news that rides on them, are those of SWIM (Das, Gupta and Motivala,
-//! DSN 2002); measuring silence as evidence comes from accrual detectors (Hayashibara et al., SRDS
-//! 2004).
+//! Indirect probes and piggybacking come from SWIM (Das, Gupta and Motivala, DSN 2002), and phi
+//! from accrual failure detectors (Hayashibara et al., SRDS 2004).
 //!
 //! # Code map
 //!
@@ -38,58 +35,52 @@
 //!  simulations -----------------> protocol, wire, member, time
 //! ```
 //!
-//! | module | holds | does not know |
-//! |---|---|---|
-//! | [`time`] | an integer `Instant` | how to read a clock |
-//! | `sorted` | small maps and sets as sorted vectors | anything |
-//! | [`member`] | names, generations, statuses, records; the one order between claims | IO |
-//! | [`wire`] | frames and messages, bounded encoding, sealing | sockets |
-//! | [`protocol`] | the state machine: one input in, messages and events out | sockets, files |
-//! | `node` | the tokio driver: sockets, seals, snapshots, the event log; embedding | HTTP, files |
-//! | `follower` | reading a cluster over HTTP without being a member | sockets of gossip |
-//! | `daemon` | settings, the store on disk, HTTP, DNS, telemetry, signals | protocol internals |
-//! | `cli` | the commands, clients of the HTTP interface | protocol internals |
+//! | Module | Contents |
+//! |---|---|
+//! | [`time`] | an integer `Instant` supplied by the caller |
+//! | `sorted` | small maps and sets as sorted vectors |
+//! | [`member`] | names, generations, statuses, records and their merge order |
+//! | [`wire`] | frames, messages, bounded decoding and encryption |
+//! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
+//! | `node` | the tokio driver and embedding API: sockets, snapshots, the event log |
+//! | `follower` | an HTTP client that follows a cluster without joining it |
+//! | `daemon` | settings, storage, HTTP, DNS, telemetry and signals |
+//! | `cli` | the commands, which are clients of the HTTP API |
 //!
-//! Inside [`protocol`] some modules, the hubs, hold the flow of control. The others, the leaves,
-//! hold arithmetic, and no leaf knows another. The contract of the core stands on
-//! [`protocol::Node`]. [`wire`] describes the messages, and [`security`] what an attacker can do.
+//! [`protocol::Node`] documents the contract of the core, and [`security`] the threat model.
+//! `docs/architecture.md` in the repository describes the subsystems.
 //!
-//! # Invariants, most of them absences
+//! # Invariants
 //!
 //! 1. Nothing under `time`, `member`, `wire` and `protocol` reads a clock, a socket, a file, an
 //!    environment variable or global randomness, or iterates in hash order.
-//! 2. `protocol::Node::handle` is the only function that changes a core, and cannot fail: hostile
-//!    bytes become a counted rejection and change nothing.
-//! 3. Only `wire` knows the codec, only `daemon::telemetry` knows the metrics library.
-//! 4. Every queue, list and loop has a named limit; [`protocol::limits`] lists them, and what
-//!    happens beyond.
+//! 2. `protocol::Node::handle` cannot fail: invalid packets are counted and otherwise ignored.
+//! 3. Only `wire` uses the codec, and only `daemon::telemetry` uses the metrics library.
+//! 4. Every queue, list and loop is bounded. [`protocol::limits`] lists the limits and what happens
+//!    when they are reached.
 //! 5. Readers get an immutable snapshot and never wait for the protocol.
-//! 6. A generation is durable before the first packet that carries it.
+//! 6. A generation is durable before the first packet that carries it is sent.
 //! 7. There is no `unsafe`.
 //!
-//! Tests in `tests/it/tidy` check 1, 3 and the direction of imports.
+//! # Writing your own driver
 //!
-//! # Driving the core oneself
-//!
-//! Without features this crate is the core alone: it has no runtime, no socket and no clock. Its
-//! caller, the driver, does three things: it hands everything that arrives to
-//! [`protocol::Node::handle`], with the time; it sends what comes out; and it comes back at
-//! [`protocol::Node::next_deadline`]. `examples/core.rs` is a driver over channels and threads in
-//! 300 lines, and the simulator drives thousands of the same cores in virtual time.
+//! With no features enabled, the crate contains only the core: no runtime, sockets or clock. A
+//! driver passes each input and the current time to [`protocol::Node::handle`], sends the resulting
+//! messages, and calls again at [`protocol::Node::next_deadline`]. `examples/core.rs` is a complete
+//! driver built on threads and channels.
 //!
 //! # Features
 //!
-//! | feature | adds | crates |
-//! |---|---|---|
-//! | none | the core: `time`, `member`, `wire`, `protocol`; no runtime in its tree | 31 |
-//! | `runtime` | `node`: run a member inside a tokio program | 49 |
-//! | `srv` | `node`: join through the name of a service (SRV records) | 57 |
-//! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` | 52 |
-//! | `follower` | `follower`: follow a cluster over HTTP, without being a member | 66 |
-//! | `daemon` (default) | settings, HTTP, DNS, metrics, the `rumord` binary | |
+//! | Feature | Adds |
+//! |---|---|
+//! | none | the core: `time`, `member`, `wire`, `protocol` |
+//! | `runtime` | `node`: run a member inside a tokio program |
+//! | `srv` | joining through DNS SRV records |
+//! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` |
+//! | `follower` | `follower`: follow a cluster over HTTP without being a member |
+//! | `daemon` (default) | settings, HTTP, DNS, metrics and the `rumord` binary |
 //!
-//! Features only add. The last column counts the crates that your program builds, this one
-//! included. Every change is checked to keep them at most 35 without features and 52 with
+//! Features are additive. CI limits the dependency tree to 35 crates without features and 52 with
 //! `runtime`.
 //!
 //! # Versions

@@ -1,8 +1,7 @@
-//! The vocabulary of membership: names, restart numbers, statuses and the order between claims.
+//! Membership data types: names, generations, statuses and records.
 //!
-//! Everything here is a plain value. The one decision made here is *precedence*: which of two
-//! claims about a member wins ([`Standing`]'s order) and how two records are merged
-//! ([`Record::merge`]). All other layers only apply it.
+//! These are plain values. This module also defines *precedence*: which of two claims about a
+//! member wins (the order of [`Standing`]) and how two records combine ([`Record::merge`]).
 
 mod attribute;
 mod capability;

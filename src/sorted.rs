@@ -1,16 +1,14 @@
 //! Maps and sets as sorted vectors.
 //!
-//! A node keeps dozens of small collections, most of them empty most of the time, and walks through
-//! them in the order of their keys. For these a vector is smaller and faster than a tree, and much
-//! less to compile: trees were 42 % of the code that a program which embeds a node had to compile.
-//! Inserting and removing move what is behind, so a collection that may hold thousands, and changes
-//! often, is better off as a `BTreeMap`.
+//! A node has dozens of small, usually empty collections that it iterates in key order. For these,
+//! a vector is smaller and faster than a B-tree, and generates much less code. Insertion and
+//! removal are O(n), so use `BTreeMap` for large collections that change often.
 
 use std::borrow::Borrow;
 use std::ops::{Bound, RangeBounds};
 use std::{iter, slice, vec};
 
-/// A map in the order of its keys.
+/// A map ordered by key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SortedMap<K, V> {
     entries: Vec<(K, V)>,
@@ -31,13 +29,13 @@ impl<K, V> SortedMap<K, V> {
         }
     }
 
-    /// How many entries it has.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it has none.
+    /// Whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -53,7 +51,7 @@ impl<K, V> SortedMap<K, V> {
         self.entries.iter().map(|(key, value)| (key, value))
     }
 
-    /// The entries, their values to be changed.
+    /// The entries, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.entries.iter_mut().map(|(key, value)| (&*key, value))
     }
@@ -68,19 +66,19 @@ impl<K, V> SortedMap<K, V> {
         self.entries.iter().map(|(_, value)| value)
     }
 
-    /// The values, to be changed.
+    /// Mutable references to the values.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.entries.iter_mut().map(|(_, value)| value)
     }
 
-    /// Keeps the entries that `keep` wants.
+    /// Keeps only the entries for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
         self.entries.retain_mut(|(key, value)| keep(key, value));
     }
 }
 
 impl<K: Ord, V> SortedMap<K, V> {
-    fn place<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
+    fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Result<usize, usize>
     where
         K: Borrow<Q>,
     {
@@ -94,17 +92,17 @@ impl<K: Ord, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key).ok()?;
-        Some(&self.entries[place].1)
+        let index = self.search(key).ok()?;
+        Some(&self.entries[index].1)
     }
 
-    /// The value of `key`, to be changed.
+    /// A mutable reference to the value of `key`.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key).ok()?;
-        Some(&mut self.entries[place].1)
+        let index = self.search(key).ok()?;
+        Some(&mut self.entries[index].1)
     }
 
     /// Whether `key` has a value.
@@ -113,30 +111,30 @@ impl<K: Ord, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.place(key).is_ok()
+        self.search(key).is_ok()
     }
 
-    /// Gives `key` this value; returns the one it had.
+    /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        match self.place(&key) {
-            Ok(place) => Some(std::mem::replace(&mut self.entries[place].1, value)),
-            Err(place) => {
-                self.entries.insert(place, (key, value));
+        match self.search(&key) {
+            Ok(index) => Some(std::mem::replace(&mut self.entries[index].1, value)),
+            Err(index) => {
+                self.entries.insert(index, (key, value));
                 None
             }
         }
     }
 
-    /// The value of `key`, which is `make`'s if it had none.
+    /// The value of `key`, inserted with `make` if absent.
     pub fn get_or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
-        let place = match self.place(&key) {
-            Ok(place) => place,
-            Err(place) => {
-                self.entries.insert(place, (key, make()));
-                place
+        let index = match self.search(&key) {
+            Ok(index) => index,
+            Err(index) => {
+                self.entries.insert(index, (key, make()));
+                index
             }
         };
-        &mut self.entries[place].1
+        &mut self.entries[index].1
     }
 
     /// Removes `key`; returns its value.
@@ -144,8 +142,8 @@ impl<K: Ord, V> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let place = self.place(key).ok()?;
-        Some(self.entries.remove(place).1)
+        let index = self.search(key).ok()?;
+        Some(self.entries.remove(index).1)
     }
 
     /// Removes the first entry and returns it.
@@ -158,18 +156,18 @@ impl<K: Ord, V> SortedMap<K, V> {
         &self,
         range: impl RangeBounds<K>,
     ) -> impl DoubleEndedIterator<Item = (&K, &V)> + Clone {
-        let (from, to) = self.places(&range);
+        let (from, to) = self.bounds(&range);
         self.entries[from..to]
             .iter()
             .map(|(key, value)| (key, value))
     }
 
-    /// Where the keys in `range` begin and end.
-    fn places(&self, range: &impl RangeBounds<K>) -> (usize, usize) {
-        let before = |key: &K| self.place(key).unwrap_or_else(|place| place);
+    /// The start and end indexes of `range`.
+    fn bounds(&self, range: &impl RangeBounds<K>) -> (usize, usize) {
+        let before = |key: &K| self.search(key).unwrap_or_else(|index| index);
         let behind = |key: &K| {
-            self.place(key)
-                .map_or_else(|place| place, |place| place + 1)
+            self.search(key)
+                .map_or_else(|index| index, |index| index + 1)
         };
         let from = match range.start_bound() {
             Bound::Included(key) => before(key),
@@ -219,7 +217,7 @@ impl<K: Ord, V> FromIterator<(K, V)> for SortedMap<K, V> {
     }
 }
 
-/// A set in order.
+/// An ordered set.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SortedSet<K> {
     keys: Vec<K>,
@@ -238,13 +236,13 @@ impl<K> SortedSet<K> {
         SortedSet { keys: Vec::new() }
     }
 
-    /// How many keys it has.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Whether it has none.
+    /// Whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
@@ -255,7 +253,7 @@ impl<K> SortedSet<K> {
         self.keys.iter()
     }
 
-    /// Keeps the keys that `keep` wants.
+    /// Keeps only the entries for which `keep` returns true.
     pub fn retain(&mut self, keep: impl FnMut(&K) -> bool) {
         self.keys.retain(keep);
     }
@@ -270,20 +268,20 @@ impl<K: Ord> SortedSet<K> {
 
     /// Adds `key`; false if it was there.
     pub fn insert(&mut self, key: K) -> bool {
-        let place = self.keys.binary_search(&key);
-        if let Err(place) = place {
-            self.keys.insert(place, key);
+        let index = self.keys.binary_search(&key);
+        if let Err(index) = index {
+            self.keys.insert(index, key);
         }
-        place.is_err()
+        index.is_err()
     }
 
     /// Removes `key`; false if it was not there.
     pub fn remove(&mut self, key: &K) -> bool {
-        let place = self.keys.binary_search(key);
-        if let Ok(place) = place {
-            self.keys.remove(place);
+        let index = self.keys.binary_search(key);
+        if let Ok(index) = index {
+            self.keys.remove(index);
         }
-        place.is_ok()
+        index.is_ok()
     }
 }
 
@@ -331,7 +329,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_map_does_what_a_tree_does(steps in prop::collection::vec((0..4u8, 0..24u8), 0..64)) {
+        fn map_behaves_like_btree_map(steps in prop::collection::vec((0..4u8, 0..24u8), 0..64)) {
             let mut map = SortedMap::new();
             let mut tree = BTreeMap::new();
             for (nth, (action, key)) in steps.into_iter().enumerate() {
@@ -358,7 +356,7 @@ mod tests {
         }
 
         #[test]
-        fn a_set_does_what_a_tree_does(steps in prop::collection::vec((0..3u8, 0..24u8), 0..64)) {
+        fn set_behaves_like_btree_set(steps in prop::collection::vec((0..3u8, 0..24u8), 0..64)) {
             let mut set = SortedSet::new();
             let mut tree = BTreeSet::new();
             for (action, key) in steps {

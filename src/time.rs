@@ -1,8 +1,8 @@
-//! The core's own clock reading: an integer that the caller supplies.
+//! Monotonic time for the protocol core, supplied by the caller.
 //!
-//! Nothing in this module can read a clock. A driver converts its clock, a simulator invents one;
-//! both start wherever they like, because only differences matter. The standard library's
-//! `Instant` cannot be built from a number, so a run that used it could not be replayed.
+//! This module never reads a clock. The driver converts real time and the simulator supplies
+//! virtual time; the origin is arbitrary. The standard library's `Instant` cannot be built from a
+//! number, so runs that used it could not be replayed.
 
 use std::fmt;
 use std::ops::Add;
@@ -32,13 +32,13 @@ impl Instant {
         self.0
     }
 
-    /// How long after `earlier` this instant lies; zero when it lies before it.
+    /// The time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The instant `length` earlier; the origin when that would lie before it.
+    /// The instant `length` earlier, saturating at the origin.
     #[must_use]
     pub fn before(self, length: Duration) -> Instant {
         Instant(self.0.saturating_sub(nanos(length)))

@@ -1,4 +1,4 @@
-//! The wire format: a frame that can be judged without decoding, around a bounded body.
+//! The wire format: a fixed header that can be checked without decoding, and a bounded body.
 //!
 //! ```text
 //!  0      2        3            4         8      9
@@ -7,7 +7,7 @@
 //!  +------+--------+------------+---------+------+----------------------+
 //! ```
 //!
-//! Where a cluster has keys, frames are sealed; `sealing` shows that layout.
+//! If the cluster has keys, frames are encrypted; see the `sealing` module for that layout.
 //!
 //! `cluster` is a hash of the cluster's name, so that two clusters that meet on a recycled address
 //! cannot read each other (hashicorp/memberlist#241, grafana/mimir#6187). Over a stream each frame
@@ -64,11 +64,11 @@ pub use values::{
     VersionLow,
 };
 
-/// First bytes of every frame.
+/// The first bytes of every frame.
 pub const MAGIC: [u8; 2] = *b"rM";
 /// The wire version this build speaks.
 pub const VERSION: u8 = 1;
-/// Bytes of a frame before its body.
+/// The length of the frame header.
 pub const HEADER_BYTES: usize = 9;
 /// Bytes kept free in every datagram for a nonce and an authentication tag.
 pub const SEALING_BYTES: usize = 40;
@@ -91,35 +91,35 @@ impl ClusterTag {
     }
 }
 
-/// Why bytes are not a message for this node. The sender's fault; the bytes are dropped.
+/// The reason a received frame was dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DecodeError {
     /// Too short, or of another protocol.
     NotOurs,
     /// A wire version this build does not speak.
     Version,
-    /// Of another cluster.
+    /// The frame belongs to another cluster.
     Cluster,
-    /// Sealed, and no key of this node opens it.
+    /// The frame is encrypted and no installed key decrypts it.
     Sealed,
-    /// Not sealed, though this node requires it.
+    /// The frame is not encrypted, but this node requires encryption.
     Plain,
     /// A message type this build does not know.
     UnknownType,
-    /// The body is cut short, too long, over a limit, or not what its type says.
+    /// The body is truncated, has trailing bytes, exceeds a limit or does not match its type.
     Malformed,
 }
 
-/// What carried the bytes; it decides how much memory a body may take.
+/// The transport of a frame, which sets the memory limit for decoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Carrier {
-    /// One datagram.
+    /// A UDP datagram.
     Datagram,
-    /// One frame of a stream.
+    /// A frame on a TCP stream.
     Stream,
 }
 
-/// The frame for `message`.
+/// Encodes `message` as a frame.
 #[must_use]
 pub fn encode(cluster: ClusterTag, message: &Message) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(160);
@@ -130,7 +130,7 @@ pub fn encode(cluster: ClusterTag, message: &Message) -> Vec<u8> {
     bytes
 }
 
-/// A frame of no type: nobody takes it for a message.
+/// A header without a message type, which never decodes as a message.
 #[must_use]
 pub fn head(cluster: ClusterTag) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES);
@@ -144,10 +144,10 @@ fn put_head(cluster: ClusterTag, kind: u8, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&head);
 }
 
-/// The message in a frame.
+/// Decodes a frame.
 ///
 /// # Errors
-/// Says what is wrong with the bytes; nothing else happens to them.
+/// See [`DecodeError`].
 pub fn decode(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<Message, DecodeError> {
     let (header, body) = bytes
         .split_at_checked(HEADER_BYTES)
@@ -166,7 +166,7 @@ pub fn decode(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<Mes
     }
 }
 
-/// What an announcement says of `metadata`. Takes as long as encoding it.
+/// The digest that announces `metadata`. It costs as much as encoding the metadata.
 #[must_use]
 pub fn metadata_digest(metadata: &Metadata) -> MetadataDigest {
     let bytes = codec::metadata_bytes(metadata);
@@ -207,7 +207,7 @@ pub fn event_head_bytes(head: &EventHead) -> usize {
     codec::encoded_bytes(head)
 }
 
-/// Bytes that `holders` add to a message, beside the one that says that there are none.
+/// Bytes that `holders` adds to a message, beyond the one byte that an empty value takes.
 #[must_use]
 pub fn holder_bytes(holders: &Holders) -> usize {
     codec::encoded_bytes(holders)

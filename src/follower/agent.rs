@@ -1,4 +1,4 @@
-//! Asking one agent, over one connection, for its table and then for each change.
+//! Long-polls one agent's member table over a single connection.
 
 use std::time::Duration;
 
@@ -15,35 +15,35 @@ use tokio::time::timeout;
 use super::FollowError;
 use super::table::{View, read};
 
-/// How long an agent may hold an answer until something changes.
+/// Long-poll timeout.
 const WAIT: Duration = Duration::from_secs(10);
-/// How long a connection, and an answer beyond the wait, may take.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Largest answer, in bytes: a table of some hundred thousand members.
+/// Timeout for connecting, and for a response after the long poll expires.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum response size, enough for several hundred thousand members.
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The HTTP interface of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Agent(String);
 
-/// Why an agent is asked no longer. It is tried again when all others have been.
+/// The reason for failing over to the next agent.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AgentError {
-    /// It cannot be reached, or has ended the connection.
+    /// The agent is unreachable or closed the connection.
     #[error("the connection failed ({0})")]
     Connection(String),
-    /// It did not answer in time.
-    #[error("no answer in time")]
+    /// The request timed out.
+    #[error("the request timed out")]
     Silent,
-    /// It answered something else than a table.
-    #[error("it answered {0}")]
+    /// The agent returned an error status.
+    #[error("the agent returned {0}")]
     Status(StatusCode),
-    /// Its table cannot be read.
-    #[error("its table cannot be read ({0})")]
+    /// The response could not be parsed.
+    #[error("invalid member table ({0})")]
     Table(String),
-    /// It has lost contact with everybody, and others may not have.
-    #[error("it has lost contact with all other members")]
+    /// The agent is isolated, so another may have a better view.
+    #[error("the agent has lost contact with all other members")]
     Isolated,
 }
 
@@ -69,13 +69,13 @@ impl Agent {
             })
         };
         if text.starts_with("https://") {
-            return refuse("is encrypted, which a follower does not speak");
+            return refuse("uses TLS, which followers do not support");
         }
         let rest = text.strip_prefix("http://").unwrap_or(text);
         let rest = rest.trim_end_matches('/');
         match rest.parse::<Uri>().map(Uri::into_parts) {
             Ok(parts) if parts.scheme.is_none() && parts.path_and_query.is_none() => {}
-            _ => return refuse("is no address"),
+            _ => return refuse("is not a valid address"),
         }
         match rest.rsplit_once(':') {
             Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
@@ -91,7 +91,7 @@ impl Agent {
         &self.0
     }
 
-    /// Hands its table to `publish`, now and whenever it has changed, until something fails.
+    /// Passes the current table and every later one to `publish`, until an error occurs.
     pub(super) async fn follow(
         &self,
         mut publish: impl FnMut(View) -> Result<(), AgentError>,
@@ -102,14 +102,14 @@ impl Agent {
         };
         let mut shown = 0;
         loop {
-            let told = match self.ask(&mut connection, shown).await {
+            let received = match self.fetch(&mut connection, shown).await {
                 Ok(view) => view,
                 Err(error) => return error,
             };
-            let index = told.index;
+            let index = received.index;
             // The wait may end without a change.
             if index != shown
-                && let Err(error) = publish(told)
+                && let Err(error) = publish(received)
             {
                 return error;
             }
@@ -119,27 +119,27 @@ impl Agent {
 
     async fn connect(&self) -> Result<Connection, AgentError> {
         let failed = |error: &dyn std::fmt::Display| AgentError::Connection(error.to_string());
-        let connected = timeout(PATIENCE, TcpStream::connect(&self.0)).await;
+        let connected = timeout(TIMEOUT, TcpStream::connect(&self.0)).await;
         let stream = connected.map_err(|_| AgentError::Silent)?;
         let stream = TokioIo::new(stream.map_err(|error| failed(&error))?);
         let (sender, connection) = http1::handshake(stream)
             .await
             .map_err(|error| failed(&error))?;
         let task = tokio::spawn(async move {
-            // Its end shows in the next answer.
+            // A closed connection makes the next request fail.
             let _ = connection.await;
         });
         Ok(Connection { sender, task })
     }
 
     /// The table once its index is above `shown`, or as it is after [`WAIT`].
-    async fn ask(&self, connection: &mut Connection, shown: u64) -> Result<View, AgentError> {
+    async fn fetch(&self, connection: &mut Connection, shown: u64) -> Result<View, AgentError> {
         let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
         let request = Request::get(path).header(header::HOST, &self.0);
         let request = request
             .body(Empty::new())
             .map_err(|error| AgentError::Connection(error.to_string()))?;
-        let answered = timeout(WAIT + PATIENCE, connection.sender.send_request(request)).await;
+        let answered = timeout(WAIT + TIMEOUT, connection.sender.send_request(request)).await;
         let answer = answered
             .map_err(|_| AgentError::Silent)?
             .map_err(|error| AgentError::Connection(error.to_string()))?;
@@ -147,7 +147,7 @@ impl Agent {
             return Err(AgentError::Status(answer.status()));
         }
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
-        let body = timeout(WAIT + PATIENCE, body).await;
+        let body = timeout(WAIT + TIMEOUT, body).await;
         let body = body
             .map_err(|_| AgentError::Silent)?
             .map_err(|error| AgentError::Connection(error.to_string()))?;
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_and_nonsense_is_named() {
+    fn addresses_are_parsed_and_invalid_ones_are_reported() {
         for text in ["n1:7481", "http://n1:7481", "http://n1:7481/"] {
             assert_eq!(Agent::parse(text), Ok(Agent("n1:7481".into())), "{text}");
         }

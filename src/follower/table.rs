@@ -1,4 +1,4 @@
-//! A table as an agent tells it.
+//! The member table as reported by an agent.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,16 +9,16 @@ use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, Status, Tags};
 use crate::node::Selection;
 
-/// One table of one agent.
+/// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct View {
     /// The cluster's name; empty before the first agent has answered.
     pub cluster: String,
     /// The agent's member name.
     pub agent: Option<NodeName>,
-    /// Where the agent was asked.
+    /// The agent's HTTP address.
     pub source: String,
-    /// The agent's index: grows with every change that it sees; another agent counts otherwise.
+    /// The agent's change index. Indexes of different agents are not comparable.
     pub index: u64,
     /// Equal on two agents exactly when their tables are equal (suspect counted as alive).
     pub fingerprint: u64,
@@ -35,20 +35,20 @@ pub struct FollowedMember {
     pub address: Option<SocketAddr>,
     /// Status in the agent's view.
     pub status: Status,
-    /// Restart number.
+    /// The member's generation, which increases with each restart.
     pub generation: Generation,
-    /// Labels.
+    /// The member's tags.
     pub tags: Tags,
     /// Services, sorted by name.
     pub services: Vec<Service>,
-    /// Whether a maintenance that it announced runs.
+    /// Whether the member is in maintenance.
     pub in_maintenance: bool,
-    /// Whether the verdict is the agent's alone, reached without contact to anybody.
+    /// Whether the agent reached this verdict while isolated from all other members.
     pub isolated_verdict: bool,
 }
 
 impl FollowedMember {
-    /// Where it offers the service `name`: its own address with the service's port.
+    /// The address of the service `name`: the member's IP address with the service's port.
     #[must_use]
     pub fn service_address(&self, name: &str) -> Option<SocketAddr> {
         let called = |it: &&Service| it.name.as_str().eq_ignore_ascii_case(name);
@@ -65,7 +65,7 @@ impl View {
         members.find(|it| it.name.as_str().eq_ignore_ascii_case(name))
     }
 
-    /// The alive members that `selection` means, sorted by name.
+    /// The alive members that match `selection`, sorted by name.
     pub fn alive<'a>(
         &'a self,
         selection: &'a Selection,
@@ -73,14 +73,14 @@ impl View {
         self.of(Status::Alive, selection)
     }
 
-    /// Who owns which key: the same owners that every member of the cluster finds whose fingerprint
-    /// is the same. See [`Snapshot::ring`](crate::node::Snapshot::ring).
+    /// The hash ring of the selected members. All nodes with the same fingerprint compute the same
+    /// owners. See [`Snapshot::ring`](crate::node::Snapshot::ring).
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         let present = |it: &&FollowedMember| it.status.is_active() || it.isolated_verdict;
-        let meant = self.members.iter().filter(present);
-        let meant = meant.filter(|it| selection.fits(&it.tags, &it.services));
-        Ring::new(meant.map(|it| selection.place(&it.name, &it.tags, &it.services)))
+        let selected = self.members.iter().filter(present);
+        let selected = selected.filter(|it| selection.fits(&it.tags, &it.services));
+        Ring::new(selected.map(|it| selection.place(&it.name, &it.tags, &it.services)))
     }
 
     fn of<'a>(
@@ -96,7 +96,7 @@ impl View {
         self.members.iter().any(|it| it.isolated_verdict)
     }
 
-    /// Where the service that is meant is offered: by alive members, else by suspects.
+    /// The selected service's endpoints on alive members, or on suspect ones if there are none.
     #[cfg(feature = "tower")]
     pub(super) fn endpoints(
         &self,
@@ -121,47 +121,48 @@ impl View {
     }
 }
 
-/// The answer of `GET /v1/members`, as far as it is read.
+/// The fields of `GET /v1/members` that a follower uses.
 #[derive(Deserialize)]
-struct Told {
+struct MembersResponse {
     cluster: String,
     local: String,
     index: u64,
     fingerprint: String,
-    members: Vec<ToldMember>,
+    members: Vec<MemberJson>,
 }
 
 #[derive(Deserialize)]
-struct ToldMember {
+struct MemberJson {
     name: String,
     address: Option<SocketAddr>,
     status: String,
     generation: u64,
     tags: BTreeMap<String, String>,
-    services: Vec<ToldService>,
+    services: Vec<ServiceJson>,
     maintenance: Option<serde::de::IgnoredAny>,
     #[serde(default)]
     isolated_verdict: bool,
 }
 
 #[derive(Deserialize)]
-struct ToldService {
+struct ServiceJson {
     name: String,
     port: u16,
     tags: BTreeMap<String, String>,
 }
 
-/// Reads what the agent at `source` answered; what is wrong with it where that fails.
+/// Parses a response from the agent at `source`.
 pub(super) fn read(body: &[u8], source: &str) -> Result<View, String> {
-    let told: Told = serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    let members = told.members.into_iter().map(member);
+    let received: MembersResponse =
+        serde_json::from_slice(body).map_err(|error| error.to_string())?;
+    let members = received.members.into_iter().map(member);
     Ok(View {
-        cluster: told.cluster,
-        agent: Some(name(&told.local)?),
+        cluster: received.cluster,
+        agent: Some(name(&received.local)?),
         source: source.to_owned(),
-        index: told.index,
-        fingerprint: u64::from_str_radix(&told.fingerprint, 16)
-            .map_err(|error| format!("fingerprint {:?}: {error}", told.fingerprint))?,
+        index: received.index,
+        fingerprint: u64::from_str_radix(&received.fingerprint, 16)
+            .map_err(|error| format!("fingerprint {:?}: {error}", received.fingerprint))?,
         members: members.collect::<Result<_, _>>()?,
     })
 }
@@ -171,10 +172,10 @@ fn name(text: &str) -> Result<NodeName, String> {
         .map_err(|error| format!("name {text:?}: {error}"))
 }
 
-fn member(told: ToldMember) -> Result<FollowedMember, String> {
+fn member(received: MemberJson) -> Result<FollowedMember, String> {
     let mut statuses = Status::ALL.into_iter();
-    let status = statuses.find(|status| status.as_str() == told.status);
-    let services = told.services.into_iter().map(|service| {
+    let status = statuses.find(|status| status.as_str() == received.status);
+    let services = received.services.into_iter().map(|service| {
         Ok(Service {
             name: name(&service.name)?,
             port: service.port,
@@ -182,14 +183,14 @@ fn member(told: ToldMember) -> Result<FollowedMember, String> {
         })
     });
     Ok(FollowedMember {
-        name: name(&told.name)?,
-        address: told.address,
-        status: status.ok_or_else(|| format!("status {:?} is unknown", told.status))?,
-        generation: Generation(told.generation),
-        tags: told.tags,
+        name: name(&received.name)?,
+        address: received.address,
+        status: status.ok_or_else(|| format!("status {:?} is unknown", received.status))?,
+        generation: Generation(received.generation),
+        tags: received.tags,
         services: services.collect::<Result<_, String>>()?,
-        in_maintenance: told.maintenance.is_some(),
-        isolated_verdict: told.isolated_verdict,
+        in_maintenance: received.maintenance.is_some(),
+        isolated_verdict: received.isolated_verdict,
     })
 }
 
@@ -207,7 +208,7 @@ mod tests {
             "isolated_verdict": true}]}"#;
 
     #[test]
-    fn a_table_is_read_whatever_else_it_holds() {
+    fn unknown_fields_are_ignored() {
         let view = read(BODY.as_bytes(), "here").expect("a table");
         assert_eq!((view.index, view.fingerprint), (42, 0x9f86_d081_884c));
         let web = Selection::all().with_service("WEB").with_tag("zone", "a");
@@ -225,9 +226,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_table_is_named() {
+    fn invalid_tables_are_reported() {
         let wrong = [
-            ("[]", "struct Told"),
+            ("[]", "struct MembersResponse"),
             (&BODY.replace("\"alive\",", "\"well\","), "well"),
             (&BODY.replace("\"n1\"", "\"n 1\""), "n 1"),
             (&BODY.replace("00009f", "zz"), "fingerprint"),

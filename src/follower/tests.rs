@@ -1,4 +1,4 @@
-//! Followers of agents that a test plays.
+//! Follower tests against mock agents.
 
 use std::net::SocketAddr;
 
@@ -8,31 +8,34 @@ use tokio::time::timeout;
 
 use super::*;
 
-/// Far more than anything here takes.
+/// Test timeout.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// An agent of which the test says what it answers.
-struct Played {
+/// A mock agent.
+struct MockAgent {
     listener: TcpListener,
     address: SocketAddr,
 }
 
-impl Played {
+impl MockAgent {
     async fn new() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
         let address = listener.local_addr().expect("bound");
-        Played { listener, address }
+        MockAgent { listener, address }
     }
 
     /// The next connection.
     async fn accept(&self) -> TcpStream {
         let accepted = timeout(BOUND, self.listener.accept()).await;
-        accepted.expect("somebody comes").expect("a connection").0
+        accepted
+            .expect("the follower connects")
+            .expect("a connection")
+            .0
     }
 }
 
-/// Reads one request; its first line.
-async fn asked(stream: &mut TcpStream) -> String {
+/// Reads one request and returns its first line.
+async fn read_request(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.expect("a request"));
@@ -42,7 +45,7 @@ async fn asked(stream: &mut TcpStream) -> String {
 }
 
 /// Answers with a table in which `n2` has this status.
-async fn tell(stream: &mut TcpStream, index: u64, status: &str, isolated: bool) {
+async fn respond(stream: &mut TcpStream, index: u64, status: &str, isolated: bool) {
     let member = |name: &str, status: &str, isolated: bool| {
         format!(
             r#"{{"name": "{name}", "address": "127.0.0.1:1", "status": "{status}",
@@ -68,93 +71,93 @@ async fn shows(follower: &Follower, status: Status) -> Arc<View> {
 }
 
 #[tokio::test]
-async fn a_change_is_told_over_the_same_connection() {
-    let agent = Played::new().await;
+async fn changes_arrive_over_the_same_connection() {
+    let agent = MockAgent::new().await;
     let follower = Follower::start([agent.address.to_string()]).expect("an address");
     assert!(!follower.is_current() && follower.view().members.is_empty());
     let mut stream = agent.accept().await;
-    assert!(asked(&mut stream).await.contains("index=0&"));
-    tell(&mut stream, 7, "alive", false).await;
+    assert!(read_request(&mut stream).await.contains("index=0&"));
+    respond(&mut stream, 7, "alive", false).await;
     assert_eq!(shows(&follower, Status::Alive).await.index, 7);
     assert!(follower.is_current());
-    assert!(asked(&mut stream).await.contains("index=7&"));
-    // The wait ended without a change: nobody is woken.
+    assert!(read_request(&mut stream).await.contains("index=7&"));
+    // A long poll that expires without a change wakes no subscriber.
     let mut changes = follower.changes();
     changes.borrow_and_update();
-    tell(&mut stream, 7, "alive", false).await;
-    asked(&mut stream).await;
+    respond(&mut stream, 7, "alive", false).await;
+    read_request(&mut stream).await;
     assert!(!changes.has_changed().expect("it runs"));
-    tell(&mut stream, 8, "suspect", false).await;
+    respond(&mut stream, 8, "suspect", false).await;
     shows(&follower, Status::Suspect).await;
 }
 
 #[tokio::test]
-async fn an_agent_that_ends_is_left_for_the_next_and_the_table_stays() {
-    let (first, second) = (Played::new().await, Played::new().await);
+async fn failover_keeps_the_last_table() {
+    let (first, second) = (MockAgent::new().await, MockAgent::new().await);
     let agents = [first.address.to_string(), second.address.to_string()];
     let follower = Follower::start(agents).expect("addresses");
     let mut stream = first.accept().await;
-    asked(&mut stream).await;
-    tell(&mut stream, 7, "alive", false).await;
+    read_request(&mut stream).await;
+    respond(&mut stream, 7, "alive", false).await;
     shows(&follower, Status::Alive).await;
     drop((stream, first));
     let mut stream = second.accept().await;
     assert!(
-        asked(&mut stream).await.contains("index=0&"),
+        read_request(&mut stream).await.contains("index=0&"),
         "its own count"
     );
     assert_eq!(follower.view().index, 7);
     assert!(!follower.is_current());
-    tell(&mut stream, 3, "dead", false).await;
+    respond(&mut stream, 3, "dead", false).await;
     let view = shows(&follower, Status::Dead).await;
     assert_eq!(view.source, second.address.to_string());
 }
 
-/// An agent whose cable was pulled calls everybody dead.
+/// An isolated agent reports every other member as dead.
 #[tokio::test]
 async fn an_isolated_agent_is_believed_only_when_no_other_answers() {
-    let (isolated, well) = (Played::new().await, Played::new().await);
-    let agents = [isolated.address.to_string(), well.address.to_string()];
+    let (isolated, healthy) = (MockAgent::new().await, MockAgent::new().await);
+    let agents = [isolated.address.to_string(), healthy.address.to_string()];
     let follower = Follower::start(agents).expect("addresses");
     let mut stream = isolated.accept().await;
-    asked(&mut stream).await;
-    tell(&mut stream, 7, "dead", true).await;
-    let mut other = well.accept().await;
-    asked(&mut other).await;
+    read_request(&mut stream).await;
+    respond(&mut stream, 7, "dead", true).await;
+    let mut other = healthy.accept().await;
+    read_request(&mut other).await;
     assert!(follower.view().members.is_empty());
-    tell(&mut other, 3, "alive", false).await;
+    respond(&mut other, 3, "alive", false).await;
     shows(&follower, Status::Alive).await;
-    drop((other, well, stream));
+    drop((other, healthy, stream));
     let mut stream = isolated.accept().await;
-    asked(&mut stream).await;
-    tell(&mut stream, 8, "dead", true).await;
+    read_request(&mut stream).await;
+    respond(&mut stream, 8, "dead", true).await;
     let mut stream = isolated.accept().await;
     assert_eq!(
         follower.view().member("n2").map(|it| it.status),
         Some(Status::Alive)
     );
-    asked(&mut stream).await;
-    tell(&mut stream, 8, "dead", true).await;
+    read_request(&mut stream).await;
+    respond(&mut stream, 8, "dead", true).await;
     shows(&follower, Status::Dead).await;
-    assert!(!follower.is_current(), "it is looked for others");
+    assert!(!follower.is_current(), "other agents are tried");
 }
 
 #[tokio::test]
-async fn an_agent_that_says_nothing_is_left_for_the_next() {
-    let (silent, well) = (Played::new().await, Played::new().await);
-    let agents = [silent.address.to_string(), well.address.to_string()];
+async fn a_silent_agent_causes_failover() {
+    let (silent, healthy) = (MockAgent::new().await, MockAgent::new().await);
+    let agents = [silent.address.to_string(), healthy.address.to_string()];
     let follower = Follower::start(agents).expect("addresses");
     let mut held = silent.accept().await;
-    asked(&mut held).await;
-    let mut stream = well.accept().await;
-    asked(&mut stream).await;
-    tell(&mut stream, 1, "alive", false).await;
+    read_request(&mut held).await;
+    let mut stream = healthy.accept().await;
+    read_request(&mut stream).await;
+    respond(&mut stream, 1, "alive", false).await;
     shows(&follower, Status::Alive).await;
 }
 
 #[tokio::test]
-async fn its_task_ends_with_the_last_handle_and_nonsense_is_refused() {
-    let agent = Played::new().await;
+async fn the_task_ends_with_the_last_handle_and_invalid_input_is_refused() {
+    let agent = MockAgent::new().await;
     let follower = Follower::start([agent.address.to_string()]).expect("an address");
     let clone = follower.clone();
     let mut changes = follower.changes();

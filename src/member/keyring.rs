@@ -1,11 +1,9 @@
-//! The keys that a cluster seals its messages with: a ring that every member holds, and that
-//! merges.
+//! The replicated keyring that holds a cluster's encryption keys.
 //!
-//! A ring begins with the keys of a file, which each member reads for itself and which are told to
-//! nobody. With the first change made over the API the ring takes the file's place: from then on it
-//! is told to all members, every entry carries the stamp of its last change, and of two rings the
-//! later stamp wins entry by entry. The merge is commutative, associative and idempotent; tests
-//! prove it.
+//! A keyring starts with the keys from each member's local key file, which are not gossiped. After
+//! the first change through the API, the keyring supersedes the file and is replicated to all
+//! members. Each entry carries a logical timestamp, and the later one wins in a merge. Merging is
+//! commutative, associative and idempotent.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,16 +16,16 @@ use zeroize::Zeroizing;
 use super::{NameHash, keyed_hash};
 use crate::sorted::SortedMap;
 
-/// Bytes of a key.
+/// Key length in bytes.
 pub const KEY_BYTES: usize = 32;
-/// Keys that may be installed at a time.
+/// Maximum number of installed keys.
 pub const KEYS_MAX: usize = 8;
-/// Entries of a ring, those of removed keys included: the oldest removals are forgotten first.
+/// Maximum number of entries, including tombstones. The oldest tombstones are pruned first.
 pub const KEYRING_ENTRIES_MAX: usize = 20;
 
 const SUM_DOMAIN: u64 = 7;
 
-/// Names a key without telling it: eight bytes of an authentication tag made with it.
+/// Identifies a key without revealing it: eight bytes of an authentication tag made with the key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub [u8; 8]);
 
@@ -55,7 +53,7 @@ impl std::str::FromStr for KeyId {
     }
 }
 
-/// A key, shared by its copies and erased with the last of them. Never shown.
+/// An encryption key. Clones share the secret, which is never printed and is zeroed on last drop.
 #[derive(Clone)]
 pub struct Key {
     id: KeyId,
@@ -63,10 +61,10 @@ pub struct Key {
 }
 
 impl Key {
-    /// The key of these bytes.
+    /// Creates a key from its secret bytes.
     #[must_use]
     pub fn new(bytes: Zeroizing<[u8; KEY_BYTES]>) -> Self {
-        // Nothing is ever sealed under this nonce: those of messages are drawn at random.
+        // Messages use random nonces, so this fixed one encrypts nothing else.
         let cipher = XChaCha20Poly1305::new((&*bytes).into());
         let tag = cipher.encrypt_inout_detached(
             &XNonce::default(),
@@ -83,7 +81,7 @@ impl Key {
         }
     }
 
-    /// What names it.
+    /// The key's identifier.
     #[must_use]
     pub fn id(&self) -> KeyId {
         self.id
@@ -96,7 +94,7 @@ impl Key {
     }
 }
 
-/// What the bytes were copied from is the caller's to erase.
+/// The caller is responsible for zeroing its own copy of the bytes.
 impl From<[u8; KEY_BYTES]> for Key {
     fn from(bytes: [u8; KEY_BYTES]) -> Self {
         Key::new(Zeroizing::new(bytes))
@@ -117,77 +115,78 @@ impl fmt::Debug for Key {
     }
 }
 
-/// When an entry was last changed, in the order of changes that its author knew, and by whom.
+/// The Lamport timestamp of a keyring change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Stamp {
-    /// One more than the largest that the author had seen; 0 for what comes from a file.
+    /// One more than the largest count the author had seen; 0 for keys from a file.
     pub count: u64,
-    /// Who changed it.
+    /// The member that made the change.
     pub author: NameHash,
 }
 
 impl Stamp {
-    /// Of what comes from a file.
+    /// The timestamp of keys loaded from a file.
     pub const FILE: Stamp = Stamp {
         count: 0,
         author: NameHash::MIN,
     };
 }
 
-/// What a ring says of one key.
+/// The state of one key in a keyring.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyringEntry {
-    /// The key; none once it was removed, unless it was put to use at the same time.
+    /// The key. `None` after removal, unless it concurrently became the primary key.
     pub key: Option<Key>,
     /// Whether it was removed.
     pub removed: bool,
-    /// Since when that is so.
+    /// The timestamp of the last change.
     pub at: Stamp,
 }
 
-/// A change of a ring.
+/// A keyring operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyringChange {
-    /// Open messages with this key too.
+    /// Accept this key for decryption.
     Install(Key),
-    /// Seal messages with this key from now on.
+    /// Make this the primary key, used for encryption.
     Use(KeyId),
-    /// Open no message with this key any more.
+    /// Stop accepting this key.
     Remove(KeyId),
 }
 
-/// Why a ring was not changed.
+/// An error from [`Keyring::change`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum KeyringError {
-    /// As many keys are installed as may be.
+    /// [`KEYS_MAX`] keys are already installed.
     #[error("{KEYS_MAX} keys are installed; remove one first")]
     Full,
     /// No such key is installed.
-    #[error("no key {0} is installed; `rumord keys list` names those that are")]
+    #[error("no key {0} is installed; run `rumord keys list` to see the installed keys")]
     Unknown(KeyId),
-    /// Messages are sealed with this key.
+    /// The key is the primary key.
     #[error("key {0} is in use; use another key first, then remove this one")]
     InUse(KeyId),
 }
 
-/// Why entries are no ring.
+/// The entries do not form a valid keyring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("a ring of keys holds its primary key and at most {KEYRING_ENTRIES_MAX} entries")]
+#[error("a keyring must contain its primary key and at most {KEYRING_ENTRIES_MAX} entries")]
 pub struct MalformedKeyring;
 
-/// The keys of a cluster: all of them open messages, the primary one seals them.
+/// A cluster's keys. Any of them can decrypt; the primary key encrypts.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keyring {
     entries: SortedMap<KeyId, KeyringEntry>,
     primary: KeyId,
     primary_at: Stamp,
-    /// Removals up to this count may have been forgotten: a key that is not known and was installed
-    /// no later is one of those, and stays removed.
+    /// Tombstones up to this count may have been pruned. An unknown key installed at or before it
+    /// is treated as removed.
     forgotten: u64,
 }
 
 impl Keyring {
-    /// The ring of a file: its first key is the primary one. None without keys, or with too many.
+    /// Creates a keyring from a key file; the first key is primary. Returns `None` if there are no
+    /// keys or too many.
     #[must_use]
     pub fn of_file(keys: &[Key]) -> Option<Self> {
         let primary = keys.first()?.id();
@@ -205,10 +204,11 @@ impl Keyring {
         (ring.entries.len() <= KEYS_MAX).then_some(ring)
     }
 
-    /// The ring of these entries; removals up to the count `forgotten` are not among them.
+    /// Creates a keyring from entries whose tombstones up to the count `forgotten` were pruned.
     ///
     /// # Errors
-    /// Its primary key is not among them, an entry is not under its own id, or they are too many.
+    /// The primary key is missing, an entry's id does not match its key, or there are too many
+    /// entries.
     pub fn from_entries(
         entries: impl IntoIterator<Item = (KeyId, KeyringEntry)>,
         (primary, primary_at): (KeyId, Stamp),
@@ -231,7 +231,7 @@ impl Keyring {
         })
     }
 
-    /// Up to which count removals may have been forgotten.
+    /// The count up to which tombstones may have been pruned.
     #[must_use]
     pub fn forgotten(&self) -> u64 {
         self.forgotten
@@ -247,7 +247,7 @@ impl Keyring {
         self.entries.values().filter_map(|entry| entry.key.as_ref())
     }
 
-    /// The installed key of this id.
+    /// The installed key with this id.
     #[must_use]
     pub fn key(&self, id: KeyId) -> Option<&Key> {
         self.entries.get(&id)?.key.as_ref()
@@ -259,13 +259,13 @@ impl Keyring {
         self.entries.get(&id).is_some_and(|it| it.key.is_none())
     }
 
-    /// Which key seals, and since when.
+    /// The primary key's id and the timestamp at which it became primary.
     #[must_use]
     pub fn primary(&self) -> (KeyId, Stamp) {
         (self.primary, self.primary_at)
     }
 
-    /// Whether it is as the file says, and told to nobody.
+    /// Whether the keyring is unchanged from the key file, and therefore not replicated.
     #[must_use]
     pub fn is_of_file(&self) -> bool {
         self.latest() == Stamp::FILE
@@ -276,7 +276,7 @@ impl Keyring {
         stamps.fold(self.primary_at, Stamp::max)
     }
 
-    /// A number that is equal for equal rings, and 0 for every ring of a file.
+    /// A checksum of the keyring; 0 if it is unchanged from the key file.
     #[must_use]
     pub fn sum(&self) -> u64 {
         if self.is_of_file() {
@@ -297,10 +297,10 @@ impl Keyring {
         keyed_hash(SUM_DOMAIN, &bytes).max(1)
     }
 
-    /// Changes the ring on behalf of `author`; whether that did anything.
+    /// Applies a change made by `author`. Returns whether the keyring changed.
     ///
     /// # Errors
-    /// Nothing was changed, and why.
+    /// See [`KeyringError`]. The keyring is left unchanged.
     pub fn change(
         &mut self,
         change: &KeyringChange,
@@ -330,7 +330,7 @@ impl Keyring {
         Ok(true)
     }
 
-    /// The file's keys become entries that are told.
+    /// Turns the key file's keys into replicated entries.
     fn take_over(&mut self, author: NameHash) {
         if self.is_of_file() {
             let first = Stamp { count: 1, author };
@@ -367,8 +367,8 @@ impl Keyring {
         self.prune();
     }
 
-    /// Takes over what `other` knows later; whether that changed anything. What came from files is
-    /// not told, and gives way to a ring that is.
+    /// Merges `other` and returns whether anything changed. A replicated keyring replaces one that
+    /// came from a file.
     pub fn merge(&mut self, other: &Keyring) -> bool {
         if other.is_of_file() {
             return false;
@@ -396,7 +396,7 @@ impl Keyring {
         self.sum() != before
     }
 
-    /// Drops what `other` does not know any more.
+    /// Drops entries that `other` has pruned.
     fn leave_forgotten(&mut self, other: &Keyring) {
         let primary = self.primary;
         self.entries.retain(|id, mine| {
@@ -405,8 +405,7 @@ impl Keyring {
         });
     }
 
-    /// The later of two entries stands, of two as late the removal; the key itself is kept from
-    /// whichever has it.
+    /// The later entry wins, and removal wins a tie. The secret is kept if either side has it.
     fn merge_entry(&mut self, id: KeyId, theirs: &KeyringEntry) {
         let mine = self.entries.get_or_insert_with(id, || theirs.clone());
         if (theirs.at, theirs.removed) > (mine.at, mine.removed) {
@@ -417,7 +416,7 @@ impl Keyring {
         }
     }
 
-    /// A key that one member removes while another puts it to use stays.
+    /// Drops the secrets of removed keys, except one that concurrently became primary.
     fn drop_removed(&mut self) {
         let primary = self.primary;
         let dropped = self.entries.iter_mut();
@@ -426,7 +425,7 @@ impl Keyring {
         }
     }
 
-    /// Forgets the oldest removals beyond the limit, then the oldest keys that are not in use.
+    /// Enforces the entry limit by pruning the oldest tombstones, then the oldest non-primary keys.
     fn prune(&mut self) {
         while self.entries.len() > KEYRING_ENTRIES_MAX {
             let primary = self.primary;
@@ -494,7 +493,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_of_a_file_is_told_to_nobody_and_gives_way_to_a_changed_one() {
+    fn a_file_keyring_is_not_replicated_and_yields_to_a_changed_one() {
         let (mut one, other) = (file_ring(&[1]), file_ring(&[1, 2]));
         assert_eq!((one.sum(), other.sum()), (0, 0));
         assert!(!one.merge(&other));
@@ -524,7 +523,7 @@ mod tests {
         assert_eq!(ring.key(old), None);
         assert!(ring.has_removed(old));
         assert_eq!(ring.primary().0, new);
-        // Who was away has all of it at once.
+        // A member that missed the rotation catches up in one merge.
         assert_eq!(merged(&first, &ring), ring);
         let unknown = KeyringChange::Use(key(7).id());
         assert_eq!(
@@ -553,7 +552,7 @@ mod tests {
         assert_eq!(ring.primary().0, key(1).id());
     }
 
-    /// A member that was away for long, or a packet that is repeated, brings no removed key back.
+    /// Neither a long-absent member nor a replayed packet can restore a removed key.
     #[test]
     fn a_removed_key_stays_removed_when_its_removal_is_forgotten() {
         let away = changed(&file_ring(&[1]), KeyringChange::Install(key(2)), 1);
@@ -569,13 +568,13 @@ mod tests {
         assert!(!ring.has_removed(key(2).id()), "it is forgotten");
         let (one, other) = (merged(&ring, &away), merged(&away, &ring));
         assert_eq!((&one, &other), (&ring, &ring));
-        // What is installed now comes through.
+        // A newly installed key is still accepted.
         let later = changed(&ring, KeyringChange::Install(key(2)), 2);
         assert!(merged(&ring, &later).key(key(2).id()).is_some());
     }
 
     #[test]
-    fn a_key_put_to_use_while_another_member_removes_it_stays() {
+    fn a_key_made_primary_during_its_removal_is_kept() {
         let base = changed(&file_ring(&[1]), KeyringChange::Install(key(2)), 1);
         let id = key(2).id();
         let used = changed(&base, KeyringChange::Use(id), 1);
@@ -597,8 +596,7 @@ mod tests {
     }
 
     proptest! {
-        /// Three members change the ring and merge in any order; whatever they missed of each
-        /// other, the three end up with one ring.
+        /// Three members that change and merge keyrings in any order converge.
         #[test]
         fn merging_is_a_join(
             steps in proptest::collection::vec((a_change(), 0usize..3, 0usize..3), 0..24),

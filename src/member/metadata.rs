@@ -1,4 +1,4 @@
-//! What a member says of itself: address, tags, services and the wire versions it speaks.
+//! Member metadata: address, tags, services and supported wire versions.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -8,21 +8,21 @@ use thiserror::Error;
 
 use super::{Generation, NodeId, NodeName};
 
-/// Largest metadata of one member, in bytes of keys, values and names together.
+/// Maximum size of a member's metadata, counting keys, values and names.
 pub const METADATA_BYTES_MAX: usize = 64 * 1024;
-/// Metadata up to this many bytes rides whole in datagrams; what is larger is announced there and
-/// pulled over a stream.
+/// Maximum size of metadata sent inline over UDP. Larger metadata is announced and fetched over
+/// TCP.
 pub const METADATA_INLINE_BYTES_MAX: usize = 256;
-/// Most tags, and most services, of one member, and most tags of one service.
+/// Maximum number of tags per member, services per member, and tags per service.
 pub const METADATA_ENTRIES_MAX: usize = 256;
-/// Most tags and services of one member together, those of its services included. What each costs
-/// beside its own bytes must not outgrow a frame.
+/// Maximum total of a member's tags, services and service tags. It keeps the encoding overhead
+/// within one frame.
 pub const METADATA_ENTRIES_TOTAL_MAX: usize = 4096;
 /// Longest tag key, in bytes.
 pub const TAG_KEY_BYTES_MAX: usize = 64;
-/// Longest maintenance.
+/// Maximum duration of a maintenance window.
 pub const LEASE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Longest reason of a maintenance, in bytes.
+/// Maximum length of a maintenance reason, in bytes.
 pub const LEASE_REASON_BYTES_MAX: usize = 256;
 
 /// Key-value labels of a member or a service, sorted by key.
@@ -40,62 +40,61 @@ pub struct WireRange {
 /// A service that a member offers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Service {
-    /// Name, by the rules of member names.
+    /// The service name, which follows the rules for member names.
     pub name: NodeName,
     /// Port on the member's address.
     pub port: u16,
-    /// Labels of this service.
+    /// The service's tags.
     pub tags: Tags,
 }
 
-/// A planned absence, announced by the member itself: while it lasts, silence is no death.
+/// A maintenance window announced by a member, during which silence does not mark it dead.
 ///
-/// Every receiver counts the length from when it learns of it, less what had passed by then: that
-/// part travels beside the record, so that the record is the same everywhere and an end changes
-/// nothing in it.
+/// The remaining time is sent alongside the record, and each receiver counts it down on its own
+/// clock. The record is therefore identical on all nodes and does not change on expiry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Lease {
-    /// How long it lasts from when the member announced it; at most [`LEASE_MAX`].
+    /// The duration from the announcement; at most [`LEASE_MAX`].
     pub length: Duration,
-    /// Why, for readers of the table; may be empty.
+    /// A reason for operators to read; may be empty.
     pub reason: String,
 }
 
-/// The self-description of one life of a member. Only its owner changes it.
+/// The metadata of one generation of a member. Only that member changes it.
 ///
-/// The derived order is the merge rule: the newer life wins, then the newer version; two contents
-/// under one version are ordered by content, so that every node keeps the same one.
+/// The derived order is the merge rule: the newer generation wins, then the newer version. Content
+/// breaks ties, so every node keeps the same value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Metadata {
-    /// The life this describes.
+    /// The generation this describes.
     pub generation: Generation,
     /// The process this describes.
     pub node_id: NodeId,
     /// Raised by the owner with every change.
     pub version: u32,
-    /// Where its gossip socket is reached (UDP and TCP).
+    /// The gossip address (UDP and TCP).
     pub address: SocketAddr,
-    /// Labels.
+    /// The member's tags.
     pub tags: Tags,
     /// Offered services, sorted by name.
     pub services: Vec<Service>,
     /// Wire versions it understands.
     pub wire: WireRange,
-    /// The maintenance it has announced, over or not.
+    /// The announced maintenance window, which may have expired.
     pub maintenance: Option<Lease>,
 }
 
-/// Why metadata cannot be used. Nothing was changed.
+/// A metadata validation error.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MetadataError {
-    /// A tag key breaks the rules.
+    /// A tag key is invalid.
     #[error("tag key {0:?} must be 1-64 characters of A-Z a-z 0-9 _ . -; rename it")]
     TagKey(String),
     /// More tags or services than [`METADATA_ENTRIES_MAX`], or than [`METADATA_ENTRIES_TOTAL_MAX`]
     /// together.
     #[error(
-        "{0} tags or services, at most {METADATA_ENTRIES_MAX} are allowed of each and \
-         {METADATA_ENTRIES_TOTAL_MAX} together; remove some"
+        "{0} tags or services exceed the limit of {METADATA_ENTRIES_MAX} of each and \
+         {METADATA_ENTRIES_TOTAL_MAX} in total; remove some"
     )]
     TooMany(usize),
     /// More bytes than [`METADATA_BYTES_MAX`].
@@ -107,13 +106,13 @@ pub enum MetadataError {
     /// A service on port 0.
     #[error("service {0} has port 0; give the port it listens on")]
     ServicePort(NodeName),
-    /// A maintenance of no length, or longer than [`LEASE_MAX`].
-    #[error("a maintenance lasts more than 0 s and at most 24 h, not {0:?}; give another length")]
+    /// A maintenance window is empty or longer than [`LEASE_MAX`].
+    #[error("invalid maintenance duration {0:?}: expected more than 0 s and at most 24 h")]
     LeaseLength(Duration),
     /// A reason longer than [`LEASE_REASON_BYTES_MAX`].
     #[error("the reason has {0} bytes, at most {LEASE_REASON_BYTES_MAX} fit; shorten it")]
     LeaseReason(usize),
-    /// An address nobody can send to.
+    /// The address cannot be advertised.
     #[error("{0} cannot be reached by others; give an address of this host and a port")]
     Address(SocketAddr),
     /// An empty wire range, or version 0.
@@ -127,10 +126,10 @@ pub enum MetadataError {
 }
 
 impl Metadata {
-    /// Checks everything a peer or an operator could get wrong.
+    /// Validates metadata from a peer or an operator.
     ///
     /// # Errors
-    /// The first broken rule.
+    /// Returns the first violation found.
     pub fn check(&self) -> Result<(), MetadataError> {
         check_tags(&self.tags)?;
         if self.services.len() > METADATA_ENTRIES_MAX {
@@ -174,7 +173,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Whether it is too large to ride whole in datagrams.
+    /// Whether the metadata is too large to send inline over UDP.
     #[must_use]
     pub fn is_large(&self) -> bool {
         self.content_bytes() > METADATA_INLINE_BYTES_MAX
@@ -201,7 +200,7 @@ impl Metadata {
 
 impl Lease {
     fn check(&self) -> Result<(), MetadataError> {
-        // Shorter than a millisecond is nothing on the wire.
+        // The wire format has millisecond resolution.
         if self.length < Duration::from_millis(1) || self.length > LEASE_MAX {
             return Err(MetadataError::LeaseLength(self.length));
         }

@@ -20,23 +20,25 @@ const NAME_HASH_DOMAIN: u64 = 1;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName {
     text: Arc<str>,
-    /// Follows from the text; asked for too often to be worked out each time.
+    /// Cached, because it is needed for every lookup.
     hash: NameHash,
 }
 
-/// Why a text is not a member name. The caller's or operator's fault; nothing was changed.
+/// A member name validation error.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NameError {
     /// The text is empty.
     #[error("a name cannot be empty; give 1-63 characters of A-Z a-z 0-9 . _ -")]
     Empty,
     /// The text has more than 63 bytes.
-    #[error("a name has at most 63 bytes, this one has {0}; shorten it")]
+    #[error("a name can have at most 63 bytes, this one has {0}; shorten it")]
     TooLong(usize),
     /// The text has a byte outside the allowed set, at this position (counted from 0).
-    #[error("a name holds only A-Z a-z 0-9 . _ -; byte {position} is 0x{byte:02x}; replace it")]
+    #[error(
+        "a name can contain only A-Z a-z 0-9 . _ -; byte {position} is 0x{byte:02x}; replace it"
+    )]
     Forbidden {
-        /// Where the byte stands.
+        /// The offset of the byte.
         position: usize,
         /// The byte.
         byte: u8,
@@ -44,10 +46,10 @@ pub enum NameError {
 }
 
 impl NodeName {
-    /// Checks `bytes` and makes a name of them.
+    /// Validates `bytes` as a name.
     ///
     /// # Errors
-    /// Says which rule the bytes break; see [`NameError`].
+    /// See [`NameError`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, NameError> {
         if bytes.is_empty() {
             return Err(NameError::Empty);
@@ -131,10 +133,9 @@ impl fmt::Debug for NodeName {
     }
 }
 
-/// A member on the wire and as a key: the keyed hash of its lower-cased name.
+/// The keyed hash of a lower-cased name. It identifies a member on the wire and in tables.
 ///
-/// The order of name hashes is the order of the hash ring that prompt push walks, so that a sorted
-/// table is the ring.
+/// Push rounds walk members in hash order, so a sorted table doubles as their ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameHash(u64);
 

@@ -1,4 +1,4 @@
-//! A record: all that is known of one member, merged from every source.
+//! Member records and heartbeats.
 
 use std::sync::Arc;
 
@@ -7,21 +7,21 @@ use super::{Generation, Metadata, NodeName, Standing, Version};
 /// How far a heartbeat version may run ahead of the last one seen in a generation.
 const VERSION_JUMP_MAX: u64 = 1 << 32;
 
-/// Restart number and heartbeat counter of a member, after Cassandra's gossiper.
+/// A member's generation and heartbeat counter, as in Cassandra's gossiper.
 ///
-/// The order is by generation, then version. A heartbeat shows that a life goes on; it never
-/// revives a dead member.
+/// Ordered by generation, then version. A heartbeat shows that the process is still running, but
+/// never revives a dead member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct HeartbeatState {
-    /// Which life of the name.
+    /// The member's generation, which increases with each restart.
     pub generation: Generation,
     /// Grows every probe period and with every change of state.
     pub version: Version,
 }
 
 impl HeartbeatState {
-    /// Whether `next` is news after `self`: larger, and not so far ahead that it could freeze the
-    /// counter (scylladb/scylladb#2419).
+    /// Whether `next` is newer than `self`, and not so far ahead that it could freeze the counter
+    /// (scylladb/scylladb#2419).
     #[must_use]
     pub fn accepts(self, next: HeartbeatState) -> bool {
         next > self
@@ -30,30 +30,29 @@ impl HeartbeatState {
     }
 }
 
-/// What is known of one member, as it is told to others.
+/// The replicated state of one member.
 ///
-/// [`merge`](Record::merge) is a join: commutative, associative and idempotent, so records may
-/// arrive in any order, any number of times, over any path. It has two independent parts, each a
-/// maximum: the standing (with the spelling of the name), and the metadata (which counts only while
-/// it describes the instance that the standing names, so the tags of an earlier life never show).
-/// The heartbeat is not part of it: each observer has heard another one, while the record is the
-/// same everywhere and can be shared.
+/// [`merge`](Record::merge) is commutative, associative and idempotent, so records may arrive in
+/// any order and any number of times. It takes the maximum of two independent parts: the
+/// [`Standing`], with the name's spelling, and the metadata. Metadata is visible only while it
+/// belongs to the instance in the standing, so tags from an earlier generation never show.
+/// Heartbeats differ between observers and are kept outside the record, which lets it be shared.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Who.
+    /// The member's name.
     pub name: NodeName,
     /// The winning claim.
     pub standing: Standing,
-    /// The newest self-description.
+    /// The newest metadata.
     pub metadata: Option<Arc<Metadata>>,
 }
 
 impl Record {
-    /// The record that holds everything either of the two knows. Both must be about one name.
+    /// Merges `other`, which must describe the same member, into this record.
     pub fn merge(&mut self, other: &Record) {
         debug_assert_eq!(self.name.hash(), other.name.hash());
-        // The spelling comes with the winning claim, so that a new life may write its name anew;
-        // of two spellings in equal claims every node must keep the same.
+        // The winning claim sets the spelling, so a restart can change the name's case. Ties must
+        // break the same way on every node.
         let claims = other.standing.cmp(&self.standing);
         if claims.then_with(|| self.name.cmp(&other.name)).is_gt() {
             self.name = other.name.clone();
@@ -64,7 +63,7 @@ impl Record {
         }
     }
 
-    /// What both know together; the same record where `told` adds nothing.
+    /// Merges two shared records, reusing `held` if `told` adds nothing.
     #[must_use]
     pub fn joined(held: &Arc<Record>, told: &Arc<Record>) -> Arc<Record> {
         let mut joined = (**held).clone();
@@ -76,8 +75,7 @@ impl Record {
         }
     }
 
-    /// The self-description, if the life that the standing speaks of has sent one and was not
-    /// forgotten: what is left of a removed member is its name.
+    /// The metadata of the current instance. `None` if it is unknown or the member was forgotten.
     #[must_use]
     pub fn current_metadata(&self) -> Option<&Arc<Metadata>> {
         let instance = self.standing.instance();
@@ -176,8 +174,8 @@ mod tests {
         }
     }
 
-    /// moby/moby#47728, PR#50342: leave, join and a change in quick succession were taken in
-    /// another order by a peer, which then ignored the living for ever.
+    /// moby/moby#47728, PR#50342: a peer applied a leave, a join and a change out of order, and
+    /// then ignored the live member permanently.
     #[test]
     fn a_leave_a_return_and_a_change_come_in_any_order() {
         let said = |version| Metadata {
@@ -206,7 +204,7 @@ mod tests {
         ];
         let newest = claim(second, Some(said(5)));
         for order in 0..claims.len().pow(5) {
-            // The digits of the number, so that every order and every omission in front is tried.
+            // Use the number's digits as indexes, to try every order and omission.
             let mut merged = claims[4].clone();
             for place in 0..5u32 {
                 merged.merge(&claims[order / claims.len().pow(place) % claims.len()]);
@@ -216,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spelling_changes_with_a_new_life_and_not_by_an_old_claim() {
+    fn spelling_changes_only_with_a_new_generation() {
         let spelt = |name: &str, generation| Record {
             name: name.parse().expect("valid"),
             standing: Standing::alive(Generation(generation), NodeId(1)),
@@ -229,9 +227,10 @@ mod tests {
         assert_eq!(held.name.as_str(), "n1");
     }
 
-    /// scylladb/scylladb#3798, weaveworks/mesh#13: values of the old life outlived a restart.
+    /// scylladb/scylladb#3798, weaveworks/mesh#13: values from the old generation survived a
+    /// restart.
     #[test]
-    fn a_new_life_hides_the_metadata_of_the_old() {
+    fn a_new_generation_hides_old_metadata() {
         let old = Arc::new(Metadata {
             generation: Generation(1),
             node_id: NodeId(1),

@@ -1,24 +1,24 @@
-//! What is left of a member that the table does not list.
+//! Cached peers that are no longer in the member table.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Generation, NodeId, NodeName};
 
-/// A member of an earlier time.
+/// A previously known member, cached for reconnecting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
     /// Name.
     pub name: NodeName,
-    /// Where it was reached.
+    /// Its last gossip address.
     pub address: SocketAddr,
-    /// Which process held the name.
+    /// The id of the node that owns the name.
     pub node_id: NodeId,
-    /// Its restart number.
+    /// The member's generation, which increases with each restart.
     pub generation: Generation,
-    /// How long ago it was last known to be alive.
+    /// Time since it was last known to be alive.
     pub silence: Duration,
-    /// Whether an earlier run knew it and this one has not heard of it; then it is shown as dead
-    /// for as long as a dead member is listed.
+    /// Whether it was loaded from storage and has not been heard of since. Such a member is listed
+    /// as dead for the dead-member retention period.
     pub stored: bool,
 }

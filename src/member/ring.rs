@@ -1,60 +1,57 @@
-//! Who owns a key: weighted rendezvous hashing, with replicas spread over zones.
+//! Key ownership by weighted rendezvous hashing, with replicas spread over zones.
 //!
-//! Every node that holds the same members finds the same owners, on every machine and in every
-//! release, and nothing is sent for it.
+//! Nodes with the same members compute the same owners, on every platform and in every release,
+//! without communicating.
 //!
 //! # Why rendezvous hashing
 //!
-//! Each member draws a number for each key from a hash of both, and the best draw owns it (Thaler
-//! and Ravishankar, *Using Name-Based Mappings to Increase Hit Rates*, IEEE/ACM Transactions on
-//! Networking 6(1), 1998); the next best are its replicas. The alternatives, and why not:
+//! Each member gets a score for each key from a hash of both. The best score owns the key and the
+//! next best hold its replicas (Thaler and Ravishankar, *Using Name-Based Mappings to Increase Hit
+//! Rates*, IEEE/ACM Transactions on Networking 6(1), 1998). The alternatives have drawbacks:
 //!
-//! - A ring of points (Karger et al., STOC 1997) is searched in O(log N), but its arcs are of
-//!   unequal lengths: with 160 points for each of 100 members the fullest holds about a fifth more
-//!   than the mean, with one point five times as much. Here keys fall like dice, and the fullest of
-//!   100 members holds 9 % more than the mean of 1,000 keys. When a member goes, its keys spread
-//!   over all others and not over the neighbours of its points; weights are exact.
-//! - A ring with bounded loads (Mirrokni, Thorup and Zadimoghaddam, SODA 2018) evens the rest out,
-//!   but who owns a key then depends on which keys there are: nodes would have to agree on that
-//!   too, and a member that comes or goes moves keys between members that stay.
+//! - Consistent hashing (Karger et al., STOC 1997) has O(log N) lookups but uneven arcs. Among 100
+//!   members, the fullest holds about 20 % more than the mean with 160 points each, and five times
+//!   the mean with one point. With rendezvous hashing it holds 9 % more, at 1,000 keys per member.
+//!   Weights are exact, and a departing member's keys spread over all the others.
+//! - Bounded loads (Mirrokni, Thorup and Zadimoghaddam, SODA 2018) balance better, but ownership
+//!   then depends on the set of keys. Nodes would have to agree on that set, and a membership
+//!   change would move keys between unaffected members.
 //!
-//! The price is that a look-up asks every member: some 20 to 40 ns for each, so 20 to 40
-//! microseconds among 1,000.
+//! The cost is an O(N) lookup: about 20 to 40 ns per member.
 //!
-//! # What moves
+//! # Key movement
 //!
-//! A member that goes gives away its own keys and nothing else changes hands; one that comes takes
-//! 1/N of each other's keys, and nothing else changes hands. The same holds for sets of replicas,
-//! with zones too: a set changes only where the member was, or is now, one of it.
+//! When a member leaves, only its own keys move. A new member takes 1/N of every other member's
+//! keys. Likewise, a replica set changes only if that member was or becomes part of it, with or
+//! without zones.
 
 use std::cmp::Ordering;
 
 use super::{NodeName, keyed_hash};
 use crate::sorted::SortedSet;
 
-/// The tag that says in which zone a member is.
+/// The tag that holds a member's zone.
 pub const ZONE_TAG: &str = "zone";
-/// The tag that says how many keys a member takes, relative to others.
+/// The tag that holds a member's relative share of keys.
 pub const WEIGHT_TAG: &str = "weight";
-/// The weight of a member that says nothing of it.
+/// The weight of a member without a weight tag.
 pub const WEIGHT_DEFAULT: u32 = 1;
 /// The largest weight.
 pub const WEIGHT_MAX: u32 = 1_000_000;
 
-/// Keep the hashes of keys, and the draws, apart from other uses of the keyed hash.
+/// Domain separators for key hashes and scores.
 const KEY_DOMAIN: u64 = 17;
-const DRAW_DOMAIN: u64 = 18;
+const SCORE_DOMAIN: u64 = 18;
 
 /// A member as the ring sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RingMember {
-    /// Who.
+    /// The member's name.
     pub name: NodeName,
-    /// Where: replicas of a key are kept in as many zones as there are. Members without one share
-    /// a zone that has no name.
+    /// The member's zone. Replicas are spread over as many zones as possible. Members without a
+    /// zone share an unnamed one.
     pub zone: Option<String>,
-    /// How many keys it takes, relative to others; 0 takes none. More than [`WEIGHT_MAX`] counts as
-    /// that.
+    /// The member's relative share of keys, capped at [`WEIGHT_MAX`]. Weight 0 owns no keys.
     pub weight: u32,
 }
 
@@ -69,7 +66,7 @@ impl RingMember {
         }
     }
 
-    /// The same in this zone.
+    /// Sets the zone.
     #[must_use]
     pub fn in_zone(self, zone: impl Into<String>) -> Self {
         RingMember {
@@ -78,15 +75,15 @@ impl RingMember {
         }
     }
 
-    /// The same with this weight.
+    /// Sets the weight.
     #[must_use]
     pub fn with_weight(self, weight: u32) -> Self {
         RingMember { weight, ..self }
     }
 }
 
-/// The weight that a tag's value says: 0 to [`WEIGHT_MAX`]; the default for anything else, so that
-/// a slip of the pen takes no member out.
+/// Parses a weight tag, 0 to [`WEIGHT_MAX`]. Any other value gives the default, so that a typo does
+/// not remove a member from the ring.
 #[must_use]
 pub fn weight_of(tag: Option<&str>) -> u32 {
     tag.and_then(|text| text.parse().ok())
@@ -94,7 +91,7 @@ pub fn weight_of(tag: Option<&str>) -> u32 {
         .unwrap_or(WEIGHT_DEFAULT)
 }
 
-/// Members that share keys. It never changes: make another one when the members have changed.
+/// An immutable assignment of keys to members. Build a new ring when membership changes.
 ///
 /// ```
 /// use rumord::member::ring::{Ring, RingMember};
@@ -111,36 +108,36 @@ pub fn weight_of(tag: Option<&str>) -> u32 {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Ring {
     /// Sorted by name hash, each once.
-    places: Vec<Place>,
+    entries: Vec<Entry>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-struct Place {
+struct Entry {
     member: RingMember,
     hash: [u8; 8],
     /// Equal for members of one zone.
     zone: usize,
 }
 
-/// What a member drew for a key.
+/// A member's score for a key.
 #[derive(Clone, Copy, PartialEq, Debug)]
-struct Draw {
+struct Score {
     /// The smallest wins.
     number: f64,
-    place: usize,
+    index: usize,
 }
 
-impl Draw {
-    /// Members never draw the same in practice; the order of their hashes decides then.
-    fn order(&self, other: &Draw) -> Ordering {
+impl Score {
+    /// Compares scores, breaking ties by name hash.
+    fn order(&self, other: &Score) -> Ordering {
         self.number
             .total_cmp(&other.number)
-            .then(self.place.cmp(&other.place))
+            .then(self.index.cmp(&other.index))
     }
 }
 
 impl Ring {
-    /// The ring of `members`, in any order. Of two under one name, ignoring case, one counts.
+    /// Builds a ring from `members` in any order. Duplicate names, ignoring case, count once.
     #[must_use]
     pub fn new(members: impl IntoIterator<Item = RingMember>) -> Self {
         let mut members: Vec<RingMember> = members.into_iter().collect();
@@ -152,10 +149,10 @@ impl Ring {
             .iter()
             .map(|member| zones.partition_point(|zone| *zone < member.zone.as_deref()))
             .collect();
-        let places = members.into_iter().zip(numbers);
+        let entries = members.into_iter().zip(numbers);
         Ring {
-            places: places
-                .map(|(member, zone)| Place {
+            entries: entries
+                .map(|(member, zone)| Entry {
                     hash: member.name.hash().to_wire(),
                     member,
                     zone,
@@ -164,32 +161,31 @@ impl Ring {
         }
     }
 
-    /// The owner of `key`; `None` when nobody takes keys.
+    /// The owner of `key`, or `None` if no member has a positive weight.
     #[must_use]
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&NodeName> {
-        let best = self.draws(key.as_ref()).min_by(Draw::order)?;
-        Some(&self.places[best.place].member.name)
+        let best = self.scores(key.as_ref()).min_by(Score::order)?;
+        Some(&self.entries[best.index].member.name)
     }
 
-    /// The owner of `key`, and after it the members that hold its replicas, `count` together or as
-    /// many as take keys. They are in as many zones as possible: a zone comes again only when every
-    /// zone has come as often.
+    /// Up to `count` members for `key`: the owner, then its replicas. A zone is reused only after
+    /// all other zones have been used equally often.
     #[must_use]
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&NodeName> {
-        let mut draws: Vec<Draw> = self.draws(key.as_ref()).collect();
-        draws.sort_unstable_by(Draw::order);
-        let mut seen = vec![0_usize; self.places.len()];
-        let mut rounds: Vec<(usize, usize)> = Vec::with_capacity(draws.len());
-        for draw in draws {
-            let seen = &mut seen[self.places[draw.place].zone];
-            rounds.push((*seen, draw.place));
+        let mut scores: Vec<Score> = self.scores(key.as_ref()).collect();
+        scores.sort_unstable_by(Score::order);
+        let mut seen = vec![0_usize; self.entries.len()];
+        let mut rounds: Vec<(usize, usize)> = Vec::with_capacity(scores.len());
+        for score in scores {
+            let seen = &mut seen[self.entries[score.index].zone];
+            rounds.push((*seen, score.index));
             *seen += 1;
         }
-        // Stable: within a round the draws decide.
+        // The sort is stable, so scores decide within a round.
         rounds.sort_by_key(|&(round, _)| round);
         let chosen = rounds.into_iter().take(count);
         chosen
-            .map(|(_, place)| &self.places[place].member.name)
+            .map(|(_, index)| &self.entries[index].member.name)
             .collect()
     }
 
@@ -200,31 +196,31 @@ impl Ring {
         owners.iter().any(|owner| owner.hash() == name.hash())
     }
 
-    /// The members, those that take no keys included, in the order of their name hashes.
+    /// All members, including those of weight 0, in name hash order.
     pub fn members(&self) -> impl ExactSizeIterator<Item = &RingMember> {
-        self.places.iter().map(|place| &place.member)
+        self.entries.iter().map(|entry| &entry.member)
     }
 
-    /// How many members there are.
+    /// The number of members.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Whether the ring has no members.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.entries.is_empty()
     }
 
-    /// What each member that takes keys draws for `key`.
-    fn draws(&self, key: &[u8]) -> impl Iterator<Item = Draw> {
+    /// The score for `key` of each member with a positive weight.
+    fn scores(&self, key: &[u8]) -> impl Iterator<Item = Score> {
         let key = keyed_hash(KEY_DOMAIN, key).to_be_bytes();
-        let places = self.places.iter().enumerate();
-        let taking = places.filter(|(_, place)| place.member.weight > 0);
-        taking.map(move |(place, held)| Draw {
-            number: draw(key, held.hash, held.member.weight),
-            place,
+        let entries = self.entries.iter().enumerate();
+        let weighted = entries.filter(|(_, entry)| entry.member.weight > 0);
+        weighted.map(move |(index, entry)| Score {
+            number: score(key, entry.hash, entry.member.weight),
+            index,
         })
     }
 }
@@ -232,12 +228,12 @@ impl Ring {
 /// An exponential variate of the rate `weight`: the chance to be the smallest of several is
 /// proportional to the weight (Schindelhauer and Schomaker, *Weighted Distributed Hash Tables*,
 /// SPAA 2005). The logarithm is the same on every machine.
-fn draw(key: [u8; 8], member: [u8; 8], weight: u32) -> f64 {
+fn score(key: [u8; 8], member: [u8; 8], weight: u32) -> f64 {
     let mut both = [0; 16];
     both[..8].copy_from_slice(&key);
     both[8..].copy_from_slice(&member);
-    // 52 bits and a half: neither 0 nor 1.
-    let share = ((keyed_hash(DRAW_DOMAIN, &both) >> 12) as f64 + 0.5) / (1_u64 << 52) as f64;
+    // 52 bits plus half a step, so the value is never 0 or 1.
+    let share = ((keyed_hash(SCORE_DOMAIN, &both) >> 12) as f64 + 0.5) / (1_u64 << 52) as f64;
     -libm::log(share) / f64::from(weight.min(WEIGHT_MAX))
 }
 

@@ -1,14 +1,14 @@
-//! Restart numbers, statuses, and the order between two claims about one member.
+//! Generations, statuses, and the precedence of claims about a member.
 
 use std::cmp::Ordering;
 use std::fmt;
 
-/// How far an incarnation may run ahead of the last one seen of a life.
+/// Maximum accepted increase of an incarnation within a generation.
 const INCARNATION_JUMP_MAX: u32 = 1 << 16;
 
-/// Restart number of a name: larger after each restart, fixed for one run.
+/// A number that is fixed for one run of a member and increases with each restart.
 ///
-/// Made as the larger of the persisted one plus one and the clock's unix seconds.
+/// It is the larger of the stored generation plus one and the Unix time in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Generation(pub u64);
 
@@ -18,25 +18,25 @@ impl fmt::Display for Generation {
     }
 }
 
-/// Counter within a generation; only its owner raises it, and only to refute an accusation.
+/// A counter within a generation. Only the member itself raises it, to refute a suspicion.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Incarnation(pub u32);
 
 impl Incarnation {
-    /// The incarnation that refutes an accusation made at this one; saturates.
+    /// The incarnation that refutes a suspicion of this one. Saturates.
     #[must_use]
     pub const fn past(self) -> Incarnation {
         Incarnation(self.0.saturating_add(1))
     }
 
-    /// Whether `next`, told of the same life, can be true: the owner raises it by refuting, which
-    /// takes seconds each time. A claim far beyond would leave nothing to refute it with.
+    /// Whether `next` is plausible in the same generation. Each refutation takes seconds, and a
+    /// claim far ahead could leave no higher value to refute it with.
     #[must_use]
     pub const fn accepts(self, next: Incarnation) -> bool {
         next.0 <= self.0.saturating_add(INCARNATION_JUMP_MAX)
     }
 
-    /// The largest one taken of a life not known before: a refutation a second for half a year.
+    /// Maximum incarnation accepted for a new generation: one refutation a second for half a year.
     pub const FIRST_MAX: Incarnation = Incarnation(1 << 24);
 }
 
@@ -50,7 +50,7 @@ impl fmt::Display for Incarnation {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Version(pub u64);
 
-/// 64 random bits that tell a restart of a node from a stranger who took its name.
+/// 64 random bits that distinguish a restarted node from another node using the same name.
 ///
 /// Persisted beside the generation; random per process where nothing is persisted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -68,17 +68,17 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// What the cluster believes of a member. The order is the precedence at equal incarnation
-/// (SWIM section 4.2, with `Left` on top: who announced leave never comes back in that generation).
+/// A member's status, ordered by precedence at equal incarnation (SWIM section 4.2). `Left` is
+/// highest: a member that has left cannot return in the same generation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Status {
-    /// Answers, or has not given reason for doubt.
+    /// Responding, or not yet suspected.
     Alive,
     /// Silent for longer than loss explains; it may refute.
     Suspect,
     /// Silent beyond the pause tolerance.
     Dead,
-    /// Announced that it leaves.
+    /// Left gracefully.
     Left,
 }
 
@@ -86,7 +86,7 @@ impl Status {
     /// All statuses, in order of precedence.
     pub const ALL: [Status; 4] = [Status::Alive, Status::Suspect, Status::Dead, Status::Left];
 
-    /// The lower-case word used in every interface.
+    /// The lower-case name used in all interfaces.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -110,14 +110,12 @@ impl fmt::Display for Status {
     }
 }
 
-/// One claim about a member, in the order that decides between two of them.
+/// A claim about a member's state, ordered by precedence.
 ///
-/// The order *is* the precedence function: the larger standing wins. Part by part:
-/// a later life beats every claim about an earlier one; a removal (`forgotten`) stands above
-/// every refutation of its generation; `strikes` counts evictions for being lossy, which the owner
-/// alone may match; the instance breaks the tie between two processes that chose one generation;
-/// who has left stays so, whatever its life is said to have refuted before; the incarnation is the
-/// owner's refutation; the status decides the rest.
+/// The greater claim wins. Claims compare by generation; then `forgotten`, which cannot be refuted;
+/// then `strikes`, the eviction count, which only the member itself may match; then node id, which
+/// separates two processes with the same generation; then whether the member has left; then
+/// incarnation; and finally status.
 ///
 /// ```
 /// use rumord::member::{Generation, Incarnation, Standing, Status};
@@ -128,34 +126,33 @@ impl fmt::Display for Status {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Standing {
-    /// Which life of the name.
+    /// The member's generation, which increases with each restart.
     pub generation: Generation,
-    /// Whether an operator removed the member for good. Its status then is `Left`.
+    /// Whether an operator removed the member permanently. Its status is then `Left`.
     pub forgotten: bool,
-    /// How many times this life was evicted for losing packets.
+    /// The number of evictions for packet loss in this generation.
     pub strikes: u16,
-    /// Which process holds the name.
+    /// The id of the node that owns the name.
     pub node_id: NodeId,
     /// The owner's refutation counter.
     pub incarnation: Incarnation,
-    /// What is claimed.
+    /// The claimed status.
     pub status: Status,
 }
 
 impl Standing {
-    /// Most strikes taken from a member not known before.
+    /// Maximum eviction count accepted for a previously unknown member.
     pub const STRIKES_FIRST_MAX: u16 = 1024;
-    /// Most evictions of one life that can have been missed: the quarantines between them would
-    /// have taken hours.
+    /// Maximum accepted increase of the eviction count. That many quarantines take hours.
     const STRIKES_MISSED_MAX: u16 = 16;
 
-    /// Whether `claim`, about the same instance, can be true as to its evictions.
+    /// Whether the eviction count of `claim`, about the same instance, is plausible.
     #[must_use]
     pub const fn accepts_strikes(&self, claim: Standing) -> bool {
         claim.strikes <= self.strikes.saturating_add(Self::STRIKES_MISSED_MAX)
     }
 
-    /// The claim with which a process starts its life.
+    /// The initial state of a process.
     #[must_use]
     pub const fn alive(generation: Generation, node_id: NodeId) -> Self {
         Standing {
@@ -168,13 +165,13 @@ impl Standing {
         }
     }
 
-    /// The same life with another status.
+    /// A copy with a different status.
     #[must_use]
     pub const fn with_status(self, status: Status) -> Self {
         Standing { status, ..self }
     }
 
-    /// The same life removed for good.
+    /// A copy marked as permanently removed.
     #[must_use]
     pub const fn forgotten(self) -> Self {
         Standing {
@@ -184,7 +181,7 @@ impl Standing {
         }
     }
 
-    /// What decides between two claims, most important first.
+    /// The sort key, most significant part first.
     const fn precedence(&self) -> (Generation, bool, u16, NodeId, bool, Incarnation, Status) {
         (
             self.generation,
@@ -197,7 +194,7 @@ impl Standing {
         )
     }
 
-    /// The (generation, process) this claim speaks of.
+    /// The generation and node id that this claim refers to.
     #[must_use]
     pub const fn instance(&self) -> (Generation, NodeId) {
         (self.generation, self.node_id)
@@ -239,7 +236,7 @@ mod tests {
             standing(1, 1, Alive),
             standing(1, 1, Suspect),
             standing(1, 2, Alive),
-            // Who has left never refutes.
+            // A member that has left never refutes.
             standing(1, 0, Left),
             standing(1, 1, Left),
             Standing {
@@ -268,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incarnation_far_beyond_the_last_one_is_not_true() {
+    fn an_implausible_incarnation_is_rejected() {
         let held = Incarnation(7);
         assert!(held.accepts(Incarnation(0)) && held.accepts(Incarnation(7 + (1 << 16))));
         assert!(!held.accepts(Incarnation(8 + (1 << 16))));
@@ -277,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn more_evictions_than_can_have_been_missed_are_not_true() {
+    fn an_implausible_eviction_count_is_rejected() {
         let held = standing(1, 0, Status::Alive);
         let claim = |strikes| Standing { strikes, ..held };
         assert!(held.accepts_strikes(claim(0)) && held.accepts_strikes(claim(16)));

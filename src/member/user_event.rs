@@ -1,4 +1,4 @@
-//! Events that clients send through the cluster: who sent them, as which number, and what they say.
+//! User events and their identifiers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,20 +12,21 @@ pub const EVENT_NAME_BYTES_MAX: usize = 128;
 /// Largest payload of an event, in bytes.
 pub const EVENT_PAYLOAD_BYTES_MAX: usize = 64 * 1024;
 
-/// What is promised about an event.
+/// The delivery guarantee of an event.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Delivery {
-    /// Told a bounded number of times, and not acknowledged: a member may miss it.
+    /// Gossiped a bounded number of times without acknowledgement. A member may miss it.
     AtMostOnce,
-    /// Told until every alive member has acknowledged it; a dead one stays owed while it is kept.
+    /// Retransmitted until every alive member acknowledges it. A dead member that returns receives
+    /// it as long as it is retained.
     AtLeastOnce,
 }
 
 impl Delivery {
-    /// Both.
+    /// All delivery guarantees.
     pub const ALL: [Delivery; 2] = [Delivery::AtMostOnce, Delivery::AtLeastOnce];
 
-    /// The word used in the API.
+    /// The name used in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -35,40 +36,40 @@ impl Delivery {
     }
 }
 
-/// One event among those of all members: which life of which member sent it, and as which number.
-/// Each kind of delivery is numbered by itself, from 1 on and without gaps.
+/// Identifies an event by origin, generation and sequence number. Each delivery guarantee has its
+/// own gapless sequence, starting at 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EventRef {
-    /// Who sent it.
+    /// The member that published the event.
     pub origin: NameHash,
-    /// In which life.
+    /// The origin's generation.
     pub generation: Generation,
-    /// Which of the two sequences counts it.
+    /// The delivery guarantee, which selects the sequence.
     pub delivery: Delivery,
-    /// Its number.
+    /// The sequence number.
     pub sequence: u64,
 }
 
-/// What a client's idempotency key is in the cluster: the same on every node for the same cluster,
+/// A digest of a client's idempotency key. It is the same on every node for a given cluster,
 /// principal and key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EventKey(pub [u8; 16]);
 
-/// The identity under which an event is logged once by every node: that of its key, where it was
-/// sent with one, else its origin and number.
+/// The identifier by which nodes deduplicate an event: its idempotency key if it has one, otherwise
+/// its origin and sequence number.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Uid {
     /// Sent with a key, perhaps through several nodes.
     Keyed(EventKey),
-    /// Sent without.
+    /// Sent without a key.
     Numbered {
-        /// Who sent it.
+        /// The member that published the event.
         origin: NodeName,
-        /// In which life.
+        /// The origin's generation.
         generation: Generation,
-        /// Which of the two sequences counts it.
+        /// The delivery guarantee, which selects the sequence.
         delivery: Delivery,
-        /// Its number.
+        /// The sequence number.
         sequence: u64,
     },
 }
@@ -95,45 +96,46 @@ impl fmt::Display for Uid {
     }
 }
 
-/// What an event is called: 1 to 128 bytes of UTF-8 without control characters. Copies share the
-/// text.
+/// An event name: 1 to 128 bytes of UTF-8 without control characters. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EventName(Arc<str>);
 
-/// Of several events under one key that say different things the one with the smallest counts, on
-/// every node: the one that was taken first. No two are equal, because one life takes a key once.
+/// Orders conflicting events that share an idempotency key. The smallest, which was accepted first,
+/// wins on every node. There are no ties, because a generation accepts each key once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Precedence {
-    /// What the origin's wall clock showed, in milliseconds since the unix epoch.
+    /// The origin's wall clock at publication, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// Who took it.
+    /// The member that published the event.
     pub origin: NameHash,
-    /// In which life.
+    /// The origin's generation.
     pub generation: Generation,
 }
 
-/// Why something is no event. The client's fault; nothing was sent.
+/// An event validation error. The event was not sent.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EventError {
     /// The name is empty.
     #[error("an event's name cannot be empty; give 1-128 bytes")]
     NoName,
     /// The name has more than 128 bytes.
-    #[error("an event's name has at most 128 bytes, this one has {0}; shorten it")]
+    #[error("an event name can have at most 128 bytes, this one has {0}; shorten it")]
     LongName(usize),
     /// The name has a control character, at this byte (counted from 0).
-    #[error("an event's name holds no control characters; byte {0} begins one; remove it")]
+    #[error("the event name contains a control character at byte {0}; remove it")]
     ControlCharacter(usize),
     /// The payload has more than 64 KiB.
-    #[error("an event's payload has at most 65536 bytes, this one has {0}; send a reference to it")]
+    #[error(
+        "an event payload can have at most 65536 bytes, this one has {0}; send a reference instead"
+    )]
     LargePayload(usize),
 }
 
 impl EventName {
-    /// Checks `text` and makes a name of it.
+    /// Validates `text` as an event name.
     ///
     /// # Errors
-    /// Says which rule it breaks; see [`EventError`].
+    /// See [`EventError`].
     pub fn new(text: &str) -> Result<Self, EventError> {
         if text.is_empty() {
             return Err(EventError::NoName);
@@ -163,26 +165,26 @@ impl fmt::Display for EventName {
 /// An event that a client sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UserEvent {
-    /// The member that took it from the client.
+    /// The member that published the event.
     pub origin: NodeName,
-    /// In which life.
+    /// The origin's generation.
     pub generation: Generation,
-    /// What is promised about it.
+    /// The delivery guarantee of an event.
     pub delivery: Delivery,
-    /// Its number among the origin's events of that life and delivery, from 1 on.
+    /// The sequence number within the origin's generation and delivery guarantee, starting at 1.
     pub sequence: u64,
     /// The client's idempotency key.
     pub key: Option<EventKey>,
-    /// What the origin's wall clock showed when it took it, in milliseconds since the unix epoch.
+    /// The origin's wall clock at publication, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// What it is called.
+    /// The event name.
     pub name: EventName,
-    /// What it says.
+    /// The payload.
     pub payload: Vec<u8>,
 }
 
 impl UserEvent {
-    /// Which event it is.
+    /// The event's origin and sequence number.
     #[must_use]
     pub fn event_ref(&self) -> EventRef {
         EventRef {
@@ -193,7 +195,7 @@ impl UserEvent {
         }
     }
 
-    /// What it is logged once for.
+    /// The identifier used for deduplication.
     #[must_use]
     pub fn uid(&self) -> Uid {
         match self.key {
@@ -207,13 +209,13 @@ impl UserEvent {
         }
     }
 
-    /// Whether it says the same as `other`, whoever took it.
+    /// Whether both events have the same content, regardless of origin.
     #[must_use]
     pub fn says_the_same(&self, other: &UserEvent) -> bool {
         self.content() == other.content()
     }
 
-    /// What decides whether it counts, beside others under its key.
+    /// The event's rank among events with the same idempotency key.
     #[must_use]
     pub fn precedence(&self) -> Precedence {
         Precedence {
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn of_events_under_one_key_the_first_counts_and_no_two_are_equal() {
+    fn the_first_event_with_a_key_wins_without_ties() {
         let later = UserEvent {
             generation: Generation(8),
             ..event("n1", 5, "v2")

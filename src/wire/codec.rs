@@ -1,4 +1,4 @@
-//! How single values are laid out, and the two calls into bincode.
+//! Encodings of individual values, and the bincode entry points.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,10 +31,10 @@ use crate::member::{
     UserEvent, Version, WireRange,
 };
 
-/// Memory that one decoded datagram may claim. It counts structures in memory, not bytes on the
-/// wire, hence the distance to the datagram's size.
+/// Memory limit for decoding a datagram. It counts decoded structures, so it is much larger than
+/// the datagram.
 const DATAGRAM_MEMORY_MAX: usize = 256 * 1024;
-/// Memory that one decoded stream frame may claim.
+/// Memory limit for decoding a stream frame.
 const STREAM_MEMORY_MAX: usize = 16 * 1024 * 1024;
 
 type Bounded = Configuration<LittleEndian, Varint, Limit<STREAM_MEMORY_MAX>>;
@@ -49,7 +49,7 @@ pub(super) fn encode_into<T: Encode>(value: &T, bytes: &mut Vec<u8>) {
     );
 }
 
-/// Bytes that grow as they are written; much quicker than through the standard library's writer.
+/// A writer that appends to a vector, much faster than the standard library's adapter.
 struct Appended<'a>(&'a mut Vec<u8>);
 
 impl Writer for Appended<'_> {
@@ -68,15 +68,15 @@ pub(super) fn encoded_bytes<T: Encode>(value: &T) -> usize {
     writer.bytes_written
 }
 
-/// The value that fills `bytes` exactly.
+/// Decodes a value, rejecting trailing bytes.
 pub(super) fn decode<T: Decode<()>>(bytes: &[u8], carrier: Carrier) -> Result<T, DecodeError> {
     let mut decoder = DecoderImpl::new(SliceReader::new(bytes), BOUNDED, ());
     if carrier == Carrier::Datagram {
-        // A limit is part of the decoder's type. One type with a part of it used up does for both,
-        // and halves what has to be compiled.
+        // The limit is part of the decoder's type. Claiming part of it up front lets one type serve
+        // both transports and halves the generated code.
         let rest = STREAM_MEMORY_MAX - DATAGRAM_MEMORY_MAX;
         let claimed = decoder.claim_bytes_read(rest);
-        debug_assert!(claimed.is_ok(), "less than all of it: {claimed:?}");
+        debug_assert!(claimed.is_ok(), "the claim is below the limit: {claimed:?}");
     }
     let value = T::decode(&mut decoder).map_err(|_| DecodeError::Malformed)?;
     let is_all = decoder.reader().peek_read(1).is_none();
@@ -112,7 +112,7 @@ macro_rules! wire_as {
             }
         }
 
-        // The derive asks for it of every field, though nothing here borrows.
+        // The derive requires this for every field, although nothing here borrows.
         impl<'de, C> BorrowDecode<'de, C> for $type {
             fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
                 decoder: &mut D,
@@ -170,7 +170,7 @@ wire_as!(
 wire_as!(
     NodeName => List<u8, NAME_BYTES_MAX>,
     |name| name.as_str().as_bytes().to_vec().into(),
-    |bytes| NodeName::from_bytes(&bytes).map_err(|_| "a name breaks the rules")
+    |bytes| NodeName::from_bytes(&bytes).map_err(|_| "invalid name")
 );
 wire_as!(
     WireRange => (u8, u8),
@@ -194,7 +194,7 @@ wire_as!(
     |name| name.as_str().as_bytes().to_vec().into(),
     |bytes| {
         let text = std::str::from_utf8(&bytes).map_err(|_| "an event's name is not UTF-8")?;
-        EventName::new(text).map_err(|_| "an event's name breaks the rules")
+        EventName::new(text).map_err(|_| "invalid event name")
     }
 );
 wire_as!(
@@ -212,7 +212,7 @@ wire_as!(
     |(count, author)| Ok(Stamp { count, author })
 );
 
-/// An entry of a ring: whose, since when, whether it was removed, and the key.
+/// A keyring entry: id, timestamp, removal flag and secret.
 type KeyOnWire = (KeyId, Stamp, bool, Option<[u8; KEY_BYTES]>);
 
 wire_as!(
@@ -228,7 +228,7 @@ wire_as!(
             (id, KeyringEntry { key, removed, at })
         });
         Keyring::from_entries(entries, primary, forgotten)
-            .map_err(|_| "no ring of keys")
+            .map_err(|_| "invalid keyring")
     }
 );
 
@@ -313,7 +313,7 @@ wire_as!(
     })
 );
 
-/// Metadata without the instance, which the standing beside it names.
+/// Metadata without generation and node id, which the accompanying standing carries.
 type MetadataOnWire = (
     u32,
     SocketAddr,
@@ -323,7 +323,7 @@ type MetadataOnWire = (
     Option<LeaseOnWire>,
 );
 
-/// A maintenance, and how much of it is left: both in milliseconds.
+/// A maintenance window and its remaining time, in milliseconds.
 type LeaseOnWire = (u32, List<u8, LEASE_REASON_BYTES_MAX>, u32);
 
 fn millis(length: Duration) -> u32 {
@@ -341,12 +341,12 @@ fn lease_from_wire((length, reason, left): LeaseOnWire) -> Result<(Lease, Durati
         length: Duration::from_millis(length.into()),
         reason,
     };
-    // Nobody can have more of it before them than there was.
+    // The remaining time cannot exceed the duration.
     let left = Duration::from_millis(left.into()).min(lease.length);
     Ok((lease, left))
 }
 
-/// The encoding of `metadata` without what is left of its lease, the same with all holders.
+/// Encodes `metadata` without the remaining maintenance time, so all nodes get the same bytes.
 pub(super) fn metadata_bytes(metadata: &Metadata) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode_into(&metadata_to_wire(metadata, Duration::ZERO), &mut bytes);

@@ -1,15 +1,14 @@
-//! The messages of user events: told in rounds, acknowledged by watermarks and sets, compared by
-//! their heads, and pulled over a stream.
+//! User event messages: gossip, acknowledgements, high-water marks (heads) and fetches over TCP.
 //!
 //! ```text
-//!  told       A --Events------> some   in rounds; whoever hears one first tells it on
-//!  collected  C --EventAcks---> B,A    who has it, back along the first two links it came by
-//!  asked      A --Events------> C      straight from the origin, to who has not acknowledged
-//!             A <--EventAcks--- C      up to which number it has all
-//!  compared   A --EventHeads--> B      sums on ping and ack differ though both were quiet
-//!             A <--EventHeads-- B      where B is ahead; B pulls where A is
-//!  pulled     A --EventPull---> B      (stream) what A lacks
-//!             A <--EventValues- B      what B keeps of it, and from where on
+//!  gossip     A --Events------> some   in rounds; receivers forward events that are new to them
+//!  ack        C --EventAcks---> B,A    aggregated acks, back along the first two incoming links
+//!  retry      A --Events------> C      from the origin, to members that have not acknowledged
+//!             A <--EventAcks--- C      C's high-water mark
+//!  sync       A --EventHeads--> B      checksums on ping and ack differ although both were idle
+//!             A <--EventHeads-- B      the heads where B is ahead; B fetches where A is ahead
+//!  fetch      A --EventPull---> B      (stream) the ranges that A lacks
+//!             A <--EventValues- B      the events, and the ranges that B still retains
 //! ```
 
 use std::sync::Arc;
@@ -22,23 +21,23 @@ use super::message::Sender;
 use super::values::{Fingerprint, GenerationLow};
 use crate::member::{Delivery, EventRef, Generation, NameHash, UserEvent};
 
-/// Most events of one message.
+/// Maximum events per message.
 pub const EVENTS_PER_MESSAGE_MAX: usize = 1024;
-/// Most heads of one message: as many as fit a frame of a stream.
+/// Maximum heads per message, chosen to fit a stream frame.
 pub const EVENT_HEADS_MAX: usize = 8192;
-/// Most spans in one question.
+/// Maximum spans per request.
 pub const EVENT_SPANS_MAX: usize = 64;
 
-/// Up to which number somebody has the events of one sequence of one life of a member.
+/// The high-water mark of one event sequence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub struct EventHead {
-    /// Who sent them.
+    /// The member that published the events.
     pub origin: NameHash,
-    /// In which life.
+    /// The origin's generation.
     pub generation: Generation,
-    /// Which of the two sequences counts them.
+    /// The delivery guarantee, which selects the sequence.
     pub delivery: Delivery,
-    /// The number of the last, with all before it.
+    /// The highest sequence number received without gaps.
     pub upto: u64,
 }
 
@@ -55,43 +54,44 @@ impl EventHead {
     }
 }
 
-/// Some events in a row.
+/// A range of consecutive events.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Encode, Decode)]
 pub struct EventSpan {
-    /// Who sent them.
+    /// The member that published the events.
     pub origin: NameHash,
-    /// In which life.
+    /// The origin's generation.
     pub generation: Generation,
-    /// Which of the two sequences counts them.
+    /// The delivery guarantee, which selects the sequence.
     pub delivery: Delivery,
-    /// The number of the first.
+    /// The first sequence number.
     pub first: u64,
-    /// The number of the last.
+    /// The last sequence number, inclusive.
     pub last: u64,
 }
 
-/// One event, as it is told.
+/// An event as gossiped.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ToldEvent {
-    /// How many links it has come by, this one included.
+    /// The hop count, including this hop.
     pub hop: u8,
-    /// Whether its origin collects who has it, and all before it.
+    /// Whether the origin collects acknowledgements for this and all earlier events.
     pub collects: bool,
     /// The event.
     pub what: ToldWhat,
 }
 
-/// An event, or that there is one.
+/// An event or its announcement.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum ToldWhat {
-    /// All of it.
+    /// The complete event.
     Whole(Arc<UserEvent>),
-    /// It is too large for a datagram, or most have it already: who lacks it may pull it.
+    /// A reference for receivers to fetch. Used if the event is too large for a datagram or most
+    /// members already have it.
     Announced(EventRef),
 }
 
 impl ToldWhat {
-    /// Which event it is.
+    /// The event's origin and sequence number.
     #[must_use]
     pub fn event_ref(&self) -> EventRef {
         match self {
@@ -101,10 +101,10 @@ impl ToldWhat {
     }
 }
 
-/// Events, told in rounds; or by their origin to who has not acknowledged them, and then asked for.
+/// Events sent in a gossip round, or retransmitted by their origin with a request for acks.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Events {
-    /// Who tells.
+    /// The sending member.
     pub sender: Sender,
     /// The sender's own heads that the receiver is to acknowledge to it.
     pub asked: List<EventHead, 4>,
@@ -112,70 +112,69 @@ pub struct Events {
     pub told: List<ToldEvent, EVENTS_PER_MESSAGE_MAX>,
 }
 
-/// "I have all up to here", and "so have these".
+/// Acknowledges events for the sender and for other members.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct EventAcks {
-    /// Who says so.
+    /// The sending member.
     pub sender: Sender,
-    /// Of the events of the receiver: up to where the sender itself has them.
+    /// The sender's high-water marks for the receiver's events.
     pub own: List<EventHead, 8>,
-    /// Who else has them, as the sender heard.
+    /// Acknowledgements forwarded for other members.
     pub sets: List<AckSet, 16>,
 }
 
 /// Members that have all events up to a head.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct AckSet {
-    /// Up to where.
+    /// The acknowledged high-water mark.
     pub head: EventHead,
-    /// Who.
+    /// The acknowledging members.
     pub who: AckHolders,
 }
 
-/// Members, in the shorter of two forms that can be used.
+/// A set of members, in the shorter usable encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum AckHolders {
-    /// Places in the list of members that a table calls alive; they mean nothing to who holds
-    /// another table.
+    /// Indexes into a table's alive members. Valid only for receivers with the same fingerprint.
     Places {
-        /// The table.
+        /// The table's fingerprint.
         table: Fingerprint,
-        /// The places.
+        /// The indexes.
         holders: Holders,
     },
-    /// By name, while tables change.
+    /// Name hashes, used while tables are changing.
     Names(List<(NameHash, GenerationLow), 96>),
 }
 
-/// Up to where the sender has which events.
+/// The sender's high-water marks, for anti-entropy.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct EventHeads {
-    /// Who says so.
+    /// The sending member.
     pub sender: Sender,
-    /// The heads; in an answer those only that are ahead of the question's.
+    /// The heads. A response contains only those ahead of the request's.
     pub heads: List<EventHead, EVENT_HEADS_MAX>,
-    /// Whether the receiver is to answer with its own.
+    /// Whether the receiver should reply with its own heads.
     pub asks: bool,
 }
 
-/// "Give me these." Opens a stream.
+/// Requests missing events. Opens a stream.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct EventPull {
-    /// Who asks.
+    /// The sending member.
     pub sender: Sender,
-    /// What is wanted.
+    /// The requested ranges.
     pub wanted: List<EventSpan, EVENT_SPANS_MAX>,
 }
 
 /// Answers a pull, in one or several frames.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct EventValues {
-    /// Who answers.
+    /// The sending member.
     pub sender: Sender,
-    /// Events that were asked for, in the order of the question and of their numbers.
+    /// The requested events, in request and sequence order.
     pub events: List<Arc<UserEvent>, EVENTS_PER_MESSAGE_MAX>,
-    /// In the last frame, for every span asked for of which the sender knows: what of that sequence
-    /// it keeps; where that is nothing, the first number lies after the last.
+    /// In the last frame, the retained range of each requested sequence that the sender knows. An
+    /// empty range has `first > last`.
     pub kept: List<EventSpan, EVENT_SPANS_MAX>,
     /// Whether this is the last frame.
     pub last: bool,

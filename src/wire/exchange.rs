@@ -1,5 +1,4 @@
-//! The messages of an exchange: two members find out in which records their tables differ, and
-//! tell each other those.
+//! Anti-entropy messages: two members find the records that differ and exchange them.
 //!
 //! ```text
 //!  up to 200 records            more
@@ -10,8 +9,8 @@
 //!  A <--Difference--- B         A <--Difference--- B    those; or that it was received
 //! ```
 //!
-//! The answering side keeps nothing between two messages: each carries what its answer needs. All
-//! of them travel as datagrams while they are few, and as frames of a stream otherwise.
+//! The responder is stateless: each request carries everything needed to answer it. Small exchanges
+//! use UDP and large ones TCP.
 
 use bincode::{Decode, Encode};
 
@@ -20,31 +19,31 @@ use super::list::List;
 use super::message::{RecordUpdate, Sender};
 use super::values::{Ask, BucketSum, Cookie, Salt, ShortId};
 
-/// Most records whose ids are listed one by one in a digest.
+/// Maximum number of records that a digest lists individually.
 pub const DIGEST_IDS_MAX: usize = 200;
-/// Buckets of a digest of more records.
+/// The number of buckets in the digest of a larger table.
 pub const DIGEST_BUCKETS: usize = 512;
-/// Most ids of records in one message: as many as fit a frame of a stream.
+/// Maximum record ids per message, chosen to fit a stream frame.
 pub const IDS_MAX: usize = 49_152;
 
-/// "This is my table." Asks for a [`Difference`].
+/// Summarises the sender's table and requests a [`Difference`].
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Digest {
-    /// Who asks.
+    /// The sending member.
     pub sender: Sender,
-    /// To be echoed.
+    /// The request id, echoed in the response.
     pub ask: Ask,
-    /// What the asked member gave out, to show that the asker hears it at its address.
+    /// A cookie from the responder, proving that the sender receives packets at its address.
     pub cookie: Option<Cookie>,
-    /// Fresh for each exchange, so that what collides once does not collide twice.
+    /// Fresh for each exchange, so that hash collisions do not repeat.
     pub salt: Salt,
-    /// The table.
+    /// A summary of the member table.
     pub summary: Summary,
     /// Left empty by this version.
     pub extensions: List<Extension, 16>,
 }
 
-/// A table, shortened.
+/// A summary of the member table.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Summary {
     /// The id of each record.
@@ -62,75 +61,75 @@ pub struct Bucket {
     pub ids: List<ShortId, IDS_MAX>,
 }
 
-/// Where an answer stands among several.
+/// The position of this part in a multi-part response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Place {
-    /// Its number, from 0 on.
+    /// The part's index, starting at 0.
     pub part: u32,
-    /// How many there are.
+    /// The number of parts.
     pub of: u32,
 }
 
 impl Place {
-    /// The only one.
+    /// The position of a single-part response.
     pub const ONLY: Place = Place { part: 0, of: 1 };
 
-    /// Whether none follows.
+    /// Whether this is the last part.
     #[must_use]
     pub fn is_last(self) -> bool {
         self.part.saturating_add(1) >= self.of
     }
 }
 
-/// What the asker is to do.
+/// The requester's next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Advice {
-    /// Go on.
+    /// Continue the exchange.
     GoOn,
-    /// Ask again with the cookie: only then may the answer be larger than the question.
+    /// Retry with the cookie. Until then the response may not be larger than the request.
     ProveAddress,
-    /// Ask over a stream: the answer is too large for datagrams.
+    /// Retry over TCP, because the response is too large for UDP.
     UseStream,
 }
 
 /// Answers a [`Digest`] or a [`Delta`].
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Difference {
-    /// Who answers.
+    /// The sending member.
     pub sender: Sender,
-    /// The question's.
+    /// The request id.
     pub ask: Ask,
-    /// Which part of the answer it is.
+    /// The position of this part in a multi-part response.
     pub place: Place,
-    /// For the asker's next message.
+    /// The cookie for the requester's next message.
     pub cookie: Cookie,
-    /// What the asker is to do.
+    /// The requester's next step.
     pub advice: Advice,
-    /// How many records of the question changed the answerer's table.
+    /// The number of records in the request that changed the responder's table.
     pub adopted: u32,
     /// The buckets that differ.
     pub buckets: List<Bucket, DIGEST_BUCKETS>,
-    /// Records of the digest that the answerer lacks.
+    /// Records in the digest that the responder lacks.
     pub wanted: List<ShortId, DIGEST_IDS_MAX>,
-    /// Records that the asker lacks.
+    /// Records that the requester lacks.
     pub records: List<RecordUpdate, 4096>,
     /// Left empty by this version.
     pub extensions: List<Extension, 16>,
 }
 
-/// Records that the asked member lacks, and what the asker lacks itself; its last part asks for a
-/// [`Difference`].
+/// Sends the records that the responder lacks and lists those that the requester lacks. The last
+/// part requests a [`Difference`].
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Delta {
-    /// Who asks.
+    /// The sending member.
     pub sender: Sender,
-    /// To be echoed.
+    /// The request id, echoed in the response.
     pub ask: Ask,
     /// See [`Digest`].
     pub cookie: Option<Cookie>,
-    /// The digest's.
+    /// The salt of the digest.
     pub salt: Salt,
-    /// Ids of records that are asked for.
+    /// The ids of the requested records.
     pub wanted: List<ShortId, IDS_MAX>,
     /// Records.
     pub records: List<RecordUpdate, 4096>,

@@ -1,4 +1,4 @@
-//! Fields that a message may end in.
+//! Optional tagged fields at the end of a message.
 
 use bincode::{Decode, Encode};
 
@@ -6,49 +6,49 @@ use super::list::List;
 use super::reach::ReachReport;
 use super::{Carrier, codec};
 
-/// Reports in one extension.
+/// Maximum reachability reports per extension.
 const REPORTS_MAX: usize = 8;
-/// Most bytes in one extension.
+/// Maximum length of an extension's content.
 pub(super) const EXTENSION_BYTES_MAX: usize = 1024;
-/// Bytes of an extension beside its content, at most.
+/// Maximum encoding overhead of an extension.
 const HEAD_BYTES: usize = 4;
 
 /// A field that other versions may not know.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Extension {
-    /// Which field.
+    /// The field's type.
     pub tag: u16,
     /// Its bytes.
     pub bytes: List<u8, EXTENSION_BYTES_MAX>,
 }
 
 impl Extension {
-    /// What the sender's wall clock shows, on some pings: the low 16 bits of unix seconds.
+    /// The low 16 bits of the sender's Unix time in seconds. Sent on some pings.
     pub const CLOCK: u16 = 1;
 
-    /// On a ping to another process with the sender's own name: the sender gives way.
+    /// Sent on a ping to another process with the same name: the sender gives up the name.
     pub const YIELDS: u16 = 2;
 
-    /// What observers do not reach, on anything that carries gossip.
+    /// Reachability reports. Sent on any message that carries gossip.
     pub const REACH: u16 = 3;
 
-    /// Nothing, to make a ping as large as a datagram may be; the answer is as large.
+    /// Pads a ping to the maximum datagram size. The ack is padded too.
     pub const PADDING: u16 = 4;
 
-    /// Which user events the sender has, on pings and acks while any are kept.
+    /// A checksum of the sender's event heads. Sent on pings and acks while events are retained.
     pub const EVENTS: u16 = 5;
 
-    /// Which keys the sender holds, on some pings and their acks.
+    /// A checksum of the sender's keyring. Sent on some pings and their acks.
     pub const KEYS: u16 = 6;
 
-    /// On a ping-req for the sender itself: to be pinged over a stream. On the answer to that: it
-    /// was.
+    /// On a ping-req that targets its own sender, requests a ping over TCP. On the reply, confirms
+    /// it.
     pub const BY_STREAM: u16 = 7;
 
-    /// Nothing, to make a ping longer; the answer is as it would be without.
+    /// Pads a ping without padding its ack.
     pub const FILLING: u16 = 8;
 
-    /// The sum of the sender's ring of keys.
+    /// Creates a keyring checksum extension.
     #[must_use]
     pub fn keys(sum: u64) -> Self {
         Extension {
@@ -57,15 +57,14 @@ impl Extension {
         }
     }
 
-    /// The sum, if this is one.
+    /// The keyring checksum, if this extension carries one.
     #[must_use]
     pub fn as_keys(&self) -> Option<u64> {
         let bytes = <[u8; 8]>::try_from(&self.bytes[..]).ok()?;
         (self.tag == Self::KEYS).then(|| u64::from_be_bytes(bytes))
     }
 
-    /// Up to where the sender has which user events, as a number, and whether that had not changed
-    /// for a while.
+    /// Creates an event checksum extension. `quiet` means that it has not changed recently.
     #[must_use]
     pub fn events(sum: u64, quiet: bool) -> Self {
         let mut bytes = sum.to_be_bytes().to_vec();
@@ -76,14 +75,14 @@ impl Extension {
         }
     }
 
-    /// The number and whether it rests, if this is one; bits of later versions are not looked at.
+    /// The event checksum and its `quiet` flag, if present. Unknown flag bits are ignored.
     #[must_use]
     pub fn as_events(&self) -> Option<(u64, bool)> {
         let [sum @ .., quiet] = <[u8; 9]>::try_from(&self.bytes[..]).ok()?;
         (self.tag == Self::EVENTS).then(|| (u64::from_be_bytes(sum), quiet & 1 != 0))
     }
 
-    /// A mark without further bytes.
+    /// Creates an extension without content.
     #[must_use]
     pub fn mark(tag: u16) -> Self {
         Extension {
@@ -92,7 +91,7 @@ impl Extension {
         }
     }
 
-    /// A clock that shows so many seconds since the unix epoch.
+    /// Creates a clock extension from Unix seconds.
     #[must_use]
     pub fn clock(seconds: u64) -> Self {
         let low = (seconds & 0xffff) as u16;
@@ -102,15 +101,15 @@ impl Extension {
         }
     }
 
-    /// The low 16 bits of a clock's seconds, if this is one.
+    /// The low 16 bits of the sender's Unix time, if this is a clock extension.
     #[must_use]
     pub fn as_clock(&self) -> Option<u16> {
         let bytes = <[u8; 2]>::try_from(&self.bytes[..]).ok()?;
         (self.tag == Self::CLOCK).then(|| u16::from_be_bytes(bytes))
     }
 
-    /// The first of `reports` that fit `room` bytes, and how many these are; `None` when it is
-    /// none.
+    /// Packs the leading `reports` that fit in `room` bytes and returns their count. `None` if none
+    /// fit.
     #[must_use]
     pub fn reach(reports: &[ReachReport], room: usize) -> Option<(Self, usize)> {
         let room = room.saturating_sub(HEAD_BYTES).min(EXTENSION_BYTES_MAX);
@@ -130,10 +129,10 @@ impl Extension {
         (count > 0).then_some((extension, count))
     }
 
-    /// The reports, if this holds some.
+    /// The reachability reports, if this extension carries any.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The reports are malformed.
     #[must_use]
     pub fn as_reach(&self) -> Option<Result<Vec<ReachReport>, super::DecodeError>> {
         if self.tag != Self::REACH {
@@ -144,13 +143,13 @@ impl Extension {
         Some(decoded.map(List::into_vec))
     }
 
-    /// Extensions that fill `room` bytes, or almost: two bytes may be left.
+    /// Padding that fills `room` bytes, leaving at most two.
     #[must_use]
     pub fn padding(room: usize) -> Vec<Self> {
         Self::zeros(Self::PADDING, room)
     }
 
-    /// The same, of which the answer takes no notice.
+    /// Like [`padding`](Self::padding), but the ack is not padded.
     #[must_use]
     pub fn filling(room: usize) -> Vec<Self> {
         Self::zeros(Self::FILLING, room)
@@ -169,7 +168,7 @@ impl Extension {
         padding
     }
 
-    /// Whether this fills a ping up.
+    /// Whether this is a padding extension.
     #[must_use]
     pub fn is_padding(&self) -> bool {
         self.tag == Self::PADDING
@@ -222,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_fits_is_taken_and_nothing_too_long_is_read() {
+    fn reports_respect_size_limits() {
         let reports = vec![report(16); 9];
         let (extension, count) = Extension::reach(&reports, 500).expect("room");
         assert_eq!(count, 2);
@@ -235,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_of_events_is_read_again_and_nothing_else_is_one() {
+    fn event_checksum_round_trips() {
         let told = Extension::events(0x0102_0304_0506_0708, true);
         assert_eq!(told.tag, 5);
         assert_eq!(*told.bytes, [1, 2, 3, 4, 5, 6, 7, 8, 1]);
@@ -246,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_of_keys_is_read_again_and_nothing_else_is_one() {
+    fn keyring_checksum_round_trips() {
         let told = Extension::keys(0x0102_0304_0506_0708);
         assert_eq!(told.as_keys(), Some(0x0102_0304_0506_0708));
         assert_eq!(told.encoded_bytes(), 10);
@@ -255,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_fills_what_it_is_told_to() {
+    fn padding_fills_the_requested_size() {
         for room in 5..3000 {
             let filled: usize = Extension::padding(room)
                 .iter()
@@ -266,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_has_a_bit_of_its_own() {
+    fn each_reachability_flag_has_its_own_bit() {
         for bits in 0..32 {
             assert_eq!(Ways::from_bits(bits).bits(), bits);
         }

@@ -1,24 +1,24 @@
-//! Heartbeats of others: a few of them ride on almost every message.
+//! Heartbeats of other members, piggybacked on most messages.
 
 use super::values::{Centiseconds, GenerationLow, NameHashHigh, VersionLow};
 
-/// Most heartbeats on one message.
+/// Maximum heartbeats per message.
 pub const HEARTBEATS_MAX: usize = 32;
-/// So many have their place in the message itself.
+/// The number of heartbeats stored inline.
 const FEW: usize = 4;
-/// Bytes of one.
+/// The encoded size of one heartbeat.
 pub(super) const BYTES: usize = 10;
 
-/// A heartbeat passed on, with the time it has been under way.
+/// A forwarded heartbeat and its age.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HeartbeatEntry {
-    /// Whose.
+    /// The member described.
     pub member: NameHashHigh,
-    /// Of which life.
+    /// The member's generation.
     pub generation: GenerationLow,
     /// Its version.
     pub version: VersionLow,
-    /// Time since the owner counted it, summed over all holders.
+    /// Time since it was created, summed over all hops.
     pub age: Centiseconds,
 }
 
@@ -41,30 +41,30 @@ impl HeartbeatEntry {
     }
 }
 
-/// The heartbeats on one message, as they are on the wire: most are written once and read once. As
-/// many as usual take no memory of their own, which would take longer than all else about them.
+/// The heartbeats of one message, kept in wire form because they are usually written and read once.
+/// Short lists are stored inline, since allocation would dominate their cost.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Heartbeats {
     few: [u8; FEW * BYTES],
     count: usize,
-    /// All of them, where they are more than a few.
+    /// Heap storage for all entries, once they exceed the inline capacity.
     many: Vec<u8>,
 }
 
 impl Heartbeats {
-    /// How many there are.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// One more.
+    /// Appends a heartbeat.
     #[inline]
     pub fn push(&mut self, told: HeartbeatEntry) {
         let begin = self.count * BYTES;
@@ -80,18 +80,18 @@ impl Heartbeats {
         self.many.extend_from_slice(&told.to_wire());
     }
 
-    /// All, in order.
+    /// The heartbeats in order.
     pub fn iter(&self) -> impl Iterator<Item = HeartbeatEntry> + '_ {
         let (all, _) = self.bytes().as_chunks();
         all.iter().copied().map(HeartbeatEntry::from_wire)
     }
 
-    /// All, as they are on the wire.
+    /// The encoded heartbeats.
     pub(super) fn bytes(&self) -> &[u8] {
         self.few.get(..self.count * BYTES).unwrap_or(&self.many)
     }
 
-    /// So many whole ones as `bytes` hold.
+    /// Reads all complete heartbeats from `bytes`.
     #[inline]
     pub(super) fn from_bytes(bytes: &[u8]) -> Self {
         let mut heartbeats = Heartbeats {
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_and_many_are_all_there() {
+    fn inline_and_heap_storage_keep_all_entries() {
         let told = |n: u8| HeartbeatEntry::from_wire([n; BYTES]);
         for count in 0..=HEARTBEATS_MAX {
             let all: Vec<HeartbeatEntry> = (0..count as u8).map(told).collect();

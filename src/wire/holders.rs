@@ -1,61 +1,60 @@
-//! Who is known to hold the sender's table: what agreement is counted from.
+//! The set of members known to hold the sender's table, used to detect convergence.
 
 use bincode::{Decode, Encode};
 
 use super::Centiseconds;
 use super::list::List;
 
-/// Most bytes or gaps of one answer to "who holds it": more would not fit a datagram.
+/// Maximum bytes or gaps in a holder set, chosen to fit a datagram.
 pub const HOLDER_BYTES_MAX: usize = 1300;
 
-/// Which of the members that the sender's table calls alive are known to have held that very table.
-/// It means nothing to a receiver whose own fingerprint is another.
+/// The alive members known to have held the sender's exact table. Valid only for receivers with the
+/// same fingerprint.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub enum Holders {
-    /// Not said: there was no room, or the sender takes no part.
+    /// Omitted: there was no room, or the sender is not participating.
     #[default]
     Untold,
-    /// All of them.
+    /// All alive members.
     All,
-    /// Some of them.
+    /// A subset of the alive members.
     Some(HolderMap),
 }
 
-/// Some of the members that a table calls alive.
+/// A subset of the alive members.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct HolderMap {
-    /// How many members the table calls alive: a place is a number below it. The members are in the
-    /// order of their hashes, the sender included.
+    /// The number of alive members, including the sender. They are indexed in name hash order.
     pub members: u32,
-    /// Whether somebody waits for agreement.
+    /// Whether a client is waiting for convergence.
     pub wish: Wish,
-    /// Which of them hold the table.
+    /// The members that hold the table.
     pub places: HolderPlaces,
 }
 
-/// Places of members, in the shortest of three forms.
+/// Member indexes, in the shortest of three encodings.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum HolderPlaces {
-    /// These hold it: the first place, then how many places lie between each and the one before.
+    /// The holders: the first index, then the gap before each following one.
     Held(List<u32, HOLDER_BYTES_MAX>),
-    /// All but these hold it, told in the same way.
+    /// The members that are not holders, encoded in the same way.
     Missing(List<u32, HOLDER_BYTES_MAX>),
-    /// One bit for each place, the lowest bit of a byte first; unused bits are 0.
+    /// A bitmap, least significant bit first. Unused bits are 0.
     Map(List<u8, HOLDER_BYTES_MAX>),
 }
 
-/// Somebody waits until all tables are equal: whoever is told, and does not know it of all, tells
-/// what it knows more often.
+/// Signals that a client is waiting for convergence. Receivers gossip their holder sets more often
+/// until these are complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Wish {
-    /// How long it lasts; 0 when nobody waits.
+    /// The remaining time; 0 if no client is waiting.
     pub left: Centiseconds,
-    /// The pause between two messages to random members.
+    /// The interval between messages to random members.
     pub pause: Centiseconds,
 }
 
 impl Wish {
-    /// Nobody waits.
+    /// No client is waiting.
     pub const NONE: Wish = Wish {
         left: Centiseconds(0),
         pause: Centiseconds(0),

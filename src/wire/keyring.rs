@@ -1,14 +1,13 @@
-//! The messages by which a ring of keys reaches every member. They are sent in sealed clusters
-//! only.
+//! Keyring replication messages, sent only in encrypted clusters.
 //!
 //! ```text
-//!  told       A --KeyringTold-----> B   the whole ring; B merges it
-//!             A <--KeyringHeld----- B   which keys B holds now, when it was asked
-//!             A <--KeyringTold----- B   when B's ring says more
+//!             A --KeyringTold-----> B   the whole keyring; B merges it
+//!             A <--KeyringHeld----- B   B's keys, if requested
+//!             A <--KeyringTold----- B   if B's keyring has newer entries
 //! ```
 //!
-//! A sum over the ring rides on some pings and their acks; where it differs, the asker tells. A
-//! joiner is told the ring with its first table.
+//! Some pings and their acks carry a keyring checksum. On a mismatch, the prober sends its keyring.
+//! A joining node receives the keyring with its first table.
 
 use bincode::{Decode, Encode};
 
@@ -16,32 +15,32 @@ use super::list::List;
 use super::message::Sender;
 use crate::member::{KEYRING_ENTRIES_MAX, KeyId, Keyring};
 
-/// A whole ring.
+/// Carries a complete keyring.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct KeyringTold {
-    /// Who tells.
+    /// The sending member.
     pub sender: Sender,
-    /// The ring.
+    /// The keyring.
     pub ring: Keyring,
-    /// Whether the receiver is to say which keys it holds.
+    /// Whether the receiver should report its keys.
     pub asks: bool,
 }
 
-/// "These keys I hold."
+/// Reports the sender's installed keys.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct KeyringHeld {
-    /// Who says so.
+    /// The sending member.
     pub sender: Sender,
-    /// The sum of its ring.
+    /// The keyring checksum.
     pub sum: u64,
-    /// The keys that open, in the order of ids.
+    /// The installed keys, ordered by id.
     pub keys: List<KeyId, KEYRING_ENTRIES_MAX>,
-    /// The one that seals.
+    /// The primary key.
     pub primary: KeyId,
 }
 
 impl KeyringHeld {
-    /// What the holder of `ring` says.
+    /// Creates the report for `ring`.
     #[must_use]
     pub fn of(sender: Sender, ring: &Keyring) -> Self {
         KeyringHeld {

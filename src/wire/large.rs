@@ -1,4 +1,4 @@
-//! Metadata too large for a datagram: how it is announced, asked for and given.
+//! Messages that announce and fetch metadata too large for a datagram.
 
 use std::net::SocketAddr;
 
@@ -9,46 +9,45 @@ use super::message::{RecordUpdate, Sender};
 use super::values::{Age, MetadataDigest};
 use crate::member::{Generation, NameHash, NodeId, NodeName, Standing, Version};
 
-/// A record whose metadata is too large for a datagram: what is needed to keep up with the member,
-/// and what to ask its holder for.
+/// A record with a digest in place of metadata that is too large for a datagram.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Announcement {
-    /// Who.
+    /// The member's name.
     pub name: NodeName,
     /// The winning claim.
     pub standing: Standing,
-    /// The newest heartbeat of the life that the standing speaks of; 0 for none.
+    /// The latest heartbeat version in this generation; 0 if unknown.
     pub version: Version,
     /// For dead, left and forgotten members: seconds since that was decided.
     pub age: Age,
-    /// Where its gossip socket is reached.
+    /// The gossip address (UDP and TCP).
     pub address: SocketAddr,
-    /// The metadata.
+    /// The digest of the metadata.
     pub digest: MetadataDigest,
-    /// Who holds it: the sender, or who told it.
+    /// A member that has the metadata: the sender or the sender's source.
     pub holder: NameHash,
 }
 
-/// "What does this member say of itself?" Opens a stream.
+/// Requests a member's metadata. Opens a stream.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Pull {
-    /// Who asks.
+    /// The sending member.
     pub sender: Sender,
-    /// About whom.
+    /// The member whose metadata is requested.
     pub member: NameHash,
-    /// The life that is meant.
+    /// The expected generation.
     pub generation: Generation,
-    /// The process that is meant.
+    /// The expected node id.
     pub node_id: NodeId,
-    /// What was announced; something newer will do.
+    /// The announced digest. Newer metadata is also acceptable.
     pub digest: MetadataDigest,
 }
 
 /// Answers a pull.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Values {
-    /// Who answers.
+    /// The sending member.
     pub sender: Sender,
-    /// The record; none from who does not hold it, or has too much to do.
+    /// The record. Empty if the responder lacks it or is overloaded.
     pub records: List<RecordUpdate, 1>,
 }

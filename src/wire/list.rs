@@ -1,4 +1,4 @@
-//! Lists with a limit that is checked before any memory is taken.
+//! Bounded lists whose length is checked before allocating.
 
 use std::ops::Deref;
 
@@ -7,7 +7,7 @@ use bincode::de::{BorrowDecode, BorrowDecoder, Decode, Decoder};
 use bincode::enc::{Encode, Encoder};
 use bincode::error::{DecodeError, EncodeError};
 
-/// Elements for which memory is taken before they have arrived.
+/// Maximum capacity allocated before any element is decoded.
 const FIRST_ELEMENTS: usize = 8;
 
 /// From this number on, bincode's variable-length integers take more than a byte.
@@ -24,16 +24,16 @@ impl<T, const MAX: usize> Default for List<T, MAX> {
 }
 
 impl<T, const MAX: usize> List<T, MAX> {
-    /// Most elements.
+    /// The maximum length.
     pub const MAX: usize = MAX;
 
-    /// One more. Panics on more than `MAX`, as making a list of them does.
+    /// Appends an element. Panics if the list is full.
     pub fn push(&mut self, element: T) {
         assert!(self.0.len() < MAX, "a list exceeds its limit {MAX}");
         self.0.push(element);
     }
 
-    /// The same, before all others.
+    /// Prepends an element. Panics if the list is full.
     pub fn put_first(&mut self, element: T) {
         self.push(element);
         self.0.rotate_right(1);
@@ -68,7 +68,7 @@ impl<T, const MAX: usize> Deref for List<T, MAX> {
 
 impl<T: Encode, const MAX: usize> Encode for List<T, MAX> {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        // As any small number is written, and most lengths are small: in a single byte.
+        // Fast path: most lengths fit a single-byte varint.
         match u8::try_from(self.0.len()) {
             Ok(few @ ..SINGLE_BYTE_END) => few.encode(encoder)?,
             _ => (self.0.len() as u64).encode(encoder)?,
@@ -79,7 +79,7 @@ impl<T: Encode, const MAX: usize> Encode for List<T, MAX> {
     }
 }
 
-/// How many elements a list says that it has.
+/// Decodes a list's length prefix.
 fn decode_length<D: Decoder>(decoder: &mut D) -> Result<usize, DecodeError> {
     if let Some(&[few @ ..SINGLE_BYTE_END]) = decoder.reader().peek_read(1) {
         decoder.reader().consume(1);
@@ -100,7 +100,7 @@ impl<C, T: Decode<C>, const MAX: usize> Decode<C> for List<T, MAX> {
             return Ok(List::default());
         }
         decoder.claim_container_read::<T>(len)?;
-        // Grown as elements really arrive: a short input cannot take memory for a long list.
+        // Grow as elements are decoded, so that short input cannot cause a large allocation.
         let mut elements = Vec::with_capacity(len.min(FIRST_ELEMENTS));
         for _ in 0..len {
             decoder.unclaim_bytes_read(size_of::<T>());
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_length_is_written_and_read_as_any_number() {
+    fn lengths_are_encoded_as_varints() {
         for len in [0, 1, 250, 251, 252, 255, 256, 300] {
             let list = List::<u8, 300>::from(vec![7; len]);
             let (mut bytes, mut expected) = (Vec::new(), Vec::new());

@@ -1,20 +1,20 @@
-//! The messages. This file is the protocol document: what is sent, when, and what answers it.
+//! The protocol's messages and their responses.
 //!
 //! ```text
 //!  probe      A --Ping--------> B      one member per period
 //!             A <--Ack--------- B
 //!
-//!  relayed    A --PingReq-----> H      B did not answer A in time
+//!  indirect   A --PingReq-----> H      B did not answer A in time
 //!                               H --Ping--> B
 //!                               H <--Ack--- B
-//!             A <--RelayedAck-- H      B lives
-//!             A <--Nack-------- H      "you reach me, I do not reach B either": evidence
+//!             A <--RelayedAck-- H      B is alive
+//!             A <--Nack-------- H      H cannot reach B either; counts as evidence
 //!
-//!  asked back A --PingReq(A)--> H      on demand: whether H reaches A, over a stream with
+//!  reverse    A --PingReq(A)--> H      on demand: whether H reaches A, over a stream with
 //!                               H --Ping--> A             `Extension::BY_STREAM`
 //!             A <--RelayedAck-- H
 //!
-//!  mistaken   A --Ping(B)-----> C      another node or another life has B's address
+//!  mistaken   A --Ping(B)-----> C      another node or generation has B's address
 //!             A <--WrongTarget- C      a miss for the probe, and C's record
 //!
 //!  push       A --News--------> some   changes, in rounds; not answered
@@ -25,10 +25,10 @@
 //!  join       A --Join--------> B      (stream) A's own record
 //!             A <--Table.. ---- B      admitted: all records, in frames
 //!             A <--Refused----- B      or why not
-//!             A <--Superseded-- B      or: an earlier life had that generation, take a larger one
-//!             A <--Busy-------- B      or: too many at once, go on with one of these
+//!             A <--Superseded-- B      or: that generation was used; retry with a higher one
+//!             A <--Busy-------- B      or: overloaded; try one of these members
 //!
-//!  exchange   A --Digest-------> B     tables differ though both were quiet; see `exchange`
+//!  sync       A --Digest-------> B     tables differ though both were quiet; see `exchange`
 //!             A <--Difference..- B     (or Busy, where it is a stream)
 //!             A --Delta..------> B
 //!             A <--Difference..- B
@@ -37,15 +37,14 @@
 //!             B --Pull--------> A      (stream) once per member and version
 //!             B <--Values------ A
 //!
-//!  events     A --Events------> some   user events, in rounds; how they are acknowledged,
-//!                                      compared and pulled, `event` says
+//!  events     A --Events------> some   user events, in rounds; see `event`
 //!
-//!  keys       A --KeyringTold-> B      where frames are sealed: see `keyring`
+//!  keys       A --KeyringTold-> B      in encrypted clusters; see `keyring`
 //!             A <--KeyringHeld- B
 //! ```
 //!
-//! Ping, PingReq, Ack and News carry [`Gossip`]: the sender's table fingerprint, updates, and who
-//! holds that table.
+//! Ping, PingReq, Ack and News carry [`Gossip`]: the sender's table fingerprint, updates, and the
+//! members known to hold that table.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -70,12 +69,12 @@ use crate::member::{
     Generation, HeartbeatState, Incarnation, NameHash, Record, Standing, Status, Version,
 };
 
-/// Who sends: the instance and its newest heartbeat.
+/// The sending instance and its latest heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Sender {
     /// Name hash.
     pub member: NameHash,
-    /// Restart number.
+    /// The member's generation, which increases with each restart.
     pub generation: Generation,
     /// Heartbeat version: with the generation, the sender's `HeartbeatState`.
     pub version: Version,
@@ -92,19 +91,19 @@ impl Sender {
     }
 }
 
-/// Whom a probe is for. Nobody else may answer it.
+/// The target of a probe. No other instance may acknowledge it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Target {
     /// Name hash.
     pub member: NameHash,
-    /// The life that is meant.
+    /// The expected generation.
     pub generation: Generation,
 }
 
-/// What rides on probes and pushes.
+/// Piggybacked gossip.
 #[derive(Clone, PartialEq, Debug, Default, Encode, Decode)]
 pub struct Gossip {
-    /// The sender's table as a number.
+    /// The fingerprint of the sender's table.
     pub fingerprint: Fingerprint,
     /// Facts about the sender's table.
     pub flags: Flags,
@@ -112,100 +111,100 @@ pub struct Gossip {
     pub updates: List<Update, 128>,
     /// Heartbeats of other members.
     pub heartbeats: Heartbeats,
-    /// Who else is known to hold the sender's table.
+    /// Other members known to hold the sender's table.
     pub holders: Holders,
-    /// What later versions add; skipped by those that do not know the tag.
+    /// Optional fields. Receivers skip unknown tags.
     pub extensions: List<Extension, 16>,
 }
 
-/// "Are you alive?"
+/// A direct probe.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Ping {
-    /// Who asks.
+    /// The sending member.
     pub sender: Sender,
-    /// To be echoed.
+    /// The probe's sequence number, echoed in the response.
     pub seq: ProbeSeq,
-    /// Who is asked.
+    /// The member to probe.
     pub target: Target,
-    /// The asker's place in its periods.
+    /// The sender's position in its probe schedule.
     pub period: PeriodPhase,
-    /// News.
+    /// Piggybacked gossip.
     pub gossip: Gossip,
 }
 
-/// "I am." Answers a ping.
+/// Acknowledges a [`Ping`].
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Ack {
-    /// Who answers.
+    /// The sending member.
     pub sender: Sender,
-    /// The ping's.
+    /// The sequence number of the ping.
     pub seq: ProbeSeq,
-    /// The answerer's place in its periods.
+    /// The sender's position in its probe schedule.
     pub period: PeriodPhase,
-    /// News.
+    /// Piggybacked gossip.
     pub gossip: Gossip,
 }
 
-/// "Ping this member for me."
+/// Requests an indirect probe.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct PingReq {
-    /// Who asks.
+    /// The sending member.
     pub sender: Sender,
-    /// To be echoed.
+    /// The probe's sequence number, echoed in the response.
     pub seq: ProbeSeq,
-    /// Whom to ping.
+    /// The member to probe.
     pub target: Target,
-    /// News.
+    /// Piggybacked gossip.
     pub gossip: Gossip,
 }
 
-/// "I asked, and got no answer."
+/// Reports that an indirect probe got no ack.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Nack {
-    /// Who answers.
+    /// The sending member.
     pub sender: Sender,
-    /// The ping-req's.
+    /// The sequence number of the ping-req.
     pub seq: ProbeSeq,
-    /// How often the relay's own probes of live members go unanswered: what its word is worth.
+    /// The share of the sender's probes of live members that go unanswered. It weights this nack.
     pub miss_rate: MissRate,
-    /// How long ago the member last answered the relay.
+    /// Time since the target last answered the sender.
     pub answered: Centiseconds,
     /// Left empty by this version.
     pub extensions: List<Extension, 16>,
 }
 
-/// "It answered me."
+/// Reports that an indirect probe was acknowledged.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct RelayedAck {
-    /// Who answers: the relay.
+    /// The indirect prober.
     pub sender: Sender,
-    /// The ping-req's.
+    /// The sequence number of the ping-req.
     pub seq: ProbeSeq,
     /// Left empty by this version.
     pub extensions: List<Extension, 16>,
 }
 
-/// "That is not me." Answers a ping for another member or another life.
+/// Rejects a ping meant for another member or generation.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct WrongTarget {
-    /// Who answers.
+    /// The sending member.
     pub sender: Sender,
-    /// The ping's.
+    /// The sequence number of the ping.
     pub seq: ProbeSeq,
-    /// The answerer's record, when it fits the size of the ping.
+    /// The responder's record, if the reply stays within the size of the ping.
     pub updates: List<Update, 1>,
 }
 
-/// Changes, pushed.
+/// Pushes membership updates.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct News {
-    /// Who pushes.
+    /// The sending member.
     pub sender: Sender,
-    /// The news.
+    /// The updates.
     pub gossip: Gossip,
 }
 
-/// "Admit me." Opens a stream.
+/// Requests to join the cluster. Opens a stream.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Join {
     /// The joiner's own record.
@@ -217,7 +216,7 @@ pub struct Join {
 /// Part of a table: answers a join.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Table {
-    /// Who sends it.
+    /// The sending member.
     pub sender: Sender,
     /// Some records.
     pub records: List<RecordUpdate, 4096>,
@@ -225,35 +224,35 @@ pub struct Table {
     pub last: bool,
 }
 
-/// "Too much to do." Answers a join or the stream of an exchange.
+/// Declines a join or an anti-entropy stream because the sender is overloaded.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Busy {
-    /// Where alive members listen, drawn at random.
+    /// Addresses of random alive members to try instead.
     pub others: List<SocketAddr, 8>,
     /// Left empty by this version.
     pub extensions: List<Extension, 16>,
 }
 
-/// "Not admitted", and why.
+/// Rejects a join.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Refused {
     /// The reason.
     pub reason: RefusalCode,
-    /// The record that stands in the way, for a name conflict.
+    /// The conflicting record, in a name conflict.
     pub holder: List<RecordUpdate, 1>,
 }
 
-/// "An earlier life of yours had this generation; take a larger one and ask again."
+/// Asks a joining node to retry with a higher generation, because its own was already used.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub struct Superseded {
-    /// The generation that is remembered.
+    /// The last known generation.
     pub generation: Generation,
 }
 
 /// One assertion about a member.
 #[derive(Clone, PartialEq, Debug, Encode, Decode)]
 pub enum Update {
-    /// Everything that is known, for members the receiver may not know.
+    /// The full record, for members the receiver may not know.
     Record(RecordUpdate),
     /// Only the status, for members it knows.
     Status(StatusUpdate),
@@ -264,33 +263,33 @@ pub enum Update {
 /// A whole record.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RecordUpdate {
-    /// The record; of the metadata only what the standing's instance said is told.
+    /// The record. Only metadata of the current instance is sent.
     pub record: Arc<Record>,
-    /// The newest heartbeat of the life that the standing speaks of; 0 for none.
+    /// The latest heartbeat version in this generation; 0 if unknown.
     pub version: Version,
     /// For dead, left and forgotten members: seconds since that was decided.
     pub age: Age,
-    /// How much of the announced maintenance is left, in whole milliseconds; zero without one. It
-    /// is no part of the record, because everybody counts it from another instant.
+    /// The remaining maintenance time in whole milliseconds, or zero. It is outside the record
+    /// because each node counts it from a different instant.
     pub lease_left: Duration,
 }
 
 /// A status without name and metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StatusUpdate {
-    /// Whose.
+    /// The member described.
     pub member: NameHash,
-    /// Which life.
+    /// The member's generation, which increases with each restart.
     pub generation: Generation,
-    /// Which process, where two chose one generation.
+    /// Distinguishes two processes with the same generation.
     pub node_id: NodeIdLow,
     /// The owner's refutation counter.
     pub incarnation: Incarnation,
-    /// Evictions of this life.
+    /// The number of evictions for packet loss in this generation.
     pub strikes: u16,
-    /// The claim.
+    /// The claimed status.
     pub status: Status,
-    /// Removed for good.
+    /// Whether the member was removed permanently.
     pub forgotten: bool,
     /// For dead, left and forgotten members: seconds since that was decided.
     pub age: Age,
@@ -328,7 +327,7 @@ impl StatusUpdate {
     }
 }
 
-/// Declares the message enum, its type bytes, its words, and the dispatch between them.
+/// Declares the message enum with its type bytes, names and dispatch.
 macro_rules! messages {
     ($($(#[$doc:meta])* $kind:ident($body:ty) = $byte:literal, $word:literal;)+) => {
         /// Any message.
@@ -351,7 +350,7 @@ macro_rules! messages {
                 match byte { $($byte => Some(MessageKind::$kind),)+ _ => None }
             }
 
-            /// The word used in metrics and traces.
+            /// The name used in metrics and traces.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(MessageKind::$kind => $word,)+ }

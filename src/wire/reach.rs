@@ -1,4 +1,4 @@
-//! What an observer tells of the members that it does not reach in every way.
+//! Reachability reports.
 
 use bincode::{Decode, Encode};
 
@@ -6,43 +6,43 @@ use super::list::List;
 use super::values::{Age, Centiseconds, GenerationLow};
 use crate::member::NameHash;
 
-/// All that one observer does not reach. Every report of an observer replaces its earlier ones; an
-/// empty one says that it reaches everybody again.
+/// The members that one observer cannot fully reach. Each report replaces the observer's previous
+/// one; an empty report means that all members are reachable again.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ReachReport {
-    /// Who observed it.
+    /// The reporting member.
     pub observer: NameHash,
-    /// In which life.
+    /// The observer's generation.
     pub generation: GenerationLow,
-    /// Counts the observer's reports.
+    /// The report's sequence number.
     pub number: u32,
-    /// Time since it was made, summed over all holders.
+    /// Time since it was created, summed over all hops.
     pub age: Centiseconds,
-    /// Whom it does not reach.
+    /// The members it cannot fully reach.
     pub unreached: List<Unreached, 16>,
 }
 
-/// One member that an observer does not reach in every way.
+/// A member that an observer cannot reach over some transport.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Unreached {
-    /// Whom.
+    /// The affected member.
     pub subject: NameHash,
-    /// In which ways.
+    /// The state of each transport.
     pub ways: Ways,
-    /// For how long.
+    /// The duration of the problem.
     pub age: Age,
 }
 
-/// Which ways lead to a member, in one byte.
+/// A member's reachability by transport, encoded in one byte.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ways {
-    /// Datagrams are not answered.
+    /// UDP probes are not answered.
     pub datagrams_lost: bool,
     /// Only the largest datagrams are not answered.
     pub large_lost: bool,
-    /// Streams are not answered.
+    /// TCP probes are not answered.
     pub streams_lost: bool,
-    /// Streams are answered.
+    /// TCP probes are answered.
     pub streams_pass: bool,
     /// Datagrams of the member arrive at the observer.
     pub heard: bool,
@@ -61,7 +61,7 @@ impl Ways {
         numbered.fold(0, |all, (place, bit)| all | (u8::from(bit) << place))
     }
 
-    /// Bits of later versions are not looked at.
+    /// Unknown bits are ignored.
     pub(super) fn from_bits(bits: u8) -> Self {
         let bit = |place: u8| bits & (1 << place) != 0;
         Ways {

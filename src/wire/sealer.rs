@@ -1,4 +1,4 @@
-//! Which frames are sealed with which key, and which are opened.
+//! Encryption policy and key selection for frames.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -9,25 +9,25 @@ use super::{Carrier, ClusterTag, DecodeError};
 use crate::member::{KeyId, Keyring};
 use crate::sorted::SortedMap;
 
-/// Peers remembered because they seal with another than the primary key. Beyond that they are
-/// answered with the primary one, which they may not have.
+/// Maximum number of peers tracked as using a non-primary key. Further peers get replies under the
+/// primary key, which they may not have.
 const PEERS_MAX: usize = 4096;
 
-/// How strictly a node that has keys seals. The three are the steps by which sealing is switched on
-/// in a running cluster: every member first accepts, then sends, then requires.
+/// The gossip encryption mode. To enable encryption on a running cluster, move all members to
+/// `Accept`, then `Send`, then `Require`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum SealingMode {
-    /// Sealed frames are opened, plain ones accepted, and none is sealed.
+    /// Send plaintext; accept encrypted and plaintext frames.
     Accept,
-    /// Every frame is sealed; plain ones are accepted.
+    /// Send encrypted frames; also accept plaintext.
     Send,
-    /// Every frame is sealed, and plain ones are refused.
+    /// Send and accept only encrypted frames.
     #[default]
     Require,
 }
 
 impl SealingMode {
-    /// The word for it in settings and answers.
+    /// The name used in settings and responses.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -38,30 +38,30 @@ impl SealingMode {
     }
 }
 
-/// Seals and opens the frames of one node.
+/// Encrypts and decrypts the frames of one node.
 #[derive(Debug)]
 pub struct Sealer {
     cluster: String,
     tag: ClusterTag,
     mode: SealingMode,
-    /// None: nothing is sealed.
+    /// `None` disables encryption.
     ring: Option<Arc<Keyring>>,
-    /// Who seals with another than the primary key, and with which: it is answered with that.
+    /// Peers that use a non-primary key. Replies to them use the same key.
     peers: SortedMap<SocketAddr, KeyId>,
     plain_accepted: u64,
 }
 
-/// What was opened.
+/// The result of decrypting a frame in place.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Opened {
-    /// Where the plain frame lies in the bytes.
+    /// The position of the plaintext frame in the buffer.
     pub frame: Range<usize>,
-    /// The key that opened it; none where it was not sealed.
+    /// The key that decrypted it; `None` if it was not encrypted.
     pub key: Option<KeyId>,
 }
 
 impl Sealer {
-    /// Seals with the keys of `ring`; without one it lets every frame through as it is.
+    /// Creates a sealer for `ring`. Without a keyring, frames pass through unchanged.
     #[must_use]
     pub fn new(cluster: &str, ring: Option<Arc<Keyring>>, mode: SealingMode) -> Self {
         Sealer {
@@ -74,24 +74,24 @@ impl Sealer {
         }
     }
 
-    /// How strictly it seals; none without keys.
+    /// The encryption mode; `None` without keys.
     #[must_use]
     pub fn mode(&self) -> Option<SealingMode> {
         self.ring.as_ref().map(|_| self.mode)
     }
 
-    /// Seals so strictly from now on.
+    /// Sets the encryption mode.
     pub fn set_mode(&mut self, mode: SealingMode) {
         self.mode = mode;
     }
 
-    /// The ring that is used.
+    /// The current keyring.
     #[must_use]
     pub fn ring(&self) -> Option<&Arc<Keyring>> {
         self.ring.as_ref()
     }
 
-    /// Uses the keys of this ring from now on.
+    /// Replaces the keyring.
     pub fn set_ring(&mut self, ring: Arc<Keyring>) {
         let primary = ring.primary().0;
         self.peers
@@ -99,18 +99,17 @@ impl Sealer {
         self.ring = Some(ring);
     }
 
-    /// Plain frames that were let through although there are keys.
+    /// The number of plaintext frames accepted while keys were installed.
     #[must_use]
     pub fn plain_accepted(&self) -> u64 {
         self.plain_accepted
     }
 
-    /// Opens what is in `bytes` in place. A datagram's sender, `from`, is from then on answered
-    /// with the key it used.
+    /// Decrypts `bytes` in place. Later frames to `from`, a datagram's source, use the same key.
     ///
     /// # Errors
-    /// It is of another protocol, version or cluster, no key opens it, or it is not sealed as it
-    /// must be. The bytes are as they were.
+    /// The frame has the wrong protocol, version or cluster, no key decrypts it, or it is plaintext
+    /// and encryption is required. `bytes` is left unchanged.
     pub fn open(
         &mut self,
         carrier: Carrier,
@@ -147,14 +146,14 @@ impl Sealer {
         }
     }
 
-    /// The key that a frame to `to` is sealed with: the one `to` uses itself, else the primary one.
+    /// The key for frames to `to`: the one that peer uses, or else the primary key.
     #[must_use]
     pub fn key_for(&self, to: SocketAddr) -> Option<KeyId> {
         self.peers.get(&to).copied()
     }
 
-    /// `frame` as it is sent: sealed with the installed key `wanted`, else with the primary one.
-    /// The nonce must be drawn at random for every frame.
+    /// Encrypts `frame` with the key `wanted` if installed, or else the primary key. Each frame
+    /// needs a fresh random nonce.
     #[must_use]
     pub fn seal(
         &self,
@@ -169,13 +168,13 @@ impl Sealer {
         let key = wanted.and_then(|id| ring.key(id));
         match key.or_else(|| ring.key(ring.primary().0)) {
             Some(key) => sealing::seal((key, nonce), (carrier, &self.cluster), &frame),
-            // A ring always has its primary key. Nothing leaves in clear.
+            // Unreachable, since a keyring has its primary key. Never fall back to plaintext.
             None => Vec::new(),
         }
     }
 
-    /// A frame that nobody takes, and that shows who gets it how this node seals: what answers a
-    /// request that cannot be opened. Shorter than any request.
+    /// The reply to a request that cannot be decrypted: a bare header that shows how this node
+    /// encrypts. It is shorter than any request.
     #[must_use]
     pub fn mark(&self) -> Vec<u8> {
         match &self.ring {
@@ -184,7 +183,7 @@ impl Sealer {
         }
     }
 
-    /// Whether frames are sealed.
+    /// Whether outgoing frames are encrypted.
     #[must_use]
     pub fn seals(&self) -> bool {
         self.ring.is_some() && self.mode != SealingMode::Accept
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_frame_opens_to_what_it_was_and_shows_nothing_of_it() {
+    fn encryption_round_trips_and_hides_the_plaintext() {
         let mut sealer = sealer(&[1]);
         let bytes = sealed(&sealer, None);
         assert_eq!(bytes.len(), frame().len() + SEALING_BYTES);
@@ -257,7 +256,7 @@ mod tests {
         assert_eq!(plain, Err(DecodeError::Sealed));
     }
 
-    /// One flipped bit anywhere, and any cut, is refused.
+    /// Any flipped bit or truncation is rejected.
     #[test]
     fn damaged_frames_are_refused() {
         let mut sealer = sealer(&[1, 2]);
@@ -279,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_cluster_or_carrier_does_not_open() {
+    fn decryption_fails_with_another_key_cluster_or_transport() {
         let mut one = sealer(&[1]);
         let bytes = sealed(&one, None);
         assert_eq!(open(&mut sealer(&[2]), &bytes), Err(DecodeError::Sealed));
@@ -288,13 +287,13 @@ mod tests {
         assert_eq!(opened, Err(DecodeError::Sealed));
         let mut renamed = Sealer::new("other", one.ring().cloned(), SealingMode::Require);
         assert_eq!(open(&mut renamed, &bytes), Err(DecodeError::Cluster));
-        // Even where the hashes of two clusters' names were equal, the names are told apart.
+        // The full cluster name is authenticated, so colliding tags do not matter.
         renamed.tag = ClusterTag::of(CLUSTER);
         assert_eq!(open(&mut renamed, &bytes), Err(DecodeError::Sealed));
     }
 
     #[test]
-    fn each_mode_accepts_and_seals_as_it_says() {
+    fn each_mode_sends_and_accepts_as_documented() {
         for (mode, accepts, seals) in [
             (SealingMode::Accept, true, false),
             (SealingMode::Send, true, true),
@@ -313,7 +312,7 @@ mod tests {
         assert_eq!(sealed(&without, None), frame());
     }
 
-    /// Who was away while the key was changed is answered with the key it still has.
+    /// A peer that missed a key rotation gets replies under its old key.
     #[test]
     fn a_peer_is_answered_with_the_key_it_uses() {
         let old = sealer(&[1]);

@@ -1,4 +1,5 @@
-//! Sealing a frame: the clear head says with which key, the rest is encrypted and authenticated.
+//! Frame encryption. The plaintext header hints at the key; the rest is encrypted and
+//! authenticated.
 //!
 //! ```text
 //!  0      2        3        4         8       32                        end-16
@@ -7,10 +8,9 @@
 //!  +------+--------+--------+---------+-------+-------------------------+-----+
 //! ```
 //!
-//! The cipher is XChaCha20-Poly1305 (RFC 8439 with the extended nonce of
-//! draft-irtf-cfrg-xchacha): with nonces of 192 random bits one key serves any number of nodes for
-//! any time. Authenticated beside the body are the head, what carries the frame, and the cluster's
-//! name. The key byte, never 0, only shortens the search for the key.
+//! The cipher is XChaCha20-Poly1305 (RFC 8439 with the extended nonce of draft-irtf-cfrg-xchacha).
+//! Random 192-bit nonces make it safe for all nodes to share a key. The associated data is the
+//! header, the transport and the cluster name. The key byte, never 0, only speeds up key lookup.
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ use chacha20poly1305::{KeyInit, Tag, XChaCha20Poly1305, XNonce};
 use super::{Carrier, DecodeError, HEADER_BYTES, MAGIC, SEALING_BYTES, VERSION};
 use crate::member::{Key, KeyId};
 
-/// Bytes of a nonce.
+/// Nonce length in bytes.
 pub const NONCE_BYTES: usize = 24;
 
 const TAG_BYTES: usize = 16;
@@ -30,17 +30,17 @@ const KEY_PLACE: usize = 3;
 const _: () = assert!(NONCE_BYTES + TAG_BYTES == SEALING_BYTES);
 const _: () = assert!(HEAD_BYTES + 1 == HEADER_BYTES);
 
-/// The byte that a key is marked with. Several keys may share one.
+/// The header byte that hints at a key. Several keys may share one.
 pub(super) fn key_byte(id: KeyId) -> u8 {
     id.0[0].max(1)
 }
 
-/// The byte that says with which key `frame` is sealed; none where it is not, or is no frame.
+/// The key byte of `frame`; `None` if it is not an encrypted frame.
 pub(super) fn sealed_with(frame: &[u8]) -> Option<u8> {
     frame.get(KEY_PLACE).copied().filter(|&byte| byte != 0)
 }
 
-/// What is authenticated beside the body.
+/// The associated data for the cipher.
 fn associated(head: &[u8], carrier: Carrier, cluster: &str) -> Vec<u8> {
     let carrier = match carrier {
         Carrier::Datagram => 1,
@@ -53,7 +53,7 @@ fn associated(head: &[u8], carrier: Carrier, cluster: &str) -> Vec<u8> {
     bytes
 }
 
-/// `frame` sealed with `key`; 40 bytes longer. The nonce must be drawn at random for every frame.
+/// Encrypts `frame` with `key`, adding 40 bytes. Each frame needs a fresh random nonce.
 pub(super) fn seal(
     (key, nonce): (&Key, [u8; NONCE_BYTES]),
     (carrier, cluster): (Carrier, &str),
@@ -71,17 +71,17 @@ pub(super) fn seal(
     let (_, body) = sealed.split_at_mut(begin);
     match cipher.encrypt_inout_detached(&XNonce::from(nonce), &associated, body.into()) {
         Ok(tag) => sealed.extend_from_slice(&tag),
-        // Bodies of gigabytes: the limits of frames exclude them. Nothing leaves in clear.
+        // Only bodies far above the frame limit fail. Never fall back to plaintext.
         Err(_) => sealed.clear(),
     }
     sealed
 }
 
-/// Opens `sealed` in place with the first of `keys` that fits; where the plain frame lies in it,
-/// and the key.
+/// Decrypts `sealed` in place with the first matching key. Returns the plaintext's range and the
+/// key.
 ///
 /// # Errors
-/// No key opens it. The bytes are as they were.
+/// No key decrypts the frame. The buffer is left unchanged.
 pub(super) fn open<'k>(
     keys: impl Iterator<Item = &'k Key>,
     (carrier, cluster): (Carrier, &str),
@@ -102,7 +102,7 @@ pub(super) fn open<'k>(
     let opened = keys
         .filter(|key| key_byte(key.id()) == head[KEY_PLACE])
         .find(|key| {
-            // The tag is checked before anything is decrypted: who fails leaves the bytes alone.
+            // The tag is verified before decryption, so a wrong key leaves the buffer intact.
             let cipher = XChaCha20Poly1305::new(key.secret().into());
             let body = (&mut *body).into();
             cipher
@@ -110,21 +110,20 @@ pub(super) fn open<'k>(
                 .is_ok()
         });
     let key = opened.ok_or(DecodeError::Sealed)?;
-    // The head moves to where the body begins: what lies between is the plain frame.
+    // Move the header up to the body to form a contiguous plaintext frame.
     sealed.copy_within(..HEAD_BYTES, begin - HEAD_BYTES);
     sealed[begin - HEAD_BYTES + KEY_PLACE] = 0;
     Ok((begin - HEAD_BYTES..length - TAG_BYTES, key.id()))
 }
 
-/// The head of a frame that says with which key it would be sealed, and nothing more. Nobody opens
-/// it, and it is shorter than any frame that asks something.
+/// A bare header with a key byte. It never decrypts and is shorter than any request.
 pub(super) fn mark(cluster: super::ClusterTag, id: KeyId) -> Vec<u8> {
     let mut bytes = super::head(cluster);
     bytes[KEY_PLACE] = key_byte(id);
     bytes
 }
 
-/// Whether the head of a frame is one of this protocol, version and cluster.
+/// Checks the header's magic, version and cluster tag.
 pub(super) fn check_head(cluster: super::ClusterTag, frame: &[u8]) -> Result<(), DecodeError> {
     let Some(&[m0, m1, version, _, c0, c1, c2, c3]) = frame.first_chunk::<HEAD_BYTES>() else {
         return Err(DecodeError::NotOurs);

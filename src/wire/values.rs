@@ -10,67 +10,66 @@ use crate::time::nanos;
 /// A hundredth of a second in nanoseconds.
 const CENTISECOND: u64 = 10_000_000;
 
-/// Ties an answer to its question, within one sender.
+/// Matches a response to its probe. Unique per sender.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct ProbeSeq(pub u32);
 
-/// How long something has lasted, in the unit its field names; carried instead of a time of day
-/// because no two clocks agree.
+/// An elapsed time. Messages carry ages rather than timestamps because clocks differ.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Encode, Decode)]
 pub struct Age(pub u32);
 
 impl Age {
-    /// From a length, rounded down, so that a record told back and forth never grows older by it.
+    /// Rounds down, so that forwarding a record never inflates its age.
     #[must_use]
     pub fn from_duration(length: Duration) -> Self {
         Age(u32::try_from(length.as_secs()).unwrap_or(u32::MAX))
     }
 
-    /// As a length.
+    /// Converts to a duration.
     #[must_use]
     pub fn duration(self) -> Duration {
         Duration::from_secs(self.0.into())
     }
 }
 
-/// A short length of time in hundredths of a second, 0 to 655 s.
+/// A duration in hundredths of a second, 0 to 655 s.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Centiseconds(pub u16);
 
 impl Centiseconds {
-    /// Longer than can be said, or unknown.
+    /// Unknown or out of range.
     pub const UNKNOWN: Centiseconds = Centiseconds(u16::MAX);
 
-    /// From a length, rounded down.
+    /// Converts from a duration, rounding down.
     #[must_use]
     pub fn from_duration(length: Duration) -> Self {
         Self::from_nanos(nanos(length))
     }
 
-    /// The same of nanoseconds.
+    /// Converts from nanoseconds, rounding down.
     #[must_use]
     pub fn from_nanos(nanos: u64) -> Self {
         Centiseconds(u16::try_from(nanos / CENTISECOND).unwrap_or(u16::MAX))
     }
 
-    /// As a length; `None` when unknown.
+    /// Converts to a duration; `None` if unknown.
     #[must_use]
     pub fn duration(self) -> Option<Duration> {
         self.nanos().map(Duration::from_nanos)
     }
 
-    /// The same in nanoseconds.
+    /// Converts to nanoseconds; `None` if unknown.
     #[must_use]
     pub fn nanos(self) -> Option<u64> {
         (self != Self::UNKNOWN).then(|| u64::from(self.0) * CENTISECOND)
     }
 }
 
-/// A table as a number; see the protocol's table.
+/// A checksum of a member table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Fingerprint(pub u64);
 
-/// Stands for metadata that is too large for a datagram.
+/// Identifies metadata that is too large for a datagram.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MetadataDigest {
     /// The metadata version.
@@ -81,7 +80,7 @@ pub struct MetadataDigest {
     pub hash: u64,
 }
 
-/// The low 16 bits of a generation: enough to tell two lives of one member apart.
+/// The low 16 bits of a generation, enough to distinguish two runs of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GenerationLow(pub u16);
 
@@ -105,7 +104,7 @@ impl NodeIdLow {
     }
 }
 
-/// A share of 1, in 1/65535.
+/// A fraction in units of 1/65535.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MissRate(pub u16);
 
@@ -123,9 +122,8 @@ impl MissRate {
     }
 }
 
-/// Where the sender stands in its own probe periods: how many have begun since it started (modulo
-/// 2^16), and how far the present one has gone in 1/65536. It lets observers of a member agree,
-/// without a common clock, whose turn it is to probe it.
+/// The sender's position in its probe schedule. It lets a member's observers agree whose turn it is
+/// to probe, without a shared clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PeriodPhase {
     /// Periods begun, modulo 2^16.
@@ -134,8 +132,8 @@ pub struct PeriodPhase {
     pub phase: u16,
 }
 
-/// The high half of a name hash: which member is meant, where its whole hash would be too long. Two
-/// members of a table that share it are told about in other messages.
+/// The high half of a name hash, used where space is tight. Members whose halves collide are
+/// covered by other messages.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct NameHashHigh(pub u32);
 
@@ -180,48 +178,48 @@ impl VersionLow {
 /// One-bit facts about the sender's table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Flags {
-    /// It had not changed for a while before this exchange of messages.
+    /// The table had not changed recently.
     pub quiet: bool,
 }
 
-/// Ties the answers in an exchange to what was asked.
+/// Matches an anti-entropy response to its request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Ask(pub u32);
 
-/// What the short ids and buckets of one exchange are mixed with.
+/// The salt for the short ids and buckets of one exchange.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Salt(pub u64);
 
-/// What only who receives at an address can know.
+/// A token that proves its holder receives packets at an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cookie(pub u64);
 
-/// A record, its owner and version, as a salted number.
+/// A salted hash of a record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ShortId(pub u32);
 
-/// Some records together, as a salted number.
+/// A salted checksum of a bucket of records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BucketSum(pub u16);
 
-/// Reasons of a refusal, as numbers; an unknown one counts as "unavailable".
+/// The reason a join was refused. Unknown codes mean "unavailable".
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RefusalCode(pub u8);
 
 impl RefusalCode {
-    /// The asked node belongs to another cluster.
+    /// The responder belongs to another cluster.
     pub const CLUSTER: RefusalCode = RefusalCode(1);
     /// A running instance holds the name.
     pub const NAME_CONFLICT: RefusalCode = RefusalCode(2);
     /// The generation is too far ahead of the clock.
     pub const FUTURE_GENERATION: RefusalCode = RefusalCode(3);
-    /// The record breaks a rule.
+    /// The record is invalid.
     pub const RECORD: RefusalCode = RefusalCode(4);
-    /// The member was removed; its tombstone is told as the holder.
+    /// The member was removed. Its tombstone is sent as the holder.
     pub const FORGOTTEN: RefusalCode = RefusalCode(6);
-    /// The asked node cannot open what it was sent.
+    /// The responder cannot decrypt the request.
     pub const KEY: RefusalCode = RefusalCode(7);
-    /// The asked node cannot admit anybody now.
+    /// The responder cannot accept joins now.
     pub const UNAVAILABLE: RefusalCode = RefusalCode(5);
 }
 
@@ -230,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_is_found_again_near_the_one_held() {
+    fn a_version_is_reconstructed_from_its_low_bits() {
         for (told, held) in [
             (5, 3),
             (3, 5),
@@ -251,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_hash_is_where_its_members_begin() {
+    fn half_a_hash_gives_a_lower_bound() {
         let member = NameHash::from_wire([1, 2, 3, 4, 5, 6, 7, 8]);
         let high = NameHashHigh::of(member);
         assert_eq!(high, NameHashHigh(0x0102_0304));

@@ -1,4 +1,4 @@
-//! What the ring promises, on many clusters.
+//! Property tests of the hash ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +38,7 @@ fn owners_are_pinned() {
 }
 
 #[test]
-fn nobody_owns_anything_where_nobody_takes_keys() {
+fn keys_have_no_owner_without_weighted_members() {
     let idle = RingMember::new(name("a")).with_weight(0);
     for ring in [Ring::default(), Ring::new([idle])] {
         assert_eq!(ring.owner("k"), None);
@@ -106,7 +106,7 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// The order in which members are given says nothing.
+    /// The order of members does not matter.
     #[test]
     fn owners_are_the_same_everywhere(
         salt in any::<u32>(), count in 1_usize..30, zones in 1_usize..5, turn in 0_usize..30,
@@ -122,8 +122,8 @@ proptest! {
         }
     }
 
-    /// One that comes takes its share, from all, and nobody else takes anything; one that goes
-    /// gives it back.
+    /// A joining member takes its share from all others and no other key moves. Leaving reverses
+    /// it.
     #[test]
     fn only_the_newcomers_share_moves(salt in any::<u32>(), count in 1_usize..24) {
         let all = cluster(salt, count + 1, 1);
