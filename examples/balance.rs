@@ -1,13 +1,12 @@
-//! A client that spreads its requests over the members that offer a service, and drops those that
-//! fail before they are declared dead.
+//! A load-balancing client that drops failed backends before they are declared dead.
 //!
 //! ```text
 //! cargo run --example balance --features tower
 //! ```
 //!
-//! `tower` balances (the less busy of two chosen at random); the node says between whom. Every
-//! answer and every failure goes back to the node as a hint: a failure brings the next probe of
-//! that member forward, and if it finds nobody there, the member is suspected, and dropped here.
+//! The node supplies the backends and `tower` picks the less busy of two random ones. The client
+//! reports each result to the node. A failure triggers an early probe; if that fails too, the
+//! backend becomes suspect and leaves the balancer.
 
 use std::error::Error;
 use std::future::poll_fn;
@@ -36,17 +35,16 @@ use tower::load::{CompleteOnResponse, PendingRequestsDiscover};
 const SERVICE: &str = "web";
 /// How long one attempt may take.
 const ATTEMPT: Duration = Duration::from_secs(1);
-/// How long a request is tried again, each time at whom the balancer chooses then: longer than it
-/// takes to drop a member that is gone.
+/// How long a request is retried. This is longer than it takes to drop a failed backend.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Largest answer, in bytes.
+/// Maximum response size.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-/// A member that offers the service: it answers with its name.
+/// A backend that responds with its own name.
 pub struct Backend {
     /// Its node.
     pub node: Node,
@@ -73,7 +71,7 @@ impl Backend {
         Ok(Backend { node, server })
     }
 
-    /// Ends it as if its power had failed: it tells nobody.
+    /// Stops the backend without leaving, as in a crash.
     pub async fn kill(self) {
         self.server.abort();
         // It was cancelled.
@@ -82,7 +80,7 @@ impl Backend {
     }
 }
 
-/// One member, as the balancer calls it.
+/// One backend as a `tower` service.
 pub struct Peer {
     node: Node,
     member: NodeName,
@@ -102,7 +100,7 @@ impl Service<()> for Peer {
         let (node, member, address) = (self.node.clone(), self.member.clone(), self.address);
         Box::pin(async move {
             let answer = timeout(ATTEMPT, fetch(address)).await;
-            let answer = answer.unwrap_or_else(|_| Err("no answer in time".into()));
+            let answer = answer.unwrap_or_else(|_| Err("the request timed out".into()));
             match &answer {
                 Ok(_) => node.report_ok(&member),
                 Err(_) => node.report_failed(&member),
@@ -112,7 +110,7 @@ impl Service<()> for Peer {
     }
 }
 
-/// One request over a connection of its own.
+/// Sends one request on a new connection.
 async fn fetch(address: SocketAddr) -> Result<String, AnyError> {
     let stream = TokioIo::new(TcpStream::connect(address).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
@@ -130,7 +128,7 @@ async fn fetch(address: SocketAddr) -> Result<String, AnyError> {
 type Make = Box<dyn FnMut(&Endpoint) -> Peer + Send>;
 type Loaded = PendingRequestsDiscover<Endpoints<Make>, CompleteOnResponse>;
 
-/// Asks the members that offer the service, whoever they are.
+/// A client that balances over the service's current backends.
 pub struct Client {
     balance: Balance<Loaded, ()>,
     /// Attempts that failed.
@@ -138,7 +136,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Follows what `node` knows.
+    /// Creates a client that discovers backends through `node`.
     pub fn new(node: &Node) -> Self {
         let own = node.clone();
         let make: Make = Box::new(move |endpoint| Peer {
@@ -154,13 +152,13 @@ impl Client {
         }
     }
 
-    /// What somebody answers.
+    /// Returns the response of any backend.
     pub async fn get(&mut self) -> Result<String, AnyError> {
         let answer = timeout(PATIENCE, self.persist()).await;
-        answer.unwrap_or_else(|_| Err("nobody has answered".into()))
+        answer.unwrap_or_else(|_| Err("no backend responded".into()))
     }
 
-    /// Asks until somebody answers.
+    /// Retries until a backend responds.
     async fn persist(&mut self) -> Result<String, AnyError> {
         loop {
             poll_fn(|context| self.balance.poll_ready(context)).await?;

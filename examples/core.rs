@@ -1,17 +1,16 @@
-//! The protocol core with one's own IO and time: three hosts in one process, over channels.
+//! A custom driver for the protocol core: three hosts in one process, connected by channels.
 //!
 //! ```text
 //! cargo run --example core --no-default-features
 //! ```
 //!
-//! Nothing here but the standard library and the core. A driver owes it four things:
+//! It uses only the standard library and the core. A driver must follow four rules:
 //!
-//! 1. Whatever arrives goes in, with the time, before the clock is looked at: evidence of life that
-//!    is in hand beats a timeout.
-//! 2. `Input::Deadline` goes in when the clock has reached `next_deadline`.
-//! 3. What comes out in `transmits` is sent: datagrams may be lost; a stream is opened, its answers
-//!    come back as `Input::Reply`, and its end as `Input::ExchangeEnded`, whatever became of it.
-//! 4. The time never goes back.
+//! 1. Pass in received packets before firing a deadline, so that a waiting ack beats its timeout.
+//! 2. Pass in `Input::Deadline` when the clock reaches `next_deadline`.
+//! 3. Send everything in `transmits`. Datagrams may be lost. For a stream, pass in each response as
+//!    `Input::Reply`, and always finish with `Input::ExchangeEnded`, even on failure.
+//! 4. Never let time go backwards.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,16 +25,16 @@ use rumord::protocol::{
 };
 use rumord::time::Instant;
 
-/// What travels between hosts.
+/// A message between hosts.
 enum Packet {
     Datagram(SocketAddr, Vec<u8>),
     /// A stream is opened with a request.
     Open(SocketAddr, ExchangeId, Vec<Vec<u8>>),
-    /// Its answer; then it is closed.
+    /// The response, which also closes the stream.
     Answer(ExchangeId, Vec<Vec<u8>>),
 }
 
-/// Every host's inbox, by address. A host that has ended is one whose inbox is closed.
+/// Every host's inbox, by address. A stopped host's inbox is closed.
 #[derive(Clone, Default)]
 pub struct Network(Arc<Mutex<BTreeMap<SocketAddr, Sender<Packet>>>>);
 
@@ -46,7 +45,7 @@ impl Network {
         inbox
     }
 
-    /// Whether somebody is there to take it.
+    /// Sends a packet and returns whether the destination is running.
     fn send(&self, to: SocketAddr, packet: Packet) -> bool {
         let inboxes = self.inboxes();
         inboxes
@@ -59,17 +58,17 @@ impl Network {
     }
 }
 
-/// What a host says of a member.
+/// A status change observed by a host.
 pub struct Said {
-    /// Who says it.
+    /// The observer.
     pub by: NodeName,
-    /// Of whom.
+    /// The member that changed.
     pub of: NodeName,
-    /// What.
+    /// The new status.
     pub status: Status,
 }
 
-/// A core, the time it lives in and its place in the network.
+/// A core with its clock and network endpoint.
 struct Host {
     node: Node,
     name: NodeName,
@@ -77,13 +76,13 @@ struct Host {
     network: Network,
     inbox: Receiver<Packet>,
     began: std::time::Instant,
-    /// Who opened the streams that are to be answered.
+    /// The callers of incoming streams that await a response.
     streams: BTreeMap<StreamId, (SocketAddr, ExchangeId)>,
     next_stream: u64,
     said: Sender<Said>,
 }
 
-/// A running host: it ends as if its power had failed when this is dropped.
+/// A running host. Dropping it simulates a crash.
 pub struct Running {
     /// Its address.
     pub address: SocketAddr,
@@ -154,15 +153,15 @@ pub fn start(
 }
 
 impl Host {
-    /// The core's time: any clock that does not go back, and counts while the host sleeps.
+    /// The current time. Use a monotonic clock that keeps counting during suspend.
     fn now(&self) -> Instant {
         Instant::ORIGIN + self.began.elapsed()
     }
 
-    /// Waits for the next packet or the deadline, and handles what there is.
+    /// Waits for the next packet or deadline and handles it.
     fn turn(&mut self) {
         let wait = self.node.next_deadline().since(self.now());
-        // So that an order to stop is heard soon.
+        // Wake regularly to check for a stop request.
         match self.inbox.recv_timeout(wait.min(Duration::from_millis(20))) {
             Ok(packet) => self.take(packet),
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {}
@@ -202,7 +201,7 @@ impl Host {
         }
     }
 
-    /// Hands one input to the core and does what comes out.
+    /// Passes one input to the core and carries out its effects.
     fn feed(&mut self, input: Input<'_>) {
         let mut outbox = Outbox::new();
         self.node.handle(self.now(), input, &mut outbox);
@@ -250,7 +249,7 @@ impl Host {
     }
 }
 
-/// Three hosts meet, one fails, and the others say so. Each line is what one says of another.
+/// Starts three hosts, crashes one, and returns the status changes that they observe.
 pub fn story(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     let network = Network::default();
     let (said, heard) = mpsc::channel();

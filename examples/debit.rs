@@ -1,15 +1,13 @@
-//! A service that debits an account for each event `charge`, once, whatever happens.
+//! An event consumer that debits an account exactly once for each `charge` event.
 //!
 //! ```text
 //! cargo run --example debit -- --database account.db
 //! rumord event charge 250 --key order-1001
 //! ```
 //!
-//! The agent delivers at least once: a reader that asks again after a crash sees events again. What
-//! makes the effect happen once is that cursor and effect are one transaction of this service's own
-//! database: either both are there, and the event is not asked for again, or neither is, and it is.
-//! An event is also known by its `uid`, so that the same one, read through another agent or after
-//! the log was reset, is not charged twice.
+//! The agent delivers at least once, so a consumer can see an event again after a crash. This one
+//! commits its cursor and the debit in a single transaction. It also records each event's `uid`, so
+//! an event read through another agent or after a log reset is not charged twice.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -18,11 +16,11 @@ use std::time::Duration;
 use rusqlite::{Connection, Transaction, params};
 use serde_json::Value;
 
-/// How long the agent may hold a read that finds nothing new.
+/// Long-poll timeout.
 const WAIT: Duration = Duration::from_secs(10);
-/// Pause before an agent that cannot be reached is asked again.
+/// Delay before retrying an unreachable agent.
 const RETRY: Duration = Duration::from_millis(200);
-/// Events of one read.
+/// Maximum events per request.
 const LIMIT: usize = 100;
 
 const TABLES: &str = "
@@ -42,7 +40,7 @@ const TABLES: &str = "
 pub struct Account(Connection);
 
 impl Account {
-    /// Opens it, with a balance of 0 where it is new.
+    /// Opens the account, creating it with a balance of 0 if necessary.
     pub fn open(path: &Path) -> rusqlite::Result<Self> {
         let connection = Connection::open(path)?;
         connection.pragma_update(None, "journal_mode", "wal")?;
@@ -51,20 +49,20 @@ impl Account {
         Ok(Account(connection))
     }
 
-    /// What is left.
+    /// The current balance.
     pub fn balance(&self) -> rusqlite::Result<i64> {
         let query = "select balance from account";
         self.0.query_row(query, [], |row| row.get(0))
     }
 
-    /// The last event that was looked at.
+    /// The id of the last processed event.
     pub fn cursor(&self) -> rusqlite::Result<u64> {
         let query = "select cursor from account";
         let cursor = self.0.query_row(query, [], |row| row.get::<_, i64>(0))?;
         Ok(cursor.cast_unsigned())
     }
 
-    /// Takes in a page of the log: its charges and the new cursor, together or not at all.
+    /// Applies a page of events and advances the cursor in one transaction.
     pub fn apply(&mut self, events: &[Value], next: u64) -> rusqlite::Result<()> {
         let transaction = self.0.transaction()?;
         for event in events {
@@ -89,7 +87,7 @@ fn debit(transaction: &Transaction<'_>, uid: &str, amount: i64) -> rusqlite::Res
     Ok(())
 }
 
-/// The identity and amount of an event that is a charge; what is none is nobody's debt.
+/// The uid and amount of a valid charge; `None` for any other event.
 fn charge(event: &Value) -> Option<(&str, i64)> {
     let field = |name: &str| event.get(name)?.as_str();
     let is_charge = field("kind") == Some("user") && field("name") == Some("charge");
@@ -97,7 +95,7 @@ fn charge(event: &Value) -> Option<(&str, i64)> {
     is_charge.then_some((field("uid")?, amount))
 }
 
-/// Debits for ever.
+/// Processes events until the program is stopped.
 pub fn follow(agent: &str, database: &Path) -> Result<(), Box<dyn Error>> {
     let mut account = Account::open(database)?;
     loop {
@@ -111,22 +109,22 @@ pub fn follow(agent: &str, database: &Path) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// What the log has after `cursor`, as soon as there is something, and the cursor after that.
+/// Waits for events after `cursor` and returns them with the next cursor.
 fn page(agent: &str, cursor: u64) -> Result<(Vec<Value>, u64), Box<dyn Error>> {
     let wait = WAIT.as_secs();
     let url = format!("{agent}/v1/events?after={cursor}&limit={LIMIT}&wait={wait}s");
     let text = ureq::get(url).call()?.body_mut().read_to_string()?;
     let mut page: Value = serde_json::from_str(&text)?;
     if let Some(reason) = page.get("reset").and_then(Value::as_str) {
-        // Nothing is charged twice; whether something was missed is for a person to find out.
+        // Nothing is charged twice, but an operator should check for missed events.
         eprintln!("debit: the log of the agent was reset ({reason})");
     }
     let next = page.get("next").and_then(Value::as_u64);
     let events = match page.get_mut("events").map(Value::take) {
         Some(Value::Array(events)) => events,
-        _ => return Err("the answer is no page of events".into()),
+        _ => return Err("the response has no events array".into()),
     };
-    Ok((events, next.ok_or("the answer names no cursor")?))
+    Ok((events, next.ok_or("the response has no cursor")?))
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -138,7 +136,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         match word.as_str() {
             "--http" => agent = value,
             "--database" => database = value.into(),
-            _ => return Err(format!("{word}: unknown; give --http URL or --database FILE").into()),
+            _ => return Err(format!("unknown flag {word}; expected --http URL or --database FILE").into()),
         }
     }
     follow(&agent, &database)

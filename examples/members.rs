@@ -17,7 +17,7 @@ use axum::{Json, Router};
 use rumord::node::{Node, Selection};
 use tokio::net::TcpListener;
 
-/// The name of the service that this program is.
+/// The service name that this program registers.
 const SERVICE: &str = "members";
 
 /// `/peers` lists where the service runs; `/owner/{key}` says which instance owns a key.
@@ -42,7 +42,7 @@ async fn owner(State(node): State<Node>, Path(key): Path<String>) -> Result<Stri
     Ok(owner.to_string())
 }
 
-/// Serves on a free port as a member of this name; where it serves.
+/// Starts a member and an HTTP server on a free port.
 pub async fn serve(
     name: &str,
     gossip: SocketAddr,

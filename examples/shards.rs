@@ -5,17 +5,17 @@
 //! cargo run --example shards --features runtime -- n2 127.0.0.1:0 127.0.0.1:7480
 //! ```
 //!
-//! Nobody assigns anything: instances with the same table find the same owners. While tables
-//! differ, for some milliseconds after a change, two instances may both hold a shard, or none may:
-//! work must bear that, as it must bear a crash, or take a lock for each shard. What is certain is
-//! how little moves: an instance that comes takes its own share and nothing else changes hands.
+//! There is no coordinator: instances with the same table compute the same owners. While tables
+//! differ, usually for milliseconds after a change, a shard may have two owners or none. The work
+//! must tolerate that, or take a lock per shard. A new instance takes only its own share of the
+//! shards; no others move.
 
 use std::collections::BTreeSet;
 use std::error::Error;
 
 use rumord::node::{Node, Notice, Selection, Subscription};
 
-/// Into how many shards the work is cut: many more than there are instances.
+/// The number of shards, much larger than the number of instances.
 pub const SHARDS: u32 = 1000;
 /// The service that instances of this program offer.
 pub const SERVICE: &str = "worker";
@@ -27,12 +27,12 @@ pub struct Worker {
     held: BTreeSet<u32>,
 }
 
-/// What an instance has to begin and to end.
+/// A change in an instance's shards.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Moves {
-    /// Shards that it owns now and did not.
+    /// Newly acquired shards.
     pub taken: BTreeSet<u32>,
-    /// Shards that it owned and does not any more.
+    /// Released shards.
     pub given: BTreeSet<u32>,
 }
 
@@ -51,11 +51,11 @@ impl Worker {
         &self.held
     }
 
-    /// Waits until ownership has moved, and says how; `None` when the node has stopped.
+    /// Waits for the next ownership change. Returns `None` once the node has stopped.
     pub async fn next(&mut self) -> Option<Moves> {
         loop {
             match self.subscription.next().await? {
-                // Events of clients move nothing; membership may.
+                // Recompute after any notice, since membership may have changed.
                 Notice::Table(_) | Notice::Event(_) | Notice::Gap { .. } => {}
                 _ => continue,
             }
@@ -100,13 +100,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .service(SERVICE, 1)
         .spawn()
         .await?;
-    println!("gossips on {}", node.snapshot().node.bound);
+    println!("gossiping on {}", node.snapshot().node.bound);
     let mut worker = Worker::new(node.clone());
     loop {
         tokio::select! {
             moves = worker.next() => match moves {
                 Some(moves) => println!(
-                    "holds {}: {} taken, {} given",
+                    "{} shards: {} acquired, {} released",
                     worker.held().len(), moves.taken.len(), moves.given.len()
                 ),
                 None => return Ok(()),

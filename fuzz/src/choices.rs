@@ -1,15 +1,15 @@
-//! The choices of a fuzzer: its bytes, taken one after the other.
+//! A cursor over fuzzer input.
 
-/// What is left of the bytes. Behind their end everything is zero or empty.
+/// The unread input. Reads past the end return zero or empty values.
 pub struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
-    /// All of `bytes`.
+    /// Starts reading `bytes`.
     pub fn of(bytes: &'a [u8]) -> Self {
         Choices(bytes)
     }
 
-    /// Whether there are no more.
+    /// Whether the input is exhausted.
     pub fn is_over(&self) -> bool {
         self.0.is_empty()
     }
@@ -25,26 +25,26 @@ impl<'a> Choices<'a> {
         u16::from_be_bytes([high, low])
     }
 
-    /// A piece with its length in two bytes before it; cut at the end.
+    /// The next chunk, prefixed by a two-byte length and truncated at the end of input.
     pub fn piece(&mut self) -> &'a [u8] {
         let length = self.short();
         self.take(length.into())
     }
 
-    /// As many bytes as there are, at most `count`.
+    /// Up to `count` bytes.
     pub fn take(&mut self, count: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(count.min(self.0.len()));
         self.0 = rest;
         taken
     }
 
-    /// All that is left.
+    /// The remaining input.
     pub fn rest(&mut self) -> &'a [u8] {
         self.take(usize::MAX)
     }
 }
 
-/// `piece` as [`Choices::piece`] reads it; cut where two bytes cannot say its length.
+/// Appends a chunk for [`Choices::piece`], truncated to 65,535 bytes.
 pub fn put_piece(bytes: &mut Vec<u8>, piece: &[u8]) {
     let length = u16::try_from(piece.len()).unwrap_or(u16::MAX);
     bytes.extend(length.to_be_bytes());

@@ -1,4 +1,4 @@
-//! A few cores that talk in memory, and all that they say to each other.
+//! A small in-memory cluster that records its traffic.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -15,11 +15,11 @@ use rumord::protocol::{
 use rumord::time::Instant;
 use rumord::wire::ClusterTag;
 
-/// When everything begins.
+/// The start time.
 pub const START: Instant = Instant::from_nanos(1_000_000_000);
-/// The generation of all.
+/// The generation of every node.
 pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);
-/// How long everything is under way.
+/// The latency of every message.
 const UNDER_WAY: Duration = Duration::from_millis(1);
 
 /// The tag of the cluster that is tested.
@@ -39,7 +39,7 @@ pub fn address(number: u16) -> SocketAddr {
     ([10, 0, high, low], 7480).into()
 }
 
-/// The node with this number, which knows nobody.
+/// Creates a node without peers.
 pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
     let identity = Identity {
         name: name(number),
@@ -59,7 +59,7 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
     node
 }
 
-/// The keys of all.
+/// The shared keyring.
 pub fn ring() -> Arc<Keyring> {
     let ring = Keyring::of_file(&[key(1)]);
     ring.expect("one key").into()
@@ -85,7 +85,7 @@ pub fn event(origin: u16, sequence: u64, payload: Vec<u8>) -> Arc<UserEvent> {
     .into()
 }
 
-/// Something that was carried from one member to another.
+/// A recorded message.
 #[derive(Clone, Debug)]
 pub enum Carried {
     /// A datagram.
@@ -96,7 +96,7 @@ pub enum Carried {
     Reply(Vec<u8>),
 }
 
-/// What is on its way to a member.
+/// A message in flight.
 enum Flight {
     Datagram(SocketAddr, Vec<u8>),
     Request(StreamId, SocketAddr, Vec<u8>),
@@ -111,15 +111,15 @@ pub struct Cluster {
     now: Instant,
     under_way: VecDeque<(Instant, u16, Flight)>,
     streams: u64,
-    /// Who opened a stream, and what that one calls it.
+    /// The caller and exchange id of each open stream.
     openers: BTreeMap<StreamId, (u16, ExchangeId)>,
-    /// Every message with who was told it, in order.
+    /// Every message with its endpoints, in order.
     pub traffic: Vec<(u16, u16, Carried)>,
 }
 
 impl Cluster {
-    /// Cores with the numbers from 1, which join through the first; none has joined yet. The last
-    /// has so many tags that no datagram holds them.
+    /// Creates nodes numbered from 1 that will join through the first. The last one's tags are too
+    /// large for a datagram.
     pub fn of(count: u16) -> Self {
         let tags = |number: u16| -> Tags {
             let many = if number == count { 150 } else { 1 };
@@ -155,12 +155,12 @@ impl Cluster {
         &self.nodes[&number]
     }
 
-    /// The time of all.
+    /// The current virtual time.
     pub fn now(&self) -> Instant {
         self.now
     }
 
-    /// One core ends without a word.
+    /// Crashes one node.
     pub fn crash(&mut self, number: u16) {
         self.nodes.remove(&number);
     }
@@ -187,7 +187,7 @@ impl Cluster {
         }
     }
 
-    /// Lets all go on for `length`.
+    /// Runs the cluster for `length`.
     pub fn run(&mut self, length: Duration) {
         let end = self.now + length;
         loop {
@@ -204,7 +204,7 @@ impl Cluster {
                 return;
             }
             self.now = at;
-            // What has come goes before what is due.
+            // Deliver arrivals before firing deadlines.
             let has_come = arrival.is_some_and(|arrives| arrives <= at);
             let arrived = match has_come {
                 true => self.under_way.pop_front(),
@@ -292,7 +292,7 @@ impl Cluster {
     }
 }
 
-/// The number of the member at an address; of nobody where that is none of a member.
+/// The member number for an address; an unused number if it belongs to no member.
 pub fn number_at(address: SocketAddr) -> u16 {
     match address {
         SocketAddr::V4(v4) => {
@@ -303,7 +303,7 @@ pub fn number_at(address: SocketAddr) -> u16 {
     }
 }
 
-/// What five cores say while they join, tell events, lose one of them, and go on.
+/// Records the traffic of five nodes that join, publish events and detect a crash.
 pub fn talk() -> Vec<(u16, u16, Carried)> {
     let mut cluster = Cluster::of(5);
     cluster.run(Duration::from_secs(3));

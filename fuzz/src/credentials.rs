@@ -1,5 +1,4 @@
-//! The files that clients' credentials come from: tokens, certificates and keys. They are taken, or
-//! refused in one line that holds no part of a secret.
+//! Fuzzes token, certificate and key files. Errors must be one line and must not leak secrets.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

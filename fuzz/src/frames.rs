@@ -1,4 +1,4 @@
-//! Frames and bodies: whatever comes, it is a message or an error.
+//! Fuzzes frame and body decoding.
 
 use rumord::wire::{
     self, Carrier, HEADER_BYTES, Message, MessageKind, NONCE_BYTES, Sealer, SealingMode,
@@ -31,7 +31,7 @@ pub fn body(bytes: &[u8]) {
     }
 }
 
-/// The kind that a byte chooses: its own where it is one's type byte.
+/// Maps a byte to a message kind. Valid type bytes map to themselves.
 pub fn kind(choice: u8) -> MessageKind {
     let any = MessageKind::ALL[usize::from(choice) % MessageKind::ALL.len()];
     MessageKind::from_wire(choice).unwrap_or(any)
@@ -39,7 +39,7 @@ pub fn kind(choice: u8) -> MessageKind {
 
 /// A frame of the tested cluster around `body`.
 pub fn framed(kind: MessageKind, body: &[u8]) -> Vec<u8> {
-    // Any message begins as all do.
+    // Borrow the header from an arbitrary message.
     let superseded = Message::Superseded(wire::Superseded {
         generation: rumord::member::Generation(0),
     });
@@ -50,8 +50,7 @@ pub fn framed(kind: MessageKind, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Nothing opens that was not sealed; what was sealed opens to what it was, and with one byte
-/// changed it does not.
+/// Checks that encryption round-trips and that forged or modified frames are rejected.
 fn seals(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
     let mut strange = bytes.to_vec();
     assert!(sealer.open(carrier, None, &mut strange).is_err());
@@ -68,8 +67,8 @@ fn seals(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
     assert_eq!(&sealed[frame], bytes);
 }
 
-/// What was understood can be said, and is understood again. Not every field of a message is: the
-/// metadata of who was forgotten, and what is left of a lease where there is none.
+/// Checks that a decoded message round-trips. Encoding drops a forgotten member's metadata and the
+/// remaining time of an absent lease.
 fn survives(message: &Message, carrier: Carrier) {
     let said = wire::encode(tag(), message);
     let understood = wire::decode(tag(), &said, carrier);

@@ -1,9 +1,8 @@
-//! The head and the body of a request over HTTP: all readers of what a client may choose.
+//! Fuzzes the parsers of HTTP targets, headers and bodies.
 
 use rumord::daemon::http::read_untrusted;
 
-/// Reads a request: the target in the first line, a header in every other one, and a body behind an
-/// empty one.
+/// Parses a request: the target line, header lines, a blank line and the body.
 pub fn run(bytes: &[u8]) {
     for status in read_untrusted(bytes) {
         assert!(

@@ -1,4 +1,4 @@
-//! The files that keys come from: a ring, or one line that says why not, and nothing of a key in it.
+//! Fuzzes key and keyring files. Errors must be one line and must not leak keys.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,8 +13,8 @@ use super::place::Place;
 /// A key that no error may show, as a file would spell it.
 const SECRET: &str = "c2VjcmV0IHNlY3JldCBzZWNyZXQgc2VjcmV0IHNlY3I=";
 
-/// Reads a file of keys, and the ring of an earlier run: a piece each. What stands for the file of
-/// keys ends in a line with a sound key, where the first byte is odd.
+/// Parses two chunks as a key file and a stored keyring. An odd first byte appends a valid key to
+/// the key file.
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::of(bytes);
     let with_secret = choices.byte() & 1 != 0;

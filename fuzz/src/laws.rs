@@ -1,4 +1,4 @@
-//! What must hold after every input, whatever it was.
+//! Invariants checked after every input.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,12 +13,12 @@ use super::cluster::tag;
 const TRANSMITS_MAX: usize = 256;
 /// Events that one input may cause there.
 const EVENTS_MAX: usize = 4096;
-/// Open cases, by the rules of the detector: 64, and 1,024 of members in maintenance.
+/// Maximum concurrent suspicions: 64, plus 1,024 for members in maintenance.
 const CASES_MAX: usize = 64 + 1024;
-/// User events that may wait for those before them.
+/// Maximum user events buffered out of order.
 const HELD_EVENTS_MAX: usize = 8192 + 64 * 64;
 
-/// What an input was, without what it held.
+/// The kind of an input.
 enum Given {
     Datagram { from: SocketAddr, bytes: usize },
     Request,
@@ -29,29 +29,28 @@ enum Given {
 /// A node as it was before an input.
 struct Before {
     given: Given,
-    /// What the bytes meant; `None` where they meant nothing, or the input held none.
+    /// The decoded message, if the input contained a valid one.
     message: Option<Message>,
-    /// Whether the input held bytes that mean nothing.
+    /// Whether the input failed to decode.
     senseless: bool,
     revision: u64,
     fingerprint: u64,
     rejected: u64,
     members: BTreeSet<SocketAddr>,
-    /// Addresses that the node had been told of, where the input is a ping-req.
+    /// The addresses known before a ping-req.
     told: BTreeSet<SocketAddr>,
 }
 
-/// Watches over one node.
+/// Checks the invariants of one node.
 #[derive(Default)]
 pub struct Watch {
-    /// Addresses that the node was told of, by its operator or by a message that made sense: it may
-    /// take them for those of members, now or later.
+    /// Addresses learned from the operator or from valid messages. The node may contact these.
     told: BTreeSet<SocketAddr>,
-    /// What came from an address as datagrams, and what went there, until it is told of.
+    /// UDP traffic to and from each unknown address.
     balance: BTreeMap<SocketAddr, Balance>,
 }
 
-/// Datagrams of one address: the word of what each was, and its bytes.
+/// The kinds and sizes of the datagrams exchanged with one address.
 #[derive(Default, Debug)]
 struct Balance {
     came: Vec<(&'static str, usize)>,
@@ -99,7 +98,7 @@ impl Watch {
         outbox
     }
 
-    /// Nobody but members is contacted, and nobody else gets more bytes than came from there.
+    /// Checks that non-members are never contacted unprompted or sent more bytes than they sent.
     fn weigh(&mut self, before: &Before, node: &Node, now: Instant, outbox: &Outbox) {
         let members = addresses(node, now);
         if let Given::Datagram { from, bytes } = before.given {
@@ -207,7 +206,7 @@ impl Before {
     }
 }
 
-/// Who is pinged by datagram.
+/// The destinations of UDP pings.
 fn pinged(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
     outbox
         .transmits
@@ -221,7 +220,7 @@ fn pinged(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
         })
 }
 
-/// Everything that is sent is a message that fits what carries it.
+/// Checks that every outgoing message is valid and fits its transport.
 fn are_well_made(outbox: &Outbox, members: usize) {
     let most = TRANSMITS_MAX + 4 * members;
     assert!(
@@ -264,7 +263,7 @@ fn are_well_made(outbox: &Outbox, members: usize) {
     }
 }
 
-/// Nothing that is kept has grown beyond its limit, and what is shown is sound.
+/// Checks that all state is within its limits and that the view is consistent.
 fn is_bounded(node: &Node, now: Instant) {
     let state = node.state();
     let members = node.members(now).inspect(|member| {
@@ -295,7 +294,7 @@ fn word(message: &Message) -> &'static str {
     message.kind().as_str()
 }
 
-/// Where the members that `node` lists say they are reached.
+/// The advertised addresses of the listed members.
 pub fn addresses(node: &Node, now: Instant) -> BTreeSet<SocketAddr> {
     let address = |member: rumord::protocol::MemberState| Some(member.metadata?.address);
     node.members(now).filter_map(address).collect()

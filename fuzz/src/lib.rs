@@ -1,8 +1,7 @@
-//! What is done with the bytes of a fuzzer: one function for each target.
+//! Fuzz targets, one function each.
 //!
-//! A function panics where a rule is broken, and does nothing else that is of interest. The tests
-//! of the program run the same functions over the seeds and over mutations of them, so that a build
-//! without a fuzzer finds a good part of what one would.
+//! A target panics if an invariant is violated. The integration tests run the same functions on the
+//! seed corpus and on mutations of it, so they get some of this coverage without a fuzzer.
 //!
 //! ```text
 //! cargo install cargo-fuzz

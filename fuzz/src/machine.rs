@@ -1,4 +1,4 @@
-//! A core among members that it knows, handled by whoever likes to.
+//! A harness that drives one core with arbitrary inputs.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -25,10 +25,10 @@ use super::laws::Watch;
 pub const MEMBERS: u16 = 6;
 /// Pings, streams and events of the past that can still be answered.
 const KEPT: usize = 16;
-/// Deadlines that are fired in one piece.
+/// Maximum deadlines fired per step.
 const DEADLINES_MAX: usize = 200;
 
-/// The core, numbered 1, and what it waits for.
+/// The core of node 1 and its pending requests.
 pub struct Machine {
     node: Node,
     now: Instant,
@@ -65,21 +65,21 @@ impl Machine {
         &self.node
     }
 
-    /// Its time.
+    /// The current virtual time.
     pub fn now(&self) -> Instant {
         self.now
     }
 
-    /// A datagram comes.
+    /// Delivers a datagram.
     pub fn datagram(&mut self, from: SocketAddr, payload: &[u8]) -> Vec<Transmit> {
         if !self.node.state().ready {
-            // Who pings a node that has not joined may be asked to admit it.
+            // A node that has not joined may try to join through whoever pings it.
             self.watch.tell(from);
         }
         self.hand(Input::Datagram { from, payload })
     }
 
-    /// A frame comes on a stream that a peer opened: a new one, or the last one again.
+    /// Delivers a request frame on a new incoming stream, or on the last one.
     pub fn request(&mut self, from: SocketAddr, again: bool, frame: &[u8]) -> Vec<Transmit> {
         self.streams += u64::from(!again);
         let stream = StreamId(self.streams);
@@ -90,7 +90,7 @@ impl Machine {
         })
     }
 
-    /// A frame comes on a stream that the core opened, or never did.
+    /// Delivers a reply frame on an outgoing stream, which may not exist.
     pub fn reply(&mut self, choice: u8, frame: &[u8]) {
         let exchange = self.exchange(choice);
         self.hand(Input::Reply { exchange, frame });
@@ -114,8 +114,7 @@ impl Machine {
         self.hand(Input::StreamClosed { stream });
     }
 
-    /// The member that was pinged answers, with the gossip of `news` if that is one; `from` another
-    /// address than its own, if one is given.
+    /// Acknowledges a ping, optionally with the gossip in `news` or from another address.
     pub fn answer_ping(
         &mut self,
         choice: u8,
@@ -148,12 +147,12 @@ impl Machine {
         self.pings.len()
     }
 
-    /// Time goes on, and nothing is due yet.
+    /// Advances time without firing deadlines.
     pub fn wait(&mut self, length: Duration) {
         self.now = self.now + length;
     }
 
-    /// Time goes on, and everything that is due is done.
+    /// Advances time and fires all due deadlines.
     pub fn run(&mut self, length: Duration) {
         let end = self.now + length;
         for _ in 0..DEADLINES_MAX {
@@ -167,7 +166,7 @@ impl Machine {
         self.now = end;
     }
 
-    /// A deadline is fired that is late, or not due at all.
+    /// Fires a deadline, whether or not one is due.
     pub fn fire(&mut self) {
         self.hand(Input::Deadline);
     }
@@ -179,13 +178,13 @@ impl Machine {
         self.hand(Input::Publish { events: &events });
     }
 
-    /// The events that have come are durable.
+    /// Marks the received events as durable.
     pub fn store(&mut self) {
         let events: Vec<_> = self.arrived.drain(..).collect();
         self.hand(Input::Stored { events: &events });
     }
 
-    /// The operator does one of the things that an operator can do.
+    /// Performs one operator command.
     pub fn operate(&mut self, choice: u8, text: &str) {
         let given: Result<NodeName, _> = text.parse();
         let length = Duration::from_millis(u64::from(choice) * 50);
@@ -269,7 +268,7 @@ impl Machine {
     }
 }
 
-/// News of the members with these numbers, all alive.
+/// A message that announces these members as alive.
 pub fn acquaintance(numbers: impl Iterator<Item = u16>) -> Message {
     let updates: Vec<_> = numbers.map(|number| Update::Record(told(number))).collect();
     Message::News(News {
@@ -281,7 +280,7 @@ pub fn acquaintance(numbers: impl Iterator<Item = u16>) -> Message {
     })
 }
 
-/// The member with this number as one that sends.
+/// The sender header of the member with this number.
 pub fn sender(number: u16) -> Sender {
     Sender {
         member: name(number).hash(),

@@ -1,10 +1,10 @@
 //! Mutations that are the same in every run.
 
-/// Numbers that look random and follow from a seed (splitmix64).
+/// A seeded generator (splitmix64).
 pub struct Rng(u64);
 
 impl Rng {
-    /// All numbers follow from `seed`.
+    /// Creates a generator from `seed`.
     pub fn seeded(seed: u64) -> Self {
         Rng(seed)
     }
@@ -33,11 +33,11 @@ impl Rng {
     }
 }
 
-/// Bytes at the ends of their meanings: small, the marks of longer numbers, and all ones.
+/// Boundary values: small numbers, varint prefixes and all ones.
 const EDGES: [u8; 10] = [0, 1, 0x7f, 0x80, 250, 251, 252, 253, 254, 255];
 
-/// `bytes` with one to four changes: a flipped bit, another byte, a cut, more at the end, a piece
-/// twice, a piece missing, a piece of `other`, or nothing left of it.
+/// Applies one to four mutations: flip, replace, truncate, append, duplicate, delete, splice from
+/// `other`, or clear.
 pub fn mutated(bytes: &[u8], other: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..=rng.below(4) {

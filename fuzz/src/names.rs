@@ -1,4 +1,4 @@
-//! A message to the DNS port.
+//! Fuzzes the DNS server.
 
 use rumord::daemon::dns::answer_untrusted;
 

@@ -1,15 +1,15 @@
-//! Directories for files that are read.
+//! Temporary directories for fuzzed files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A directory of one run, in memory where the system has such a place.
+/// A temporary directory, on a memory file system if available.
 #[derive(Debug)]
 pub struct Place(pub PathBuf);
 
 impl Place {
-    /// An empty one.
+    /// Creates an empty directory.
     pub fn new() -> Self {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -26,7 +26,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        // What stays behind is in the directory for temporary files.
+        // Cleanup is best effort.
         let _ = fs::remove_dir_all(&self.0);
     }
 }

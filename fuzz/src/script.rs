@@ -14,37 +14,37 @@ use super::machine::{MEMBERS, Machine};
 /// Steps of one script; the rest of its bytes is ignored.
 const STEPS_MAX: usize = 400;
 
-/// What a step is; the byte modulo their number chooses.
+/// A script opcode, chosen by a byte modulo the number of opcodes.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 pub enum Step {
-    /// Who, the kind, and the body in a piece.
+    /// Operands: source, message kind and body.
     Datagram,
-    /// Who, and the whole payload in a piece.
+    /// Operands: source and raw payload.
     Bytes,
-    /// Who, the kind, and the body in a piece.
+    /// Operands: source, message kind and body.
     Request,
-    /// Who, and one more frame on the same stream: kind and body.
+    /// Another frame on the same stream. Operands: source, message kind and body.
     RequestMore,
-    /// Which stream, the kind, and the body in a piece.
+    /// Operands: stream, message kind and body.
     Reply,
-    /// Which stream.
+    /// Operand: stream.
     EndExchange,
-    /// Which stream.
+    /// Operand: stream.
     CloseStream,
-    /// Which ping, and a body of news in a piece.
+    /// Operands: ping and gossip body.
     AnswerPing,
-    /// How many hundredths of a second.
+    /// Operand: duration in centiseconds.
     Run,
-    /// How many seconds, in which the node does not run.
+    /// Suspends the node. Operand: duration in seconds.
     Sleep,
-    /// A deadline that nothing is due at.
+    /// Fires a spurious deadline.
     Fire,
-    /// The payload in a piece.
+    /// Operand: payload.
     Publish,
-    /// Nothing more.
+    /// No operands.
     Store,
-    /// What, and a word in a piece.
+    /// Operands: command and argument.
     Operate,
 }
 
@@ -79,7 +79,7 @@ pub fn run(bytes: &[u8]) {
         }
         step(&mut machine, &mut script);
     }
-    // It goes on as if nothing had been.
+    // The node must keep working afterwards.
     machine.run(Duration::from_secs(2));
 }
 
@@ -131,7 +131,7 @@ fn step(machine: &mut Machine, script: &mut Choices<'_>) {
     }
 }
 
-/// The members, and strangers.
+/// Picks a member or non-member address.
 pub fn who(choice: u8) -> SocketAddr {
     match u16::from(choice) {
         number @ 2..=MEMBERS => address(number),
@@ -144,7 +144,7 @@ fn said(script: &mut Choices<'_>) -> Vec<u8> {
     framed(kind, script.piece())
 }
 
-/// Writes the step that brings `frame`, whose header is sound, in the manner of `step`.
+/// Appends a `step` that delivers `frame`, which must have a valid header.
 pub fn put_frame(bytes: &mut Vec<u8>, step: Step, who: u8, frame: &[u8]) {
     let (header, body) = frame.split_at(HEADER_BYTES);
     bytes.extend([step as u8, who, header[HEADER_BYTES - 1]]);

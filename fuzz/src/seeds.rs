@@ -1,5 +1,4 @@
-//! Where fuzzing begins: the golden messages of the wire format, what a few cores say to each
-//! other, and requests, files and settings as they should be.
+//! The seed corpus: golden wire messages, recorded traffic, and valid requests and files.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use super::streams::with_lengths;
 
 /// One message of every kind, as `kind hexadecimal-bytes` in a line.
 const GOLDEN: &str = include_str!("../../src/wire/golden.txt");
-/// Messages of one kind that are taken from what cores say.
+/// Recorded messages kept per kind.
 const HEARD_PER_KIND: usize = 6;
 /// Messages in one script.
 const STEPS_PER_SCRIPT: usize = 24;
@@ -82,13 +81,13 @@ pub fn golden() -> Vec<Vec<u8>> {
     frames.expect("every line is a kind and hexadecimal bytes")
 }
 
-/// Frames that cores have said: a few of each kind.
+/// A few recorded frames of each kind.
 pub fn heard() -> Vec<Vec<u8>> {
     let mut kinds = BTreeMap::<u8, Vec<Vec<u8>>>::new();
     for (_, _, carried) in talk() {
         let (Carried::Datagram(frame) | Carried::Request(frame) | Carried::Reply(frame)) = carried;
         let frames = kinds.entry(frame[HEADER_BYTES - 1]).or_default();
-        // The latest: they say more than those at the start.
+        // Prefer late frames, which carry more content.
         if frames.len() == HEARD_PER_KIND {
             frames.remove(0);
         }
@@ -97,7 +96,7 @@ pub fn heard() -> Vec<Vec<u8>> {
     kinds.into_values().flatten().collect()
 }
 
-/// Golden frames and heard ones.
+/// Golden and recorded frames.
 pub fn frames() -> Vec<Vec<u8>> {
     let mut frames = golden();
     frames.extend(heard());
@@ -125,7 +124,7 @@ pub fn streams() -> Vec<Vec<u8>> {
     each.chain(all).collect()
 }
 
-/// For the target `core`: what the first of some cores hears, and every frame in every manner.
+/// For the target `core`: node 1's recorded input, and every frame through every opcode.
 pub fn scripts() -> Vec<Vec<u8>> {
     let traffic = talk();
     let heard = traffic.iter().filter(|(_, to, _)| *to == 1);

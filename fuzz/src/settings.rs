@@ -1,4 +1,4 @@
-//! The text of a configuration file: settings that keep the rules, or one line that says why not.
+//! Fuzzes the configuration parser, which must return valid settings or a one-line error.
 
 use rumord::daemon::settings::check_text;
 

@@ -1,4 +1,4 @@
-//! The files of a data directory: they are opened, or refused with the remedy.
+//! Fuzzes the store, which must open or fail with a remedy.
 
 use std::fs;
 use std::path::Path;
@@ -12,13 +12,13 @@ use super::place::Place;
 
 /// The name of the database in its directory.
 const DATABASE: &str = "rumord.db";
-/// What the clock shows.
+/// The wall clock in Unix seconds.
 const NOW: u64 = 1_800_000_000;
-/// Changes of the file that are made at a time.
+/// Maximum patches per input.
 const CHANGES_MAX: usize = 256;
 
-/// Opens a database. The first byte says how its file came to be: of these bytes alone, or one of
-/// this program with changes (each the place in three bytes, and a piece), or its write-ahead log.
+/// Opens a database. The first byte selects whether the input is the whole file, patches to a valid
+/// file (a three-byte offset and a chunk each), or its write-ahead log.
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::of(bytes);
     let place = Place::new();
@@ -44,7 +44,7 @@ fn open(dir: &Path) {
             let condition = store.condition();
             drop(store);
             if condition.failure.is_none() {
-                // What it left is sound, whatever it found.
+                // A store that opened once must open again.
                 let again = SqliteStore::open(dir, "default", NOW, || 7);
                 assert!(again.is_ok(), "{:?}", again.err());
             }
@@ -72,7 +72,7 @@ fn changed(choices: &mut Choices<'_>) -> Vec<u8> {
     file
 }
 
-/// A database as this program leaves it.
+/// A valid database file.
 pub fn sound() -> &'static [u8] {
     static SOUND: OnceLock<Vec<u8>> = OnceLock::new();
     SOUND.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! What a peer sends on a stream: frames, each after its length.
+//! Fuzzes streams of length-prefixed frames.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -13,7 +13,7 @@ use super::script::who;
 /// Frames of one stream; the rest is ignored.
 const FRAMES_MAX: usize = 64;
 
-/// The first byte says who sends, and whether it asks or answers.
+/// The first byte selects the source, and whether the frames are requests or replies.
 pub fn run(bytes: &[u8]) {
     let Some((&choice, mut sent)) = bytes.split_first() else {
         return;
@@ -25,7 +25,7 @@ pub fn run(bytes: &[u8]) {
     };
     let mut machine = Machine::new(bootstrap);
     if answers {
-        // It asks to be admitted, and this is what it gets.
+        // Deliver the frames as the reply to a join.
         machine.operate(0, "");
     }
     for count in 0..FRAMES_MAX {
@@ -43,7 +43,7 @@ pub fn run(bytes: &[u8]) {
     machine.run(std::time::Duration::from_secs(1));
 }
 
-/// The next frame, read as a node reads it; `None` at the end and after what is no frame.
+/// Reads the next frame; `None` at the end or on invalid framing.
 fn next(sent: &mut &[u8]) -> Option<Vec<u8>> {
     let reading = pin!(read_stream_frame(sent));
     match reading.poll(&mut Context::from_waker(Waker::noop())) {
@@ -52,7 +52,7 @@ fn next(sent: &mut &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Frames as they stand on a stream.
+/// Concatenates frames with their length prefixes.
 pub fn with_lengths<'a>(frames: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut bytes = Vec::new();
     for frame in frames {

@@ -1,7 +1,7 @@
-//! How long a program that embeds a node takes to build, from nothing and as a release.
+//! Measures the clean release build time of a program that embeds a node.
 //!
-//! `cargo bench --bench embedding`. It builds the first program of the tutorial, and beside it one
-//! that has tokio and nothing else: what any such service takes.
+//! `cargo bench --bench embedding` builds the tutorial's first program and, as a baseline, one that
+//! depends only on tokio.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn main() {
     let tokio_alone: Vec<&str> = dependencies.lines().filter(of_tokio).collect();
     let reference = build("tokio-alone", &tokio_alone.join("\n"), TOKIO_ALONE);
     let embedding = build("embedding", &dependencies, block("rust"));
-    println!("release build from nothing, seconds");
+    println!("clean release build, seconds");
     println!(
         "  tokio alone                    {:5.1}",
         reference.as_secs_f64()
@@ -41,7 +41,7 @@ fn block(language: &str) -> &'static str {
     rest.split_once("```").expect("it ends").0
 }
 
-/// How long a new package takes that has these dependencies, at the versions of this repository.
+/// Times the build of a new package, using this repository's lockfile.
 fn build(name: &str, dependencies: &str, program: &str) -> Duration {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // An earlier attempt may have left it.
@@ -60,7 +60,7 @@ fn build(name: &str, dependencies: &str, program: &str) -> Duration {
     // Downloads do not count.
     cargo(&folder, &["fetch"]);
     let started = Instant::now();
-    // Not where others build, which might have some of it.
+    // A separate target directory ensures that nothing is cached.
     cargo(&folder, &["build", "--release", "--target-dir", "target"]);
     let took = started.elapsed();
     fs::remove_dir_all(&folder).expect("its own folder");

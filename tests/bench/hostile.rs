@@ -1,17 +1,15 @@
-//! A small cluster of real agents, one of them under a flood: does it care?
+//! Floods one of three agents with invalid packets and checks that the cluster is unaffected.
 //!
-//! `cargo bench --bench hostile` (release build) starts three agents on loopback and floods the
-//! first: with `--packets` mutations of real messages of all kinds (1,000,000 unless told otherwise;
-//! `-- --packets 10000000`), then with garbage for `--seconds` (20) from one host and from 250, at
-//! `--rate` (100,000) a second, then at half that rate while `--silent` (20) further members are
-//! dead. With `--sealed` the agents have a key; mutated are then sealed messages, and plain ones. It
-//! prints what the agents did meanwhile, and ends with 1 where a bound does not hold:
+//! `cargo bench --bench hostile` starts the agents on loopback and sends `--packets` (1,000,000)
+//! mutated messages. It then sends garbage for `--seconds` (20) at `--rate` (100,000) packets a
+//! second, from one host and from 250, and again at half the rate with `--silent` (20) dead
+//! members. `--sealed` enables encryption. The exit code is 1 unless:
 //!
 //! - the members in the table stay as they are, and nobody is declared dead;
 //! - the resident memory of the flooded agent grows by less than 2 MiB;
-//! - at most one ping in twenty is answered late or never: more are where the system gives the agent
-//!   no time to empty its socket, or no room in it (net.core.rmem_max);
-//! - 99 of 100 answers over HTTP come within 200 ms.
+//! - at most 5 % of pings are late or unanswered (more suggests CPU starvation or a small
+//!   `net.core.rmem_max`);
+//! - HTTP p99 latency stays within 200 ms.
 
 #[path = "../support/agent.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
@@ -45,7 +43,7 @@ use flags::Flags;
 use flood::{Flood, What};
 use trial::Trial;
 
-/// What to run.
+/// Benchmark parameters.
 struct Plan {
     packets: u64,
     rate: u64,
@@ -56,7 +54,7 @@ struct Plan {
 }
 
 impl Plan {
-    /// What the command line says, or the defaults.
+    /// Reads the parameters from the command line.
     fn from(flags: &Flags) -> Self {
         Plan {
             packets: flags.number("--packets", 1_000_000),
@@ -76,19 +74,19 @@ fn main() -> ExitCode {
     for agent in &agents {
         agent.wait_for("three alive", |table| count(table, "alive") == 3);
     }
-    // Until nothing is told of the start any more, and memory has found its size.
+    // Let startup gossip and memory use settle.
     std::thread::sleep(Duration::from_secs(5));
     let failures = run(&plan, &agents, keys.as_ref());
     match failures {
         0 => ExitCode::SUCCESS,
         _ => {
-            println!("{failures} bounds do not hold");
+            println!("{failures} checks failed");
             ExitCode::FAILURE
         }
     }
 }
 
-/// A key, and the file that holds it as long as this does.
+/// A key and its temporary key file.
 struct Keys {
     ring: Arc<Keyring>,
     file: String,
@@ -116,7 +114,7 @@ impl Keys {
 
 impl Drop for Keys {
     fn drop(&mut self) {
-        // What is left of it harms nobody.
+        // Cleanup is best effort.
         let _ = fs::remove_file(&self.file);
     }
 }
@@ -134,7 +132,7 @@ fn start(keys: Option<&Keys>) -> [Agent; 3] {
     [first, second, third]
 }
 
-/// How many bounds do not hold.
+/// Runs all floods and returns the number of failed checks.
 fn run(plan: &Plan, agents: &[Agent; 3], keys: Option<&Keys>) -> usize {
     let to = agents[0].gossip.parse().expect("it says where it is");
     let flood = |what, packets, per_second, hosts| Flood {
@@ -170,7 +168,7 @@ fn run(plan: &Plan, agents: &[Agent; 3], keys: Option<&Keys>) -> usize {
     failures + Trial::of("garbage, with dead members", agents, half).print()
 }
 
-/// Has members join and end without a word, and waits for the verdicts.
+/// Starts members, kills them, and waits until they are declared dead.
 fn lose_members(plan: &Plan, agents: &[Agent; 3], keys: Option<&Keys>) {
     let mut flags = vec!["--join", agents[0].gossip.as_str()];
     flags.extend(keys.iter().flat_map(|keys| ["--key-file", &keys.file]));

@@ -1,14 +1,12 @@
-//! Reading the member table as fast as can be: does it answer in time, and is gossip undisturbed?
+//! Measures `GET /v1/members` under load and checks that gossip is unaffected.
 //!
-//! `cargo bench --bench reads` (release build) starts one agent, and 99 more members in this
-//! process, and asks the agent `GET /v1/members` on 32 connections that stay open, 10,000 times a
-//! second for 10 seconds: `-- --members 100 --rate 10000 --seconds 10 --connections 32`. Requests
-//! are due at fixed moments, and an answer is as late as it comes after its own, so that a server
-//! that stops is not asked less for it. The same is asked of `/livez` before, which has next to no
-//! work behind it: what both cost is the price of a request, not of the table.
+//! `cargo bench --bench reads` starts one agent and runs the other members in this process. The
+//! defaults are `--members 100 --rate 10000 --seconds 10 --connections 32`. Latency counts from
+//! each request's scheduled time, which avoids coordinated omission. `/livez` is measured first as
+//! a baseline.
 //!
-//! It prints what came of it, and ends with 1 where a bound does not hold: the rate is reached, to
-//! half a percent; 99 of 100 answers come within 10 ms; nobody is suspected meanwhile.
+//! The exit code is 1 unless 99.5 % of the rate is reached, p99 latency is within 10 ms and no
+//! member is suspected.
 
 #[path = "../support/agent.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
@@ -30,14 +28,14 @@ use agent::{Agent, count};
 use flags::Flags;
 use load::{Load, Outcome};
 
-/// An answer may take so long, for 99 of 100.
+/// Maximum p99 latency.
 const P99_MAX: Duration = Duration::from_millis(10);
 /// The share of the rate that must be reached: the last moment's requests may still be under way.
 const RATE_SHARE: f64 = 0.995;
-/// Until nothing is told of the joins any more.
+/// Time for join gossip to settle.
 const SETTLING: Duration = Duration::from_secs(5);
 
-/// What to run.
+/// Benchmark parameters.
 struct Plan {
     members: usize,
     rate: u64,
@@ -46,7 +44,7 @@ struct Plan {
 }
 
 impl Plan {
-    /// What the command line says, or the defaults.
+    /// Reads the parameters from the command line.
     fn from(flags: &Flags) -> Self {
         Plan {
             members: flags.number("--members", 100),
@@ -76,7 +74,7 @@ fn main() -> ExitCode {
     let outcome = run(&plan, &agent, "/v1/members");
     outcome.print();
     let suspected = suspicions(&agent, &nodes) - suspected;
-    println!("suspicions      {suspected} of all members, meanwhile");
+    println!("suspicions      {suspected}");
     match holds(&plan, &outcome, suspected) {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,

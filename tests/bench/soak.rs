@@ -1,13 +1,12 @@
-//! Real agents under faults of every kind for as long as one likes, in a network of namespaces.
+//! A soak test: real agents in network namespaces under random faults.
 //!
-//! `cargo bench --bench soak -- --minutes 10 --seed 7 --nodes 7` draws faults from the seed, prints
-//! them as a scenario that can be played again (`--file FILE`), plays them, and prints what every
-//! node used and counted. It ends with exit code 1 if anything did not hold: agreement after each
-//! round of faults, nobody held dead without a reason, no ghost, every event that was answered on
-//! every node once, and neither memory nor descriptors, threads or logs growing beyond bounds.
+//! `cargo bench --bench soak -- --minutes 10 --seed 7 --nodes 7` generates a scenario, prints it
+//! for replay with `--file FILE`, runs it and reports each node's resource use. It exits with 1 if
+//! the nodes fail to converge after a round, a healthy member is declared dead, a removed member
+//! reappears, an accepted event is lost or duplicated, or resource use exceeds its bounds.
 //!
-//! Runs as root or inside a user namespace of its own, with `ip`, `nft`, `unshare`, `nsenter` and
-//! `mount`; it says what is missing. `--profile dev` before `--` saves the release build.
+//! It needs root or user namespaces, and `ip`, `nft`, `unshare`, `nsenter` and `mount`. Pass
+//! `--profile dev` before `--` to skip the release build.
 
 #[cfg(target_os = "linux")]
 #[path = "../support/agent.rs"]
@@ -47,11 +46,11 @@ fn main() {
 
 #[cfg(not(target_os = "linux"))]
 fn main() {
-    eprintln!("the soak cannot run here: it needs the network namespaces of Linux");
+    eprintln!("the soak test needs Linux network namespaces");
     std::process::exit(1);
 }
 
-/// What the command line asks for.
+/// The scenario selected on the command line.
 #[cfg(target_os = "linux")]
 fn scenario() -> chaos::scenario::Scenario {
     let flags = flags::Flags::given();

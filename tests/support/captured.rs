@@ -1,4 +1,4 @@
-//! What a listener on the network has of a cluster, and mutations of it.
+//! Realistic frames for a running cluster, and mutations of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use crate::agent::Agent;
 use crate::cases::mutation::{Rng, mutated};
 use crate::cases::seeds;
 
-/// The cluster that is listened to.
+/// The cluster name.
 pub const CLUSTER: &str = "default";
 
 /// Frames of a cluster.
 pub struct Captured {
     frames: Vec<Vec<u8>>,
-    /// As a member seals and opens.
+    /// Encrypts and decrypts like a member.
     sealer: Sealer,
 }
 
 impl Captured {
-    /// Messages of every kind: most as the members of the agent's cluster would send them now. Where
-    /// they seal with `ring`, sealed and plain.
+    /// Builds messages of every kind for the agent's cluster. With a keyring, both encrypted and
+    /// plaintext versions are included.
     pub fn from(agent: &Agent, ring: Option<Arc<Keyring>>) -> Self {
         let table = agent.members(0).expect("it serves");
         let members = table["members"].as_array().expect("a list");
@@ -55,7 +55,8 @@ impl Captured {
         Captured { frames, sealer }
     }
 
-    /// A mutation that is no message any more: one that is may be a lie, and believed.
+    /// A mutation that no longer decodes. One that still decoded could legitimately change the
+    /// table.
     pub fn senseless(&mut self, rng: &mut Rng) -> Vec<u8> {
         loop {
             let template = &self.frames[rng.below(self.frames.len())];
@@ -97,7 +98,7 @@ fn record(row: &Value) -> Option<Record> {
     })
 }
 
-/// Some of what `from` may say about `about`.
+/// Sample messages from `from` about `about`.
 fn said(from: &Record, about: &Record, all: &[Record]) -> Vec<Message> {
     let sender = Sender {
         member: from.name.hash(),
@@ -152,7 +153,7 @@ fn told(record: &Record) -> Update {
     })
 }
 
-/// A message without news.
+/// A gossip message without updates.
 pub fn news() -> Message {
     Message::News(News {
         sender: Sender {

@@ -1,4 +1,4 @@
-//! What a benchmark is told on its command line. Unknown words, such as `--bench`, are ignored.
+//! Benchmark arguments. Unknown ones, such as `--bench`, are ignored.
 
 use std::str::FromStr;
 
@@ -6,7 +6,7 @@ use std::str::FromStr;
 pub struct Flags(Vec<String>);
 
 impl Flags {
-    /// Of this process.
+    /// The arguments of this process.
     pub fn given() -> Self {
         Flags(std::env::args().skip(1).collect())
     }
@@ -22,13 +22,13 @@ impl Flags {
         self.0.get(place + 1).map(String::as_str)
     }
 
-    /// The number after `flag`, or the default; ends the process where it is none.
+    /// The number after `flag`, or the default. Exits if it is not a number.
     pub fn number<T: FromStr>(&self, flag: &str, default: T) -> T {
         self.value(flag).map_or(default, |text| number(flag, text))
     }
 }
 
-/// The number in `text`, which stood after `flag`; ends the process where it is none.
+/// Parses the value of `flag`. Exits if it is not a number.
 pub fn number<T: FromStr>(flag: &str, text: &str) -> T {
     text.parse().unwrap_or_else(|_| {
         eprintln!("{flag} {text}: not a number");

@@ -1,4 +1,4 @@
-//! Floods of what an agent should not care about, and what it does meanwhile.
+//! Floods an agent with invalid packets and observes it.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,34 +12,34 @@ use crate::agent::Agent;
 use crate::captured::{CLUSTER, Captured, news};
 use crate::cases::mutation::Rng;
 
-/// How long a sender sleeps between two portions.
+/// The interval between batches.
 const PORTION: Duration = Duration::from_millis(1);
-/// How often a reader asks for each path.
+/// The interval between HTTP requests for each path.
 const ASKING_PERIOD: Duration = Duration::from_millis(100);
-/// What readers ask for.
+/// The paths requested during a flood.
 const PATHS: [&str; 3] = ["/v1/members", "/v1/self", "/livez"];
 
-/// What is sent.
+/// The packets' content.
 pub enum What {
-    /// Mutations of real messages of every kind, those left out that still make sense.
+    /// Mutations of real messages that no longer decode.
     Mutated(Captured),
-    /// Random bytes, frames that only begin well, and nothing at all.
+    /// Random bytes, frames with only a valid header, and empty datagrams.
     Garbage,
 }
 
-/// What is sent, whereto, and how fast.
+/// The parameters of a flood.
 pub struct Flood {
     /// The agent's gossip address.
     pub to: SocketAddr,
-    /// What is sent.
+    /// The packets' content.
     pub what: What,
-    /// How many datagrams.
+    /// The total number of datagrams.
     pub packets: u64,
-    /// How many a second.
+    /// Datagrams per second.
     pub per_second: u64,
-    /// From how many hosts, at most 250: addresses of the loopback network.
+    /// The number of loopback source addresses, at most 250.
     pub hosts: u8,
-    /// Everything random follows from it.
+    /// The random seed.
     pub seed: u64,
 }
 
@@ -95,11 +95,11 @@ fn garbage(rng: &mut Rng) -> Vec<u8> {
     bytes
 }
 
-/// What an agent shows of itself at one instant.
+/// A snapshot of an agent's members and metrics.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Shown {
-    /// Its members, with their generations and addresses. Not their incarnations: a suspicion that
-    /// a lost answer brings about, and that is refuted, raises one.
+    /// Member names, generations and addresses. Incarnations are omitted because a lost ack can
+    /// raise them.
     pub members: Vec<(String, String, String)>,
     /// Resident memory.
     pub resident_kib: u64,
@@ -107,12 +107,12 @@ pub struct Shown {
     pub rejected: Vec<(&'static str, u64)>,
     /// Probes that were answered in time, late, and not at all.
     pub probes: [u64; 3],
-    /// Suspicions and deaths that it ever showed.
+    /// Total suspicions and deaths.
     pub accused: [u64; 2],
 }
 
 impl Shown {
-    /// Of `agent`, now.
+    /// Takes a snapshot of `agent`.
     pub fn by(agent: &Agent) -> Self {
         let table = agent.members(0).expect("it serves");
         let members = table["members"].as_array().expect("a list");
@@ -139,14 +139,13 @@ impl Shown {
         }
     }
 
-    /// All that it dropped.
+    /// The total number of dropped datagrams.
     pub fn dropped(&self) -> u64 {
         self.rejected.iter().map(|(_, count)| count).sum()
     }
 }
 
-/// Asks `agent` for its members, itself and its life again and again while `work` is done; what that
-/// returns, and how long the answers took, in order of length.
+/// Polls the agent over HTTP while `work` runs. Returns its result and the sorted latencies.
 pub fn asked_during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> (T, Vec<Duration>) {
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -170,7 +169,7 @@ pub fn asked_during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> 
     })
 }
 
-/// The length that all but one of a hundred keep.
+/// The 99th percentile.
 pub fn p99(sorted: &[Duration]) -> Duration {
     let last = sorted.len().saturating_sub(1);
     sorted.get(last * 99 / 100).copied().unwrap_or_default()

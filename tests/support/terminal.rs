@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Far more than anything takes here; reaching it is a failure, not a measurement.
+/// A generous timeout. Reaching it fails the test.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A terminal with a shell in it, on a tmux server of its own, which ends with this.
+/// A shell on a private tmux server, which stops on drop.
 pub struct Terminal {
     socket: String,
 }
@@ -39,7 +39,7 @@ impl Terminal {
         Some(terminal)
     }
 
-    /// Runs a command of tmux on it; what that says.
+    /// Runs a tmux command and returns its output.
     pub fn tmux(&self, arguments: &[&str]) -> String {
         let mut tmux = Command::new("tmux");
         tmux.args(["-u", "-L", &self.socket]).args(arguments);
@@ -49,7 +49,7 @@ impl Terminal {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What is on the screen.
+    /// The screen contents.
     pub fn screen(&self) -> String {
         self.tmux(&["capture-pane", "-p"])
     }
@@ -101,8 +101,7 @@ fn tmux_is_here() -> bool {
     here
 }
 
-/// Whether the modes of the terminal, as `stty -a` has put them on the screen, are those that a
-/// shell needs.
+/// Whether the `stty -a` output on the screen shows normal terminal modes.
 pub fn is_restored(screen: &str) -> bool {
     let is_set = |mode: &&str| screen.split_whitespace().any(|word| word == *mode);
     ["icanon", "echo", "isig"].iter().all(is_set)

@@ -9,9 +9,9 @@ use crate::flood::{Flood, Shown, asked_during, p99};
 const GROWTH_KIB_MAX: u64 = 2048;
 /// Share of pings that are answered late or never.
 const UNANSWERED_MAX: f64 = 0.05;
-/// All but one of a hundred answers over HTTP.
+/// Maximum HTTP p99 latency.
 const ANSWER_MAX: Duration = Duration::from_millis(200);
-/// Until what the flood has caused is counted and shown.
+/// Time for the metrics to reflect the flood.
 const AFTERWARDS: Duration = Duration::from_secs(2);
 
 /// The agents before and after a flood of the first of them.
@@ -43,7 +43,7 @@ impl Trial {
         }
     }
 
-    /// Prints everything, and returns how many bounds do not hold.
+    /// Prints the results and returns the number of failed checks.
     pub fn print(&self) -> usize {
         let rate = self.packets as f64 / self.took.as_secs_f64();
         println!("\n{}", self.what);
@@ -79,12 +79,12 @@ impl Trial {
         let [acked, late, missed] = [0, 1, 2].map(|n| self.total(|shown| shown.probes[n]));
         let share = (late + missed) as f64 / (acked + late + missed).max(1) as f64;
         let figure = format!("{acked} in time, {late} late, {missed} missed");
-        // The dead are looked after too, and do not answer.
+        // Dead members are probed too, which inflates the miss count.
         let holds = share <= UNANSWERED_MAX || self.others_are_dead;
         bound("pings", figure, holds);
         let (middle, p99) = (self.answers[self.answers.len() / 2], p99(&self.answers));
         let figure = format!("median {middle:?}, p99 {p99:?} of {}", self.answers.len());
-        bound("answers over HTTP", figure, p99 <= ANSWER_MAX);
+        bound("HTTP latency", figure, p99 <= ANSWER_MAX);
         failures
     }
 

@@ -7,32 +7,32 @@ use std::time::{Duration, Instant};
 
 use crate::agent::{Agent, BOUND};
 
-/// Holds any answer here, and its head.
+/// Large enough for any response, including headers.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// What to ask, how often and for how long.
+/// The request path, rate and duration.
 pub struct Load {
     pub path: &'static str,
-    /// Requests a second, of all connections.
+    /// Requests per second over all connections.
     pub rate: u64,
     pub seconds: u64,
     pub connections: usize,
 }
 
-/// What came of it.
+/// The results of a load run.
 pub struct Outcome {
     path: &'static str,
     seconds: f64,
-    /// How long after it was due each answer was there, sorted.
+    /// Sorted latencies, measured from each request's scheduled time.
     late: Vec<Duration>,
-    /// Of one body.
+    /// The size of one response body.
     bytes: usize,
     /// CPU seconds per second.
     cpu: f64,
 }
 
 impl Load {
-    /// Asks `agent`.
+    /// Runs the load against `agent`.
     pub fn put_on(&self, agent: &Agent) -> Outcome {
         let before = agent.processor_time();
         let begin = Instant::now() + Duration::from_millis(100);
@@ -62,7 +62,7 @@ impl Load {
         }
     }
 
-    /// When connection `number` has to ask, after the begin: the connections take turns.
+    /// The send schedule of connection `number`. Connections take turns.
     fn turns(&self, number: usize) -> Vec<Duration> {
         let all = self.rate * self.seconds;
         let own = (number as u64..all).step_by(self.connections);
@@ -89,8 +89,8 @@ impl Client {
         }
     }
 
-    /// Asks at each of the `turns` after `begin`, or as soon as the answer before is there; how
-    /// late the answers were, and the bytes of the last body.
+    /// Sends each request on schedule, or once the previous response arrives. Returns the latencies
+    /// and the size of the last body.
     fn ask(mut self, begin: Instant, turns: Vec<Duration>) -> io::Result<(Vec<Duration>, usize)> {
         let mut late = Vec::with_capacity(turns.len());
         let mut bytes = 0;
@@ -104,7 +104,7 @@ impl Client {
         Ok((late, bytes))
     }
 
-    /// Reads one answer; the bytes of its body.
+    /// Reads one response and returns its body size.
     fn answer(&mut self) -> io::Result<usize> {
         let mut held = 0;
         let mut whole = None;
@@ -120,7 +120,7 @@ impl Client {
     }
 }
 
-/// The lengths of the head and the body of an answer whose head is complete.
+/// The header and body lengths of a response, once its headers are complete.
 fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&bytes[..end]).expect("a head is text");
@@ -134,12 +134,12 @@ fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
 }
 
 impl Outcome {
-    /// Answers a second.
+    /// Responses per second.
     pub fn rate(&self) -> f64 {
         self.late.len() as f64 / self.seconds
     }
 
-    /// So many of all answers, 0 to 1, were not later.
+    /// The latency quantile for `share`, from 0 to 1.
     pub fn percentile(&self, share: f64) -> Duration {
         let last = self.late.len().saturating_sub(1);
         let place = (self.late.len() as f64 * share) as usize;

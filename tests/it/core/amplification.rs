@@ -1,10 +1,9 @@
-//! Nobody can use a node to send somebody more than he sent himself, or to look who listens where.
+//! A node cannot be used for traffic amplification or port scanning.
 //!
-//! What holds: to an address that is none of a member a node sends no more bytes of datagrams than
-//! came from there, opens no stream to it, and does not ping it for anybody. A stream's answer may
-//! be longer than its request, because the handshake of TCP has shown that the asker is where it
-//! says. A message that makes sense can name a new member, and where it is: that one is then pinged
-//! like all others, and only keys can tell who may name members.
+//! A node sends a non-member no more UDP bytes than it received from it, opens no stream to it and
+//! never probes it for others. TCP replies may be larger than requests, because the handshake
+//! proves the source address. A valid message can introduce a new member, which is then probed;
+//! only encryption restricts who may do that.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use crate::cases::machine::{MEMBERS, Machine, acquaintance, sender};
 use crate::cases::mutation::{Rng, mutated};
 use crate::cases::seeds;
 
-/// Messages that one node is given before the next one takes its place.
+/// Messages delivered before the node is replaced by a fresh one.
 const PER_NODE: usize = 40;
 
 fn stranger(number: usize) -> SocketAddr {
@@ -44,7 +43,7 @@ fn opens_to(transmits: &[Transmit], address: SocketAddr) -> bool {
     transmits.iter().any(is_there)
 }
 
-/// Good frames of every kind, half of them said to this node by members of its cluster.
+/// Valid frames of every kind, half of them from members of the node's cluster.
 fn frames() -> Vec<Vec<u8>> {
     let said = talk().into_iter().filter(|(_, to, _)| *to == 1);
     let said = said.map(|(_, _, carried)| match carried {
@@ -53,7 +52,7 @@ fn frames() -> Vec<Vec<u8>> {
     said.chain(seeds::frames()).collect()
 }
 
-/// Every message, as it should be and mutated, comes to a node from an address of its own.
+/// Delivers every message, intact and mutated, each from a different address.
 fn flood(mutations: usize, mut each: impl FnMut(&mut Machine, SocketAddr, &[u8])) {
     let frames = frames();
     let mut rng = Rng::seeded(7);
@@ -74,7 +73,7 @@ fn flood(mutations: usize, mut each: impl FnMut(&mut Machine, SocketAddr, &[u8])
 }
 
 #[test]
-fn a_datagram_of_a_stranger_brings_it_no_more_than_it_sent() {
+fn udp_replies_to_non_members_are_no_larger_than_requests() {
     let mut answered = 0;
     flood(20_000, |machine, from, frame| {
         let transmits = machine.datagram(from, frame);
@@ -90,7 +89,7 @@ fn a_datagram_of_a_stranger_brings_it_no_more_than_it_sent() {
 }
 
 #[test]
-fn a_stream_of_a_stranger_is_answered_on_that_stream_or_not_at_all() {
+fn non_members_are_answered_only_on_their_own_stream() {
     let mut answered = 0;
     flood(20_000, |machine, from, frame| {
         let transmits = machine.request(from, false, frame);
@@ -119,10 +118,9 @@ fn asked(from: u16, member: NameHash, generation: Generation, gossip: Gossip) ->
     wire::encode(tag(), &Message::PingReq(request))
 }
 
-/// A relay pings members, at the addresses that it knows of them, for members; nothing that the
-/// request itself says makes anybody one.
+/// Indirect probes go only to known members at their recorded addresses, whatever the request says.
 #[test]
-fn nobody_is_pinged_for_others_but_members() {
+fn indirect_probes_target_only_members() {
     let newcomer = MEMBERS + 1;
     let Message::News(news) = acquaintance(newcomer..newcomer + 1) else {
         panic!("news are news");
@@ -154,10 +152,9 @@ fn nobody_is_pinged_for_others_but_members() {
     }
 }
 
-/// An answer to a ping may come from another address than the member's: a port mapping, or a lie.
-/// What it causes goes to the member.
+/// An ack may come from another address, through NAT or spoofing. Follow-ups go to the member.
 #[test]
-fn an_ack_from_elsewhere_brings_nothing_there() {
+fn an_ack_from_another_address_triggers_no_traffic_to_it() {
     let mut machine = Machine::new(Bootstrap::Alone);
     machine.run(Duration::from_secs(2));
     let mut told = 0;
@@ -169,8 +166,7 @@ fn an_ack_from_elsewhere_brings_nothing_there() {
     assert!(told > 0, "nobody was told what the tables differ in");
 }
 
-/// A relay that has denied an answer passes a late one on too: to the member that asked, and no
-/// more to where the question came from.
+/// A late ack after a nack is forwarded to the requester's recorded address only.
 #[test]
 fn two_answers_to_one_ping_req_are_not_longer_than_it() {
     let mut machine = Machine::new(Bootstrap::Alone);
@@ -194,7 +190,7 @@ fn is_relayed_ack(transmit: &Transmit) -> bool {
     matches!(message, Ok(Message::RelayedAck(_))) && *to == address(2)
 }
 
-/// However fast it is asked, a relay has only so many pings of others under way.
+/// Concurrent indirect probes are bounded at any request rate.
 #[test]
 fn a_flood_of_ping_reqs_is_cut_off() {
     let mut machine = Machine::new(Bootstrap::Alone);
@@ -208,10 +204,10 @@ fn a_flood_of_ping_reqs_is_cut_off() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Whatever comes, from whom and how, in whatever order, every rule of `laws` holds after each
-    /// message; the table is changed by nothing that does not decode.
+    /// All invariants hold for any sequence of messages, and undecodable ones never change the
+    /// table.
     #[test]
-    fn any_traffic_keeps_every_rule(seed: u64, joining: bool) {
+    fn invariants_hold_under_arbitrary_traffic(seed: u64, joining: bool) {
         let mut rng = Rng::seeded(seed);
         let frames = frames();
         let bootstrap = if joining { Bootstrap::Join } else { Bootstrap::Alone };

@@ -1,4 +1,4 @@
-//! Claims that cannot be true, and lives that replace others.
+//! Implausible claims, and generations that replace older ones.
 
 use std::time::Duration;
 
@@ -23,10 +23,9 @@ fn holders(members: u32, places: HolderPlaces) -> Gossip {
     }
 }
 
-/// Bits of another length than the list of members that both must have are a lie, and counted;
-/// those about another table are no news.
+/// A holder bitmap of the wrong length is rejected and counted. One for another table is ignored.
 #[test]
-fn hostile_bits_about_agreement_are_counted_and_change_nothing() {
+fn invalid_holder_bitmaps_are_counted_and_ignored() {
     let mut node = node();
     let told = (2..=10).map(|n| record(&format!("n{n}"), GENERATION, n));
     hand(&mut node, &news(told.collect()));
@@ -59,9 +58,9 @@ fn hostile_bits_about_agreement_are_counted_and_change_nothing() {
     assert_eq!(tell(own, all()), (10, 4));
 }
 
-/// Two claims: one that a refutation could just reach, and one after which nothing could.
+/// One claim could just be refuted; the other could not be refuted at all.
 #[test]
-fn an_incarnation_that_nobody_can_have_reached_is_refused_and_counted() {
+fn an_implausible_incarnation_is_rejected_and_counted() {
     let mut node = node();
     hand(&mut node, &news(vec![record("n2", GENERATION, 2)]));
     let about = |text: &str, port: u16, incarnation: u32| {
@@ -88,7 +87,7 @@ fn an_incarnation_that_nobody_can_have_reached_is_refused_and_counted() {
         hand(&mut node, &status(&told));
         hand(&mut node, &news(vec![told]));
     }
-    // Of n4 nothing is known: a status alone says nothing.
+    // n4 is unknown, so its status update is ignored.
     assert_eq!(rejected(&node, Rejection::Incarnation), 5);
     assert_eq!(listed(&node), ["n1", "n2"]);
     assert_eq!(node.status_of(&name("n2")), Some(Status::Alive));
@@ -101,10 +100,10 @@ fn an_incarnation_that_nobody_can_have_reached_is_refused_and_counted() {
     );
 }
 
-/// scylladb/scylladb#3798, weaveworks/mesh#13: after a restart values of the old life were shown,
-/// because the new ones had smaller versions.
+/// scylladb/scylladb#3798, weaveworks/mesh#13: old values survived a restart because the new ones
+/// had smaller versions.
 #[test]
-fn a_new_life_replaces_all_of_the_old_one_whatever_its_versions() {
+fn a_new_generation_replaces_all_old_state() {
     let mut node = node();
     let told = |generation: u64, version: u32, tags: &[(&str, &str)]| {
         let mut told = record("n3", Generation(GENERATION.0 + generation), 3);
@@ -159,10 +158,10 @@ fn a_deadline_that_passed_long_ago_is_handled_once() {
     }
 }
 
-/// Who was deaf buries a member by itself, later than all others did; nothing else would tell it,
-/// because a table says nothing of when. Otherwise it would list the dead for longer.
+/// A node that could not receive declares a death later than its peers. Fingerprints omit the time,
+/// so without a correction it would list the dead member for longer.
 #[test]
-fn a_death_dated_later_than_it_was_is_answered_with_its_date() {
+fn a_late_death_date_is_corrected() {
     let mut node = node();
     let members = [record("n2", GENERATION, 2), record("n3", GENERATION, 3)];
     let dead = members[1].standing.with_status(Status::Dead);

@@ -47,7 +47,7 @@ fn member() -> Node {
     node
 }
 
-/// What comes out when `message` is handed over, and how much is sent at once because of it.
+/// Delivers `message` and returns the resulting events and the amount sent.
 fn handed(node: &mut Node, message: &Message) -> (Vec<u64>, Vec<Transmit>) {
     let mut outbox = Outbox::new();
     let payload = wire::encode(cluster(), message);
@@ -72,7 +72,7 @@ fn head(origin: &str, upto: u64) -> EventHead {
 }
 
 #[test]
-fn events_are_believed_of_members_and_from_members_only() {
+fn events_need_a_member_as_origin_and_sender() {
     let mut node = member();
     let good = |sequence| vec![event("n3", GENERATION, sequence)];
     let mut other_life = sender("n2", 1);
@@ -106,7 +106,7 @@ fn events_are_believed_of_members_and_from_members_only() {
     assert_eq!(first.0, [1]);
     let again = handed(&mut node, &tell(sender("n4", 1), good(1), vec![]));
     assert!(again.0.is_empty());
-    // Nobody speaks for this node.
+    // Events that claim this node as their origin are rejected.
     let own = vec![event("n1", GENERATION, 1)];
     assert!(
         handed(&mut node, &tell(sender("n2", 1), own, vec![]))
@@ -147,9 +147,9 @@ fn absurd_numbers_take_no_memory_and_silence_nobody() {
     );
 }
 
-/// An acknowledgement of what was not sent, or by whom that cannot be, changes nothing.
+/// Acks for unsent events or from impossible members are ignored.
 #[test]
-fn acknowledgements_that_cannot_be_are_refused() {
+fn impossible_acks_are_rejected() {
     let mut node = member();
     let own = event("n1", GENERATION, 1);
     let events = [own.clone()];
@@ -221,10 +221,10 @@ fn acknowledgements_that_cannot_be_are_refused() {
     assert_eq!(owed(&node), Vec::<NodeName>::new());
 }
 
-/// A question is answered to the member's own address, in no more bytes than it took, and for one's
-/// own events only.
+/// An ack request covers only the requester's own events. The reply goes to its recorded address
+/// and is no larger than the request.
 #[test]
-fn a_question_cannot_be_used_to_flood_somebody() {
+fn ack_requests_cannot_amplify_traffic() {
     let mut node = member();
     let question = tell(sender("n2", 1), vec![], vec![head("n2", 3)]);
     let (_, sent) = handed(&mut node, &question);
@@ -240,7 +240,7 @@ fn a_question_cannot_be_used_to_flood_somebody() {
     assert_eq!(rejected(&node, Rejection::Event), before + 1);
 }
 
-/// Heads are answered to who has not proved its address in no more bytes than it sent.
+/// Replies to an unverified address are no larger than the request.
 #[test]
 fn heads_are_answered_in_no_more_bytes_than_they_took() {
     let mut node = member();
@@ -267,9 +267,9 @@ fn heads_are_answered_in_no_more_bytes_than_they_took() {
     assert!(sent <= asked, "{sent} for {asked}");
 }
 
-/// Strangers are given nothing over streams either.
+/// Non-members get no events over TCP either.
 #[test]
-fn strangers_pull_nothing() {
+fn non_members_cannot_fetch_events() {
     let mut node = member();
     hand(
         &mut node,
@@ -308,9 +308,9 @@ fn strangers_pull_nothing() {
     assert_eq!(answer("n2"), 1);
 }
 
-/// What is stored but was never handed out acknowledges nothing.
+/// Marking an undelivered event as stored sends no ack.
 #[test]
-fn only_what_came_out_can_become_durable() {
+fn only_delivered_events_can_become_durable() {
     let mut node = member();
     let unknown = EventRef {
         origin: NameHash::from_wire([7; 8]),

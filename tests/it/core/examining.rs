@@ -1,4 +1,4 @@
-//! Members are asked by every way on demand, and ask back.
+//! Path diagnosis: on-demand probes over every transport, in both directions.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use rumord::wire::{
 
 use super::{GENERATION, NOW, address, cluster, hand, name, news, node, record, sender};
 
-/// Beyond the end of an examination.
+/// Longer than a diagnosis takes.
 const LONG: Duration = Duration::from_secs(6);
-/// Questions to one member in one examination, at most.
+/// Maximum probes per member in one diagnosis.
 const QUESTIONS_MAX: usize = 60;
 
 /// A node that knows n2 and n3.
@@ -25,7 +25,7 @@ fn knowing() -> Node {
     node
 }
 
-/// Everything that happens until `until`, and the time then.
+/// Runs the node until `until` and collects its output.
 fn run(node: &mut Node, until: Instant) -> Outbox {
     let mut outbox = Outbox::new();
     while node.next_deadline() <= until {
@@ -85,7 +85,7 @@ fn ack(of: &str, seq: ProbeSeq) -> Message {
     })
 }
 
-/// `member` answers all that it was sent, as a member does that has been asked to ask back.
+/// Makes `member` answer every probe and reverse-probe request.
 fn answer_all(
     node: &mut Node,
     at: Instant,
@@ -134,11 +134,11 @@ fn answer_all(
 }
 
 #[test]
-fn a_member_is_asked_by_every_way_and_what_answers_is_reported_at_once() {
+fn every_transport_is_probed_and_success_is_reported_immediately() {
     let mut node = knowing();
     let mut out = Outbox::new();
     node.handle(NOW, Input::Examine, &mut out);
-    // Who asks meanwhile gets the same answer.
+    // A concurrent request shares the result.
     node.handle(NOW, Input::Examine, &mut out);
     let soon = NOW + Duration::from_millis(1);
     let asked = run(&mut node, soon);
@@ -171,7 +171,7 @@ fn a_member_is_asked_by_every_way_and_what_answers_is_reported_at_once() {
 }
 
 #[test]
-fn who_does_not_answer_is_asked_a_bounded_number_of_times_and_reported() {
+fn a_silent_member_is_reported_after_bounded_retries() {
     let mut node = knowing();
     node.handle(NOW, Input::Examine, &mut Outbox::new());
     let outbox = run(&mut node, NOW + LONG);
@@ -191,13 +191,13 @@ fn who_does_not_answer_is_asked_a_bounded_number_of_times_and_reported() {
     assert_eq!(datagrams.iter().filter(asked_back).count(), 7);
     let questions = datagrams.len() + streams.len();
     assert!(questions < QUESTIONS_MAX, "{questions}");
-    // The next one is another.
+    // A later request starts a new diagnosis.
     node.handle(NOW + LONG, Input::Examine, &mut Outbox::new());
     assert!(super::examining::report(&run(&mut node, NOW + 2 * LONG)).is_some());
 }
 
 #[test]
-fn alone_there_is_nothing_to_ask() {
+fn a_lone_node_sends_no_probes() {
     let mut node = node();
     node.handle(NOW, Input::Examine, &mut Outbox::new());
     let outbox = run(&mut node, NOW + Duration::from_millis(1));
@@ -233,10 +233,9 @@ fn hand_all(node: &mut Node, message: &Message) -> Outbox {
     outbox
 }
 
-/// A stream goes only to whoever asked for it, where he said that he is: not to an address or a
-/// member of his choice.
+/// A reverse TCP probe goes only to the requester's recorded address.
 #[test]
-fn a_member_is_asked_back_over_a_stream_and_nobody_else_is() {
+fn reverse_tcp_probes_go_only_to_the_requester() {
     let mut node = knowing();
     let outbox = hand_all(&mut node, &by_stream("n2", 7));
     let (_, streams) = sent(&outbox, address(2));
@@ -266,7 +265,7 @@ fn a_member_is_asked_back_over_a_stream_and_nobody_else_is() {
 }
 
 #[test]
-fn streams_that_were_asked_for_have_a_limit() {
+fn reverse_tcp_probes_are_limited() {
     let mut node = knowing();
     let mut opened = 0;
     for seq in 0..40 {

@@ -1,5 +1,4 @@
-//! What fuzzing does, for a few seconds: every target runs over its seeds and over mutations of
-//! them that are the same in every run.
+//! Runs every fuzz target briefly on its seeds and on deterministic mutations of them.
 //!
 //! hashicorp/memberlist#236, hashicorp/serf#339, hashicorp/memberlist#57, caio/foca#35: malformed
 //! compound, compressed or empty messages crashed the process.
@@ -101,7 +100,7 @@ fn write_seeds() {
     }
 }
 
-/// The seeds are worth something: they hold every kind of message, and most are understood.
+/// The seeds cover every message kind, and most of them decode.
 #[test]
 fn seeds_hold_every_kind_of_message() {
     use rumord::wire::{self, Carrier, MessageKind};

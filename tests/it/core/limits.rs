@@ -1,4 +1,4 @@
-//! What a node does for others, and keeps because of them, has limits.
+//! Limits on the work and state that peers can cause.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ fn relay() -> Node {
     node
 }
 
-/// Time passes, deadlines are reached, and `message` comes at `at`; what is sent because of it.
+/// Advances to `at`, delivers `message` and returns what the node sends.
 pub fn hand_at(node: &mut Node, at: Instant, message: &Message) -> Vec<(SocketAddr, Vec<u8>)> {
     let mut outbox = Outbox::new();
     while node.next_deadline() <= at {
@@ -61,10 +61,10 @@ fn pings_to(sent: &[(SocketAddr, Vec<u8>)], to: SocketAddr) -> usize {
     pings.count()
 }
 
-/// Whoever could name the address to be pinged would have a scanner: it is the one that the member
-/// said, and who is no member neither asks nor is asked.
+/// Requester and target must be members, and the probe goes to the recorded address. Otherwise the
+/// node could be used as a scanner.
 #[test]
-fn only_members_are_pinged_for_others_and_only_members_ask() {
+fn indirect_probes_require_members_at_both_ends() {
     let mut node = relay();
     let sent = hand(&mut node, &ask("n3", GENERATION, Gossip::default()));
     let addresses: BTreeSet<_> = sent.iter().map(|(to, _)| *to).collect();
@@ -87,7 +87,7 @@ fn only_members_are_pinged_for_others_and_only_members_ask() {
 
 /// A member that was removed for good is no target any more.
 #[test]
-fn who_was_forgotten_is_not_pinged_for_others() {
+fn forgotten_members_are_not_probed_indirectly() {
     let mut node = relay();
     let held = node.record_of(&name("n3")).expect("listed").standing;
     let gone = held.with_status(Status::Dead).forgotten();
@@ -102,10 +102,9 @@ fn who_was_forgotten_is_not_pinged_for_others() {
     assert_eq!(pings_to(&sent, address(3)), 0);
 }
 
-/// Whatever rides on the pings of a node, who has not proven its address has it send no more than
-/// a few bytes beyond what came, to anybody.
+/// An unverified requester causes at most a few more bytes than it sent, whatever gossip is queued.
 #[test]
-fn a_ping_for_another_is_no_larger_than_the_request_unless_that_is_proven() {
+fn indirect_probes_for_unverified_requesters_carry_no_extra_gossip() {
     let mut node = relay();
     let many = (10..80).map(|n| record(&format!("m{n}"), GENERATION, n));
     hand(&mut node, &news(many.collect()));
@@ -113,7 +112,7 @@ fn a_ping_for_another_is_no_larger_than_the_request_unless_that_is_proven() {
     let bytes = wire::encode(cluster(), &request).len();
     let sent = hand(&mut node, &request);
     let largest = sent.iter().map(|(_, payload)| payload.len()).max();
-    // A ping says where its sender is in its periods, and a request does not.
+    // A ping carries the period phase, which a ping-req lacks.
     assert!(
         largest.is_some_and(|largest| largest <= bytes + 8),
         "{largest:?} for {bytes}"
@@ -121,7 +120,7 @@ fn a_ping_for_another_is_no_larger_than_the_request_unless_that_is_proven() {
 }
 
 #[test]
-fn pings_for_others_have_a_limit_at_a_time_and_a_rate() {
+fn indirect_probes_have_concurrency_and_rate_limits() {
     let mut node = relay();
     let request = ask("n3", GENERATION, Gossip::default());
     let (mut pinged, mut asked) = (0, 0);
@@ -143,7 +142,7 @@ fn pings_for_others_have_a_limit_at_a_time_and_a_rate() {
 }
 
 #[test]
-fn a_full_table_counts_whom_it_has_no_room_for() {
+fn a_full_table_counts_rejected_members() {
     let mut node = node();
     let known = (1..MEMBERS_MAX).map(|n| record(&format!("m{n}"), GENERATION, 7));
     let roster = Roster::new(known.map(Into::into));

@@ -1,4 +1,4 @@
-//! What one node serves at a time, and to whom it answers at length.
+//! Concurrency and response size limits of joins and anti-entropy.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use rumord::wire::{
 
 use crate::core::{GENERATION, NOW, address, cluster, hand, name, news, node, record, sender};
 
-/// Streams with tables that are served at a time.
+/// Maximum concurrent table transfers.
 const SERVED_MAX: u64 = 8;
 
 /// A node that knows so many others, `n2` on port 2 and so on.
@@ -27,7 +27,7 @@ fn acquainted(others: u16) -> Node {
     node
 }
 
-/// Hands `message` over on a stream; what answers it.
+/// Delivers `message` on a stream and returns the response.
 fn request(node: &mut Node, stream: u64, message: &Message) -> Vec<Message> {
     let mut outbox = Outbox::new();
     let frame = wire::encode(cluster(), message);
@@ -69,7 +69,7 @@ fn join(n: u64) -> Message {
 
 /// hashicorp/memberlist#259, #229: pending syncs piled up without a limit.
 #[test]
-fn eight_tables_are_served_at_a_time_and_the_next_joiner_is_sent_on() {
+fn the_ninth_concurrent_join_is_redirected() {
     let mut node = acquainted(20);
     for n in 0..SERVED_MAX {
         let answer = request(&mut node, n, &join(n));
@@ -91,9 +91,9 @@ fn eight_tables_are_served_at_a_time_and_the_next_joiner_is_sent_on() {
     assert!(matches!(answer[..], [Message::Table(_)]), "{answer:?}");
 }
 
-/// Streams may be as short as they like: so many joins in a second are for all to serve.
+/// Joins are rate-limited even if each finishes immediately.
 #[test]
-fn joins_that_are_over_at_once_are_shared_too() {
+fn rapid_joins_are_redirected() {
     let mut node = acquainted(20);
     let mut served = 0;
     for n in 0..100 {
@@ -144,10 +144,9 @@ fn ask(node: &mut Node, from: SocketAddr, message: &Message) -> (Vec<Difference>
     (answers, bytes)
 }
 
-/// A forged source must not turn a node into a cannon: only who shows that it hears this node at
-/// its recorded address is answered at length.
+/// To prevent amplification, only a requester with a valid cookie gets a large response.
 #[test]
-fn a_digest_is_answered_at_length_only_to_a_proven_address() {
+fn large_digest_responses_need_a_verified_address() {
     let mut node = acquainted(12);
     let question = digest("n3", None, nothing());
     let asked = wire::encode(cluster(), &question).len();
@@ -163,13 +162,13 @@ fn a_digest_is_answered_at_length_only_to_a_proven_address() {
     let (answers, _) = ask(&mut node, address(3), &proving);
     let told: usize = answers.iter().map(|answer| answer.records.len()).sum();
     assert_eq!((told, answers[0].advice), (13, Advice::GoOn));
-    // The cookie of one address is nothing at another.
+    // A cookie is valid only for its own address.
     let (answers, bytes) = ask(&mut node, address(9), &proving);
     assert!(bytes <= asked + 8 && answers.iter().all(|answer| answer.records.is_empty()));
 }
 
 #[test]
-fn a_large_answer_is_left_to_a_stream() {
+fn large_responses_use_tcp() {
     let mut node = acquainted(300);
     let (answers, _) = ask(&mut node, address(3), &digest("n3", None, nothing()));
     let cookie = answers[0].cookie;
@@ -213,7 +212,7 @@ fn a_flood_of_digests_is_cut_off() {
 
 /// Answers that nobody asked for change nothing.
 #[test]
-fn an_unasked_difference_is_dropped() {
+fn an_unsolicited_difference_is_dropped() {
     let mut node = acquainted(3);
     let told = RecordUpdate {
         record: record("x", GENERATION, 50).into(),
@@ -238,7 +237,7 @@ fn an_unasked_difference_is_dropped() {
     assert_eq!(node.revision(), before);
 }
 
-/// A request of many frames is one question: nothing of it is left out, and its end is answered.
+/// A multi-frame request is merged completely and answered after its last frame.
 #[test]
 fn a_delta_of_many_frames_is_adopted_whole() {
     let mut node = acquainted(1);

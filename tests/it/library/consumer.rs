@@ -45,7 +45,7 @@ fn consumer(agent: &Agent, database: &str) -> Child {
 
 fn charge(agent: &Agent, amount: i64) {
     let (payload, key) = (amount.to_string(), format!("order-{amount}"));
-    // A client that does not know whether it was heard says it again.
+    // Send twice, like a client retrying after a timeout.
     for _ in 0..2 {
         let sent = agent.command(&["event", "charge", &payload, "--key", &key]);
         assert!(

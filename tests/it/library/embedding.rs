@@ -1,4 +1,4 @@
-//! Nodes inside a program: many in one process, started and stopped without a trace.
+//! The embedding API: many nodes in one process, and clean shutdown.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -18,7 +18,7 @@ use crate::support::BOUND;
 
 /// Nodes that converge in one process.
 const NODES: usize = 50;
-/// How much processor time that may take: the same whatever else runs on the machine.
+/// CPU time budget, which does not depend on the machine's load.
 const CONVERGENCE: Duration = Duration::from_secs(2);
 /// How often a pair of nodes is started and stopped.
 const ROUNDS: u16 = 200;
@@ -38,8 +38,7 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     outcome.unwrap_or_else(|_| panic!("never: {what}"))
 }
 
-/// Runs an ignored test of this program alone in a process of its own: what it counts is the whole
-/// process's.
+/// Runs an ignored test in its own process, because it measures process-wide resources.
 fn alone(test: &str) -> String {
     let program = std::env::current_exe().expect("it runs");
     let output = Command::new(program)
@@ -59,8 +58,7 @@ fn files() -> usize {
     open.count()
 }
 
-/// Waits until no task is left: one that has done its last step is counted until its thread has
-/// looked.
+/// Waits until no task is left. The runtime counts a finished task until its worker reaps it.
 async fn all_tasks_end() {
     let metrics = Handle::current().metrics();
     let ended = async {
@@ -103,7 +101,7 @@ fn the_fifty_nodes() {
             .expect("it runs");
         let agreed = began.elapsed();
         assert_eq!(snapshot.agreement.agree, NODES);
-        // One that was starved of its processor for a while has refuted something since.
+        // A node starved of CPU may have refuted a suspicion in the meantime.
         let same = async {
             let shown = |node: &Node| node.snapshot().fingerprint;
             while nodes.iter().map(shown).collect::<BTreeSet<_>>().len() > 1 {
@@ -124,7 +122,7 @@ fn the_fifty_nodes() {
     });
 }
 
-/// What this process has used.
+/// The CPU time used by this process.
 fn processor_time() -> Duration {
     let used = clock_gettime(ClockId::ProcessCPUTime);
     Duration::try_from(used).expect("it only grows")
@@ -191,7 +189,7 @@ fn the_rounds() {
 }
 
 #[tokio::test]
-async fn a_program_describes_itself_and_finds_others() {
+async fn a_program_publishes_metadata_and_finds_peers() {
     let first = Node::builder()
         .name("n1")
         .bind(own_address())
@@ -258,9 +256,9 @@ async fn transition(subscription: &mut Subscription, kind: EventKind) -> String 
     soon(kind.as_str(), found).await
 }
 
-/// Like an agent without a data directory: one that crashed in the same second had the same name.
+/// Without storage, a run that crashed in the same second would share this one's generation.
 #[tokio::test]
-async fn a_node_that_keeps_nothing_sends_events_after_its_first_second() {
+async fn a_node_without_storage_sends_events_after_its_first_second() {
     let node = node("n1", &[]).await;
     soon("it is ready", node.wait_for(1))
         .await
@@ -272,7 +270,7 @@ async fn a_node_that_keeps_nothing_sends_events_after_its_first_second() {
 }
 
 #[tokio::test]
-async fn a_subscription_tells_the_table_transitions_and_events() {
+async fn a_subscription_yields_the_table_transitions_and_events() {
     let first = node("n1", &[]).await;
     let mut subscription = first.subscribe();
     let table = soon("the table", subscription.next()).await;
@@ -308,7 +306,7 @@ async fn a_subscription_tells_the_table_transitions_and_events() {
         transition(&mut subscription, EventKind::MemberLeft).await,
         "n2"
     );
-    // From the kept cursor on: the table, and the same again.
+    // Resuming from the cursor yields the table and then the same events.
     let mut again = first.subscribe_after(cursor);
     assert!(matches!(again.next().await, Some(Notice::Table(_))));
     assert_eq!(transition(&mut again, EventKind::MemberLeft).await, "n2");
@@ -317,10 +315,9 @@ async fn a_subscription_tells_the_table_transitions_and_events() {
     soon("the end", ended).await;
 }
 
-/// memberlist#23, #237: a program that asked for the members while it was told of a change waited
-/// for ever.
+/// memberlist#23, #237: listing members from a change callback deadlocked.
 #[tokio::test]
-async fn whoever_is_woken_may_ask_everything() {
+async fn subscribers_can_call_back_into_the_node() {
     let first = node("n1", &[]).await;
     let mut subscription = first.subscribe();
     let asking = first.clone();
@@ -354,9 +351,9 @@ async fn a_stopped_node_says_so_and_shows_its_last_table() {
     handle.report_failed(&"n2".parse().expect("valid"));
 }
 
-/// A future that is dropped while it waits costs nothing but its own answer.
+/// Dropping a pending future loses only its result.
 #[tokio::test]
-async fn commands_may_be_given_up() {
+async fn commands_can_be_cancelled() {
     let only = node("n1", &[]).await;
     for _ in 0..100 {
         tokio::select! {
@@ -375,7 +372,7 @@ async fn commands_may_be_given_up() {
     assert_eq!(only.alive_with_tag("k", "v").len(), 1);
 }
 
-/// A report brings a probe, shows in the explanation, and accuses nobody who answers it.
+/// A failure report triggers a probe and appears in the explanation, but raises no suspicion.
 #[tokio::test]
 async fn reports_are_hints() {
     let first = node("n1", &[]).await;
@@ -401,7 +398,7 @@ async fn reports_are_hints() {
     assert_eq!(first.member("n2").map(|it| it.status), Some(Status::Alive));
 }
 
-/// The ten lines of the README are the first program of the documentation, which is run.
+/// The README's example is the tutorial's first program, which runs as a doctest.
 #[test]
 fn the_readme_shows_what_the_documentation_runs() {
     let (readme, chapter) = (

@@ -20,9 +20,9 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     outcome.unwrap_or_else(|_| panic!("never: {what}"))
 }
 
-/// Hosts that meet over channels, and tell when one of them fails.
+/// Hosts join over channels and detect a crash.
 #[test]
-fn the_core_lives_in_a_program_of_threads_and_channels() {
+fn the_core_runs_on_threads_and_channels() {
     let lines = core_alone::story(BOUND).expect("it ends well");
     for line in [
         "n1: n2 is alive",
@@ -90,7 +90,7 @@ async fn worker(name: &str, join: Option<&Node>) -> Node {
     spawned.expect("free sockets")
 }
 
-/// Waits until the workers of `nodes` hold every shard once; who holds which.
+/// Waits until every shard has exactly one owner, and returns each worker's shards.
 async fn divided(nodes: &[Node]) -> Vec<BTreeSet<u32>> {
     let whole = async {
         loop {
@@ -106,8 +106,8 @@ async fn divided(nodes: &[Node]) -> Vec<BTreeSet<u32>> {
     soon("every shard is held once", whole).await
 }
 
-/// Of N instances one more, or one less, moves at most 1/N + 10 % of the shards, and only to the
-/// newcomer, or from the one that went.
+/// Adding or removing one of N instances moves at most 1/N + 10 % of the shards, all to or from
+/// that instance.
 #[tokio::test]
 async fn shards_move_no_more_than_they_must() {
     let mut nodes = vec![worker("n0", None).await];

@@ -9,8 +9,7 @@ use tokio::time::timeout;
 
 use crate::agent::{Agent, BOUND};
 
-/// It sees what the agents see, goes on with the next one when its agent is killed, and is nobody's
-/// business: no agent lists it.
+/// A follower mirrors its agent, fails over when the agent is killed, and is never listed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_outlives_its_agent_and_is_no_member() {
     let local = ["--profile", "local", "--service", "web=8080"];

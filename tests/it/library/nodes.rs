@@ -126,7 +126,7 @@ async fn all_agree_soon_after_a_change() {
     }
 }
 
-/// The last handle is the node's life: without it nobody could ever stop it.
+/// Without a handle, nothing could ever stop the node.
 #[tokio::test]
 async fn a_node_stops_with_its_last_handle() {
     let first = node("n1", 1, &[]).await;

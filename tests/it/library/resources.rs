@@ -1,4 +1,4 @@
-//! What a node costs when it has stopped, and how it answers while it is flooded.
+//! Resource leaks after shutdown, and responsiveness during a flood.
 
 use std::net::UdpSocket;
 use std::process::Command;
@@ -17,7 +17,7 @@ use crate::agent::{Agent, BOUND, count, own_address, poll};
 const TIMES: u64 = 200;
 /// Members that do not answer.
 const SILENT: u64 = 20;
-/// Answers during the flood, and packets of it that must have come meanwhile.
+/// Minimum responses and flood packets for a valid run.
 const ANSWERS: usize = 150;
 const FLOOD: f64 = 10_000.0;
 /// Far above what an answer takes in the mean, also on a busy machine.
@@ -51,7 +51,7 @@ fn starts_and_stops() {
     runtime.block_on(async {
         let first = node("first", &[]).await;
         let join = [first.snapshot().node.bound.to_string()];
-        // What is made once and kept is made now.
+        // Warm up one-time allocations.
         stop(node("n0", &join).await, 0).await;
         settle(&first, usize::MAX, usize::MAX).await;
         let (tasks, files) = (tasks(), files());
@@ -68,12 +68,12 @@ async fn node(name: &str, join: &[String]) -> Node {
     let mut options = Options::new(name, Generation(1_700_000_000), NodeId(1));
     options.bind = own_address();
     options.join = join.to_vec();
-    // Those that stopped without a word are waited for in vain.
+    // Crashed nodes will never acknowledge the leave.
     options.leave_timeout = Duration::from_millis(100);
     start(options).await.expect("loopback sockets are free")
 }
 
-/// In order, or by dropping the handle, also in the midst of its join.
+/// Stops a node gracefully or by dropping its handle, sometimes during its join.
 async fn stop(node: Node, number: u64) {
     let mut changes = node.changes();
     match number % 2 {
@@ -123,7 +123,7 @@ fn status_is_answered_during_a_flood_and_with_silent_members() {
         nodes
     });
     agent.wait_for("everybody", |table| count(table, "alive") == SILENT + 1);
-    // Without a word: their sockets close, and nobody answers any more.
+    // Crash them: their sockets close without a leave.
     drop(silent);
     let over = AtomicBool::new(false);
     let mut lengths = thread::scope(|scope| {
@@ -157,7 +157,7 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Garbage, and frames that begin well, as fast as they can be sent.
+/// Sends garbage and frames with valid headers as fast as possible.
 fn flood(agent: &Agent, over: &AtomicBool) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let frame = [b"rM\x01\x00".as_slice(), &[0; 4], &[1], &[0xff; 200]].concat();

@@ -1,4 +1,4 @@
-//! Peers that send slowly, or take nothing: they cost nobody else anything.
+//! Peers that write slowly or never read must not affect others.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::{BOUND, node, wait_for};
 
-/// More than there are places for streams.
+/// More than the stream limit.
 const SLOW: usize = 300;
-/// Streams that ask as they should, all at once.
+/// The number of concurrent well-behaved streams.
 const HONEST: usize = 100;
 
 fn cluster() -> ClusterTag {
@@ -47,7 +47,7 @@ fn question() -> Vec<u8> {
     [&length.to_be_bytes()[..], &frame].concat()
 }
 
-/// Asks over a stream; the kind of the answer.
+/// Sends a request over TCP and returns the response's kind.
 async fn ask(to: SocketAddr) -> std::io::Result<MessageKind> {
     let mut stream = TcpStream::connect(to).await?;
     stream.write_all(&question()).await?;
@@ -72,7 +72,7 @@ async fn trickle(to: SocketAddr, cut: Arc<Notify>) {
     }
 }
 
-/// Takes all places for streams: the first is cut when there are no more.
+/// Fills all stream slots and waits until one is evicted.
 async fn attack(to: SocketAddr) -> JoinSet<()> {
     let (mut attackers, cut) = (JoinSet::new(), Arc::new(Notify::new()));
     for _ in 0..SLOW {
@@ -92,7 +92,7 @@ async fn while_hundreds_send_slowly_others_are_served() {
     let attackers = attack(to).await;
     let mut honest = JoinSet::new();
     for _ in 0..HONEST {
-        // One may be cut to make room while all places are fought for: it asks again, as nodes do.
+        // An honest stream may be evicted too. It retries, as nodes do.
         honest.spawn(async move {
             loop {
                 match ask(to).await {
@@ -132,7 +132,7 @@ async fn black_hole() -> (SocketAddr, tokio::task::JoinHandle<()>) {
     (address, holding)
 }
 
-/// Asks again and again, and never takes an answer.
+/// Sends requests repeatedly without reading responses.
 async fn ask_and_never_read(to: SocketAddr) {
     let mut held = Vec::new();
     loop {
@@ -145,7 +145,7 @@ async fn ask_and_never_read(to: SocketAddr) {
     }
 }
 
-/// How often `node` was answered by a ping so far.
+/// The number of probes by `node` that were acknowledged.
 fn answered(node: &Node) -> u64 {
     let probes = &node.snapshot().node.stats.probes;
     let acked = |&((_, outcome), _): &((_, rumord::protocol::ProbeOutcome), u64)| {
@@ -157,7 +157,7 @@ fn answered(node: &Node) -> u64 {
 /// grafana/dskit#192, weaveworks/weave#445, #3795: a peer that took no bytes blocked the only
 /// sender, and with it joins, status and gossip.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_takes_nothing_stalls_nobody() {
+async fn a_peer_that_never_reads_blocks_nothing() {
     let first = node("n1", 1, &[]).await;
     let second = node("n2", 2, &[&first]).await;
     for node in [&first, &second] {
@@ -185,7 +185,7 @@ async fn a_peer_that_takes_nothing_stalls_nobody() {
     let joined = timeout(BOUND, joining).await.expect("cut at its deadline");
     let results = joined.expect("no panic").expect("the node runs");
     assert_eq!(results[0].outcome, Ok(JoinOutcome::Unreachable));
-    // That took longer than a death takes.
+    // Enough time has passed for a false death to show.
     let died =
         first.events().read(0, 1000).entries.into_iter().any(
             |it| matches!(&it.what, Logged::Member(event) if event.kind == EventKind::MemberDead),

@@ -1,4 +1,4 @@
-//! What comes to a node's port before, while and after it starts.
+//! Packets that arrive before, during and after startup.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use crate::support::{BOUND, node, wait_for};
 const TIMES: usize = 200;
 const GENERATION: Generation = Generation(1_700_000_000);
 
-/// Messages that make sense to the node, and some that do not.
+/// Valid and invalid messages.
 fn messages() -> Vec<Vec<u8>> {
     let name = |text: &str| text.parse::<rumord::member::NodeName>().expect("valid");
     let sender = Sender {
@@ -60,7 +60,7 @@ fn flood(to: SocketAddr, over: &AtomicBool, sent: &AtomicU64) {
     }
 }
 
-/// The node `n1` on `bind`, as soon as the run before has given the port up.
+/// Starts `n1` on `bind` once the previous run has released the port.
 async fn start_on(bind: SocketAddr) -> Node {
     let began = Instant::now();
     loop {
