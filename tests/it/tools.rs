@@ -1,4 +1,4 @@
-//! Programs of others that tests run against this one.
+//! Finds and runs the external programs that tests use.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -13,32 +13,52 @@ pub fn repository(path: &str) -> String {
     path.to_str().expect("a plain path").to_owned()
 }
 
-/// Whether `program` of a Debian package can be run here; as [`find`].
+/// Whether [`find`] finds `program`.
 pub fn has(program: &str, package: &str) -> bool {
     find(program, package).is_some()
 }
 
-/// Where `program` of a Debian package is. `None`, with the reason on stderr, where it is missing;
-/// where programs are demanded that is a failure.
+/// The path of `program`. If it is missing, [`skip`] names the Debian `package` to install.
 pub fn find(program: &str, package: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // Daemons are in directories that others than root do not search.
+    // Daemons are not on the PATH of ordinary users.
     let mut dirs = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);
     let found = dirs.find_map(|dir| {
         let file = dir.join(program);
         file.is_file().then_some(file)
     });
     if found.is_none() {
-        let reason = format!("{program} is not installed (apt-get install {package})");
-        let required = std::env::var_os(REQUIRE).is_some_and(|value| value == "1");
-        assert!(!required, "{reason}, and {REQUIRE}=1");
-        // Not by a macro, whose output the harness keeps to itself.
-        let _ = writeln!(std::io::stderr(), "skipped: {reason}");
+        skip(&format!(
+            "{program} is not installed (apt-get install {package})"
+        ));
     }
     found
 }
 
-/// Runs `program` with `input`, to its end.
+/// Reports that the current test is skipped, or fails it if `RUMORD_REQUIRE_TOOLS=1`.
+pub fn skip(reason: &str) {
+    let required = std::env::var_os(REQUIRE).is_some_and(|value| value == "1");
+    assert!(!required, "{reason}, and {REQUIRE}=1");
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or_default();
+    // The harness would capture the output of `eprintln!`.
+    let _ = writeln!(std::io::stderr(), "skipped {test}: {reason}");
+}
+
+/// A command prefix that shifts only the wall clock, by a setting such as `FAKETIME=+5m`.
+///
+/// The library is preloaded directly because the `faketime` program refuses to start if a killed
+/// process with the same PID used it before.
+pub fn with_fake_clock(setting: &str) -> [&str; 4] {
+    [
+        "env",
+        "LD_PRELOAD=/usr/$LIB/faketime/libfaketime.so.1",
+        "FAKETIME_DONT_FAKE_MONOTONIC=1",
+        setting,
+    ]
+}
+
+/// Runs `program` to completion with `input` on stdin.
 pub fn run(program: &str, arguments: &[&str], input: &str) -> Output {
     let mut child = Command::new(program)
         .args(arguments)
@@ -48,13 +68,13 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> Output {
         .spawn()
         .expect("it is installed");
     let mut stdin = child.stdin.take().expect("it is piped");
-    // One that fails early does not read it all.
+    // A program that fails early closes its stdin.
     let _ = stdin.write_all(input.as_bytes());
     drop(stdin);
     child.wait_with_output().expect("it ends")
 }
 
-/// What it printed, when it found nothing wrong.
+/// Asserts that the program succeeded and returns its stdout.
 pub fn clean(output: &Output) -> String {
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);

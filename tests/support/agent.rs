@@ -10,6 +10,9 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+/// The binary under test.
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_rumord");
+
 /// Far more than anything takes here; reaching it is a failure, not a measurement.
 pub const BOUND: Duration = Duration::from_secs(60);
 
@@ -57,15 +60,13 @@ impl Starting {
 
     /// Starts an agent by the command `wrapper`, which runs the command after it; none if empty.
     pub fn spawn_by(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
-        let program = env!("CARGO_BIN_EXE_rumord");
-        let mut command = match wrapper {
-            [] => Command::new(program),
-            [first, rest @ ..] => {
-                let mut command = Command::new(first);
-                command.args(rest).arg(program);
-                command
-            }
-        };
+        Self::spawn_program(&[wrapper, &[PROGRAM]].concat(), name, arguments)
+    }
+
+    /// Starts an agent by appending `agent` and its flags to the command line `program`.
+    pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
+        let mut command = Command::new(program[0]);
+        command.args(&program[1..]);
         for (variable, _) in std::env::vars_os() {
             if variable.to_string_lossy().starts_with("RUMORD_") {
                 command.env_remove(variable);
@@ -128,7 +129,7 @@ impl Agent {
 
     /// Runs a client command of the program against this agent, to its end.
     pub fn command(&self, arguments: &[&str]) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_rumord"))
+        Command::new(PROGRAM)
             .args(arguments)
             .args(["--http", &format!("http://{}", self.http)])
             .stdin(Stdio::null())
