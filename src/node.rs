@@ -45,8 +45,8 @@ pub use events::store::{
     AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Restored, Store,
 };
 pub use net::accept_errors::Refusals;
-pub use net::address::DEFAULT_GOSSIP_PORT;
-pub use net::advertise::is_of_this_host;
+pub use net::address::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
+pub use net::interfaces::is_of_this_host;
 pub use options::{Observer, Options};
 pub use snapshot::quality::{Mistake, Quality};
 pub use snapshot::selection::Selection;

@@ -4,6 +4,7 @@ pub(super) mod accept_errors;
 pub(super) mod address;
 pub(super) mod advertise;
 pub(super) mod inbound;
+pub(super) mod interfaces;
 pub(super) mod outbound;
 pub(super) mod rate_limit;
 pub(super) mod sockets;

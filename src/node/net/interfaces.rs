@@ -1,0 +1,132 @@
+//! The host's interface addresses and routes.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+/// Name prefixes of bridges for local containers and virtual machines. Their addresses are usually
+/// the same on every host.
+const LOCAL_BRIDGES: [&str; 9] = [
+    "br-", "cni", "docker", "incusbr", "lxcbr", "lxdbr", "podman", "veth", "virbr",
+];
+
+/// One address of a network interface.
+#[derive(Clone, Debug)]
+pub(super) struct Interface {
+    pub(super) name: String,
+    pub(super) ip: IpAddr,
+    pub(super) is_up: bool,
+}
+
+/// Lists all interface addresses, each interface's primary address first.
+pub(super) fn list() -> io::Result<Vec<Interface>> {
+    let convert = |interface: if_addrs::Interface| Interface {
+        ip: interface.ip(),
+        is_up: interface.is_oper_up(),
+        name: interface.name,
+    };
+    Ok(if_addrs::get_if_addrs()?.into_iter().map(convert).collect())
+}
+
+/// Whether an interface of this host has the address `ip`. Returns `None` if the interfaces cannot
+/// be listed.
+#[must_use]
+pub fn is_of_this_host(ip: IpAddr) -> Option<bool> {
+    // All of 127.0.0.0/8 is local, whatever the interface lists. The route lookup is a shortcut:
+    // listing is slow on a host with thousands of containers.
+    if ip.is_loopback() || route_source(SocketAddr::new(ip, 1)) == Some(ip) {
+        return Some(true);
+    }
+    Some(list().ok()?.iter().any(|interface| interface.ip == ip))
+}
+
+/// The source address of the route to `target`, if there is a route. Connecting a UDP socket only
+/// consults the routing table; no packet is sent.
+pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((wildcard_like(target.ip()), 0)).ok()?;
+    socket.connect(target).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// The wildcard address of the same family as `ip`.
+pub(super) fn wildcard_like(ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The address that other hosts are most likely to reach. Ties go to the first one listed.
+pub(super) fn best<'a>(interfaces: impl IntoIterator<Item = &'a Interface>) -> Option<IpAddr> {
+    let ranked = interfaces
+        .into_iter()
+        .filter_map(|Interface { name, ip, is_up }| {
+            let is_bridge = LOCAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
+            let rank = (
+                ip.is_loopback(),
+                is_bridge,
+                !is_up,
+                ip.is_ipv6(),
+                scope_rank(*ip)?,
+            );
+            Some((rank, *ip))
+        });
+    ranked.min_by_key(|(rank, _)| *rank).map(|(_, ip)| ip)
+}
+
+/// Lower is better; `None` for an unusable address. Public and carrier-grade addresses qualify
+/// because some hosts have nothing else (grafana/loki#8634, hashicorp/consul#725).
+fn scope_rank(ip: IpAddr) -> Option<u8> {
+    match ip {
+        _ if ip.is_unspecified() || ip.is_multicast() => None,
+        IpAddr::V4(v4) if v4.is_link_local() => None,
+        IpAddr::V6(v6) if v6.is_unicast_link_local() => None,
+        IpAddr::V4(v4) if v4.is_private() => Some(0),
+        IpAddr::V6(v6) if v6.is_unique_local() => Some(0),
+        // Carrier-grade NAT, RFC 6598.
+        IpAddr::V4(v4) if matches!(v4.octets(), [100, 64..128, ..]) => Some(2),
+        _ => Some(1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_ranked_by_how_likely_peers_reach_them() {
+        let worst_first = [
+            ("eth0", "169.254.1.1", true),
+            ("eth0", "fe80::1", true),
+            ("lo", "::1", true),
+            ("lo", "127.0.0.1", true),
+            ("docker0", "172.17.0.1", true),
+            ("eth1", "10.0.0.1", false),
+            ("eth0", "2001:db8::1", true),
+            ("eth0", "fd00::1", true),
+            ("eth0", "100.64.1.1", true),
+            ("eth0", "192.0.2.1", true),
+            ("eth0", "192.168.1.5", true),
+        ]
+        .map(|(name, ip, is_up)| Interface {
+            name: name.into(),
+            ip: ip.parse().expect("valid"),
+            is_up,
+        });
+        assert_eq!(best(&worst_first[..2]), None);
+        for last in 2..worst_first.len() {
+            assert_eq!(best(&worst_first[..=last]), Some(worst_first[last].ip));
+        }
+    }
+
+    #[test]
+    fn a_route_lookup_sends_nothing() {
+        let target = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        let address = target.local_addr().expect("bound");
+        assert_eq!(route_source(address), Some(address.ip()));
+        target.send_to(b"first", address).expect("sent");
+        assert_eq!(
+            target.recv_from(&mut [0; 8]).expect("received"),
+            (5, address)
+        );
+    }
+}
