@@ -1,7 +1,9 @@
 //! The system's name servers, as `/etc/resolv.conf` names them (resolv.conf(5)).
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
+
+use crate::node::net::address::AddressSpec;
 
 const PATH: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
@@ -15,79 +17,57 @@ const TIMEOUT_SECONDS_MAX: u64 = 30;
 
 /// Which servers are asked, how long each may take, and what is appended to short names.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::node) struct ResolvConf {
+pub(super) struct ResolvConf {
     /// In the order in which they are asked; never empty.
-    pub(in crate::node) servers: Vec<SocketAddr>,
+    pub(super) servers: Vec<SocketAddr>,
     /// Domains in which a short name is looked for.
     search: Vec<String>,
     /// A name with fewer dots is looked for in the domains first.
     ndots: usize,
     /// How long one server may take.
-    pub(in crate::node) timeout: Duration,
+    pub(super) timeout: Duration,
     /// How often each server is asked.
-    pub(in crate::node) attempts: u32,
+    pub(super) attempts: u32,
 }
 
 impl ResolvConf {
     /// As it is now: it may have changed since the last lookup. Without a file, a server on this
     /// host is asked.
-    pub(in crate::node) async fn read() -> Self {
+    pub(super) async fn read() -> Self {
         let text = tokio::task::spawn_blocking(|| std::fs::read_to_string(PATH)).await;
         Self::parse(&text.map_or(String::new(), Result::unwrap_or_default))
     }
 
-    /// Reads the text of the file. What it cannot read it leaves out, like the system.
-    pub(in crate::node) fn parse(text: &str) -> Self {
-        let mut conf = ResolvConf {
-            servers: Vec::new(),
-            search: Vec::new(),
-            ndots: 1,
-            timeout: Duration::from_secs(5),
-            attempts: 2,
-        };
-        for line in text.lines() {
-            let mut words = line.split_whitespace();
-            match words.next() {
-                Some("nameserver") => {
-                    let server = words.next().and_then(|word| word.parse::<IpAddr>().ok());
-                    conf.servers
-                        .extend(server.map(|ip| SocketAddr::new(ip, DNS_PORT)));
-                }
-                Some("search" | "domain") => {
-                    conf.search = words.take(SEARCH_MAX).map(str::to_owned).collect();
-                }
-                Some("options") => words.for_each(|option| conf.set(option)),
-                _ => {}
-            }
+    /// Parses the file, skipping invalid entries as the system resolver does.
+    pub(super) fn parse(text: &str) -> Self {
+        let text: String = text
+            .split_inclusive(char::is_whitespace)
+            .map(with_numeric_zone)
+            .collect();
+        let (config, _invalid) = resolv_conf::Config::parse_with_errors(text.as_bytes());
+        let servers = config
+            .nameservers
+            .iter()
+            .filter_map(|ip| server(&ip.to_string()));
+        let mut servers: Vec<_> = servers.take(SERVERS_MAX).collect();
+        if servers.is_empty() {
+            servers.push((Ipv4Addr::LOCALHOST, DNS_PORT).into());
         }
-        conf.servers.truncate(SERVERS_MAX);
-        if conf.servers.is_empty() {
-            let own = IpAddr::from(Ipv4Addr::LOCALHOST);
-            conf.servers.push(SocketAddr::new(own, DNS_PORT));
-        }
-        conf
-    }
-
-    fn set(&mut self, option: &str) {
-        let Some((name, Ok(number))) = option
-            .split_once(':')
-            .map(|(name, number)| (name, number.parse::<u32>()))
-        else {
-            return;
-        };
-        match name {
-            "ndots" => self.ndots = (number as usize).min(NDOTS_MAX),
-            "timeout" => {
-                let seconds = u64::from(number).clamp(1, TIMEOUT_SECONDS_MAX);
-                self.timeout = Duration::from_secs(seconds);
-            }
-            "attempts" => self.attempts = number.clamp(1, ATTEMPTS_MAX),
-            _ => {}
+        ResolvConf {
+            servers,
+            search: config
+                .get_last_search_or_domain()
+                .take(SEARCH_MAX)
+                .cloned()
+                .collect(),
+            ndots: (config.ndots as usize).min(NDOTS_MAX),
+            timeout: Duration::from_secs(u64::from(config.timeout).clamp(1, TIMEOUT_SECONDS_MAX)),
+            attempts: config.attempts.clamp(1, ATTEMPTS_MAX),
         }
     }
 
     /// The full names that `name` may stand for, in the order in which they are tried.
-    pub(in crate::node) fn candidates(&self, name: &str) -> Vec<String> {
+    pub(super) fn candidates(&self, name: &str) -> Vec<String> {
         if let Some(full) = name.strip_suffix('.') {
             return vec![full.to_owned()];
         }
@@ -103,6 +83,28 @@ impl ResolvConf {
         let place = if first { 0 } else { candidates.len() };
         candidates.insert(place, name.to_owned());
         candidates
+    }
+}
+
+/// The name server at `ip`; `None` if its zone is not an interface of this host.
+fn server(ip: &str) -> Option<SocketAddr> {
+    ip.parse::<AddressSpec>()
+        .ok()?
+        .listen_address(DNS_PORT)
+        .ok()
+}
+
+/// Replaces the zone of a scoped address by its index. The parser rejects interface names with
+/// punctuation, such as `br-lan` and `eth0.100`.
+fn with_numeric_zone(word: &str) -> String {
+    match word
+        .split_once('%')
+        .map(|(_, zone)| (zone.trim_end(), server(word)))
+    {
+        Some((zone, Some(SocketAddr::V6(address)))) => {
+            word.replace(&format!("%{zone}"), &format!("%{}", address.scope_id()))
+        }
+        _ => word.to_owned(),
     }
 }
 
@@ -133,6 +135,19 @@ mod tests {
                 "_gossip._tcp.rumord"
             ]
         );
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_scoped_server_is_used_if_its_interface_exists() {
+        let conf = ResolvConf::parse("nameserver fe80::2%gone0\nnameserver fe80::1%lo\n");
+        assert_eq!(conf.servers, ["[fe80::1%1]:53".parse().expect("valid")]);
+    }
+
+    #[test]
+    fn an_unknown_option_does_not_hide_later_ones() {
+        let conf = ResolvConf::parse("options novel timeout:x ndots:5\n");
+        assert_eq!(conf.ndots, 5);
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! over UDP, and over TCP when the answer does not fit a datagram.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use domain::base::iana::{Class, Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
@@ -14,6 +15,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
 use super::resolv_conf::ResolvConf;
+use crate::node::net::interfaces::wildcard_like;
 
 /// Most hosts taken of one service.
 const TARGETS_MAX: usize = 64;
@@ -25,41 +27,44 @@ type Answer = Message<Vec<u8>>;
 
 /// A host of a service.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::node) struct Target {
+pub(super) struct Target {
     /// Smaller is better.
     priority: u16,
     /// A full name, without the last dot.
-    pub(in crate::node) host: String,
+    pub(super) host: String,
     /// Where the service listens there.
-    pub(in crate::node) port: u16,
+    pub(super) port: u16,
 }
 
-/// The hosts behind the service `name`, the best first, each once; or why there are none.
-pub(in crate::node) async fn look_up(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, String> {
-    let mut reason = String::new();
+/// The targets of the service `name`, by priority and without duplicates. A search domain that
+/// fails is skipped. If all fail, the error lists the reason for each.
+pub(super) async fn look_up(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, String> {
+    let mut reasons = Vec::new();
     for candidate in conf.candidates(name) {
-        let question = question(&candidate)?;
-        let answer = ask(&question, conf).await?;
-        let mut targets = targets(&answer);
-        targets.sort();
-        targets.dedup();
-        targets.truncate(TARGETS_MAX);
-        if !targets.is_empty() {
-            return Ok(targets);
-        }
-        // That of the first candidate: the others are further guesses.
-        if reason.is_empty() {
-            reason = match answer.header().rcode() {
-                Rcode::NXDOMAIN => format!("there is no name {candidate}"),
-                _ => format!("{candidate} has no SRV records"),
-            };
+        match look_up_absolute(&candidate, conf).await {
+            Ok(targets) => return Ok(targets),
+            Err(reason) if reasons.contains(&reason) => {}
+            Err(reason) => reasons.push(reason),
         }
     }
-    Err(reason)
+    Err(reasons.join("; "))
+}
+
+async fn look_up_absolute(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, String> {
+    let answer = ask(&question(name)?, conf).await?;
+    let mut targets = targets(&answer);
+    targets.sort();
+    targets.dedup();
+    targets.truncate(TARGETS_MAX);
+    match answer.header().rcode() {
+        _ if !targets.is_empty() => Ok(targets),
+        Rcode::NXDOMAIN => Err(format!("{name} does not exist")),
+        _ => Err(format!("{name} has no SRV records")),
+    }
 }
 
 fn question(name: &str) -> Result<Answer, String> {
-    let unfit = |error: &dyn std::fmt::Display| format!("{name} is no DNS name: {error}");
+    let unfit = |error: &dyn std::fmt::Display| format!("{name} is not a valid DNS name: {error}");
     let name = Name::vec_from_str(name).map_err(|error| unfit(&error))?;
     let mut id = [0; 2];
     getrandom::fill(&mut id).map_err(|error| error.to_string())?;
@@ -78,34 +83,39 @@ async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
     let mut reason = String::from("no name server answered");
     for _ in 0..conf.attempts {
         for &server in &conf.servers {
-            match timeout(conf.timeout, converse(question, server)).await {
-                Ok(Ok(answer)) => match answer.header().rcode() {
+            match query(question, server, conf.timeout).await {
+                Ok(answer) => match answer.header().rcode() {
                     Rcode::NOERROR | Rcode::NXDOMAIN => return Ok(answer),
                     code => reason = format!("the name server {server} answered {code}"),
                 },
-                Ok(Err(error)) => reason = format!("the name server {server}: {error}"),
-                Err(_) => reason = format!("the name server {server} did not answer"),
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                    reason = format!("the name server {server} did not answer");
+                }
+                Err(error) => reason = format!("the name server {server}: {error}"),
             }
         }
     }
     Err(reason)
 }
 
-async fn converse(question: &Answer, server: SocketAddr) -> io::Result<Answer> {
-    let answer = over_udp(question, server).await?;
+/// Queries one server. UDP and TCP each get the whole time `limit`.
+async fn query(question: &Answer, server: SocketAddr, limit: Duration) -> io::Result<Answer> {
+    let answer = timeout(limit, over_udp(question, server)).await??;
     if !answer.header().tc() {
         return Ok(answer);
     }
-    // Some networks let no TCP through to their name servers: a part is better than nothing.
-    Ok(over_tcp(question, server).await.unwrap_or(answer))
+    match timeout(limit, over_tcp(question, server)).await {
+        Ok(Ok(complete)) => Ok(complete),
+        // Some networks block TCP to their name servers. One target is enough to join.
+        _ if !targets(&answer).is_empty() => Ok(answer),
+        _ => Err(io::Error::other(
+            "the answer is truncated and TCP failed; allow TCP to the name server",
+        )),
+    }
 }
 
 async fn over_udp(question: &Answer, server: SocketAddr) -> io::Result<Answer> {
-    let any: IpAddr = match server {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
+    let socket = UdpSocket::bind((wildcard_like(server.ip()), 0)).await?;
     socket.connect(server).await?;
     socket.send(question.as_slice()).await?;
     let mut buffer = vec![0; DATAGRAM_BYTES];
@@ -162,8 +172,6 @@ fn targets(answer: &Answer) -> Vec<Target> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use domain::base::Ttl;
     use domain::base::iana::Opcode;
     use tokio::net::TcpListener;
@@ -178,7 +186,11 @@ mod tests {
         let mut answer = builder.start_answer(&asked, code).expect("room");
         assert_eq!(asked.header().opcode(), Opcode::QUERY);
         answer.header_mut().set_tc(truncated);
-        let count = if truncated { 1 } else { records.len() };
+        let count = if truncated {
+            records.len().min(1)
+        } else {
+            records.len()
+        };
         for (host, port) in &records[..count] {
             let target = Name::vec_from_str(host).expect("valid");
             let data = Srv::new(*port % 10, 0, *port, target);
@@ -189,14 +201,19 @@ mod tests {
     }
 
     /// A name server on loopback that answers each question over UDP by `answer`, and over TCP with
-    /// all the `records`.
+    /// all the `records`. Without records, TCP hangs as if it were filtered.
     async fn server(
         records: &'static [(&'static str, u16)],
         answer: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + 'static,
     ) -> SocketAddr {
-        let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = tcp.local_addr().expect("bound");
-        let udp = UdpSocket::bind(address).await.expect("free for UDP too");
+        let (tcp, udp, address) = loop {
+            let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let address = tcp.local_addr().expect("bound");
+            match UdpSocket::bind(address).await {
+                Ok(udp) => break (tcp, udp, address),
+                Err(error) => assert_eq!(error.kind(), io::ErrorKind::AddrInUse),
+            }
+        };
         tokio::spawn(async move {
             let mut buffer = vec![0; 1500];
             while let Ok((bytes, from)) = udp.recv_from(&mut buffer).await {
@@ -207,6 +224,9 @@ mod tests {
             }
         });
         tokio::spawn(async move {
+            if records.is_empty() {
+                std::future::pending::<()>().await;
+            }
             while let Ok((mut stream, _)) = tcp.accept().await {
                 let length = stream.read_u16().await.expect("a length");
                 let mut asked = vec![0; usize::from(length)];
@@ -306,11 +326,38 @@ mod tests {
         let hosts = found("_rumord._tcp", &conf(&[address])).await;
         assert_eq!(hosts.map(|hosts| hosts.len()), Ok(2));
         let error = found("_other._tcp.", &conf(&[address])).await;
-        assert_eq!(error, Err("there is no name _other._tcp".into()));
+        assert_eq!(error, Err("_other._tcp does not exist".into()));
         let error = found("_a..b", &conf(&[address]))
             .await
             .expect_err("no name");
-        assert!(error.contains("is no DNS name"), "{error}");
+        assert!(error.contains("is not a valid DNS name"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_failing_search_domain_is_skipped() {
+        let address = server(&[], |asked| {
+            Some(match asked.windows(7).any(|label| label == b"example") {
+                true => reply(asked, &RECORDS, Rcode::NOERROR, false),
+                false => reply(asked, &[], Rcode::SERVFAIL, false),
+            })
+        })
+        .await;
+        let mut conf = ResolvConf::parse("search a..b broken.org example.org\n");
+        conf.servers = vec![address];
+        let hosts = found("_rumord._tcp", &conf).await;
+        assert_eq!(hosts.map(|hosts| hosts.len()), Ok(2));
+    }
+
+    #[tokio::test]
+    async fn with_tcp_blocked_the_first_truncated_answer_with_a_target_is_used() {
+        let empty = server(&[], |asked| Some(reply(asked, &[], Rcode::NOERROR, true))).await;
+        let partial = server(&[], |asked| {
+            Some(reply(asked, &RECORDS, Rcode::NOERROR, true))
+        })
+        .await;
+        let conf = conf_with(&[empty, partial], Duration::from_secs(2));
+        let hosts = found("_rumord._tcp.x.org.", &conf).await;
+        assert_eq!(hosts, Ok(vec![("n2.x.org".into(), 7482)]));
     }
 
     /// RFC 2782: a target of `.` means that the service is decidedly not available.
@@ -320,7 +367,7 @@ mod tests {
             Some(reply(asked, &[(".", 7480)], Rcode::NOERROR, false))
         })
         .await;
-        let error = found("_rumord._tcp.x.org", &conf(&[address])).await;
+        let error = found("_rumord._tcp.x.org.", &conf(&[address])).await;
         assert_eq!(error, Err("_rumord._tcp.x.org has no SRV records".into()));
     }
 }

@@ -48,7 +48,7 @@ pub(in crate::node) fn route_source(target: SocketAddr) -> Option<IpAddr> {
 }
 
 /// The wildcard address of the same family as `ip`.
-pub(super) fn wildcard_like(ip: IpAddr) -> IpAddr {
+pub(in crate::node) fn wildcard_like(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
