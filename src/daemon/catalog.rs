@@ -191,6 +191,11 @@ impl Instance<'_> {
     pub(super) fn is_ready(&self) -> bool {
         self.place.health() == Health::Passing
     }
+
+    /// Whether the instance is unhealthy only because this node is isolated and cannot reach it.
+    pub(super) fn is_hidden_by_isolation(&self) -> bool {
+        self.place.member.isolated_verdict && !self.place.is_in_maintenance()
+    }
 }
 
 /// A label as one text: the key alone when its value is empty, else both with `joint` between.

@@ -68,6 +68,23 @@ pub(in crate::daemon) fn offering() -> Snapshot {
     shown
 }
 
+/// Isolates n1: it marks the alive members dead, and no longer runs `web` itself.
+pub(in crate::daemon) fn isolate(snapshot: &mut Snapshot) {
+    snapshot.index += 1;
+    snapshot.node.isolated = true;
+    metadata_mut(&mut snapshot.members[0]).services.truncate(1);
+    for member in &mut snapshot.members[1..] {
+        if member.status == Status::Alive {
+            member.status = Status::Dead;
+            member.isolated_verdict = true;
+        }
+    }
+}
+
+fn metadata_mut(member: &mut MemberView) -> &mut Metadata {
+    Arc::make_mut(member.metadata.as_mut().expect("metadata"))
+}
+
 fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
     let name = |one: Instance<'a>| one.place.member.name.as_str();
     instances.map(name).collect()

@@ -114,6 +114,7 @@ fn decide(question: &Question, zone: &Zone, catalog: Option<Catalog<'_>>) -> (Re
     };
     match look_up(zone, catalog, &question.name, question.kind) {
         Found::Outside => refused,
+        Found::Isolated => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
         Found::NoName => (known(OptRcode::NXDOMAIN, Vec::new()), DnsOutcome::NoName),
         Found::NoData => (known(OptRcode::NOERROR, Vec::new()), DnsOutcome::NoData),
         Found::Data(data) => (known(OptRcode::NOERROR, data), DnsOutcome::Answered),

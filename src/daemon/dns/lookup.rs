@@ -20,6 +20,8 @@ pub(super) enum Found {
     NoName,
     /// The name has no data of this type.
     NoData,
+    /// There would be records if this node were not isolated.
+    Isolated,
     /// Data: at least one.
     Data(Vec<Data>),
 }
@@ -68,9 +70,8 @@ pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: R
         Holder::Empty => Vec::new(),
         Holder::Apex => at_apex(catalog, kind),
         Holder::Host(ip) => addresses([ip].into_iter(), kind),
-        Holder::Service(found) if kind == Rtype::SRV => services(zone, &found),
-        Holder::Service(found) => addresses(ready(&found).map(|one| one.place.ip), kind),
-        Holder::Port(found) if kind == Rtype::SRV => services(zone, &found),
+        Holder::Service(found) => return look_up_service(zone, &found, kind),
+        Holder::Port(found) if kind == Rtype::SRV => return look_up_service(zone, &found, kind),
         Holder::Port(_) => Vec::new(),
     };
     match data.is_empty() {
@@ -111,11 +112,26 @@ fn addresses(ips: impl Iterator<Item = IpAddr>, kind: Rtype) -> Vec<Data> {
     ips.into_iter().map(Data::Address).collect()
 }
 
-fn ready<'a>(found: &'a [Instance<'a>]) -> impl Iterator<Item = &'a Instance<'a>> {
-    found.iter().filter(|one| one.is_ready())
+/// The records of the healthy `instances`.
+fn look_up_service<'a>(zone: &Zone, instances: &'a [Instance<'a>], kind: Rtype) -> Found {
+    let records = |include: fn(&Instance<'a>) -> bool| {
+        let included = instances.iter().filter(|instance| include(instance));
+        match kind {
+            Rtype::SRV => services(zone, included),
+            _ => addresses(included.map(|instance| instance.place.ip), kind),
+        }
+    };
+    let healthy = records(Instance::is_ready);
+    if !healthy.is_empty() {
+        Found::Data(healthy)
+    } else if records(Instance::is_hidden_by_isolation).is_empty() {
+        Found::NoData
+    } else {
+        Found::Isolated
+    }
 }
 
-fn services(zone: &Zone, found: &[Instance<'_>]) -> Vec<Data> {
+fn services<'a>(zone: &Zone, found: impl Iterator<Item = &'a Instance<'a>>) -> Vec<Data> {
     let data = |one: &Instance<'_>| {
         let Place { member, ip } = one.place;
         Some(Data::Service {
@@ -124,7 +140,7 @@ fn services(zone: &Zone, found: &[Instance<'_>]) -> Vec<Data> {
             ip,
         })
     };
-    ready(found).filter_map(data).collect()
+    found.filter_map(data).collect()
 }
 
 fn holder<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Holder<'a> {

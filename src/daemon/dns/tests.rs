@@ -13,7 +13,7 @@ use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 use super::answer::{Carrier, DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, answer};
 use super::zone::Zone;
 use crate::daemon::catalog::Catalog;
-use crate::daemon::catalog::tests::{offering, service};
+use crate::daemon::catalog::tests::{isolate, offering, service};
 use crate::daemon::telemetry::DnsOutcome;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
@@ -559,4 +559,30 @@ fn the_order_and_what_is_cut_change_from_answer_to_answer() {
     }
     assert!(orders.len() > 20, "{orders:?}");
     assert_eq!(seen.len(), 100, "all come in time");
+}
+
+#[test]
+fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
+    let mut shown = offering();
+    isolate(&mut shown);
+    for (name, kind, code) in [
+        ("web.service", Rtype::A, OptRcode::SERVFAIL),
+        ("web.service", Rtype::AAAA, OptRcode::SERVFAIL),
+        ("v-1.web.service", Rtype::SRV, OptRcode::SERVFAIL),
+        ("_web._tcp.service", Rtype::SRV, OptRcode::SERVFAIL),
+        // The IPv4 instances with this tag are suspect, dead or in maintenance.
+        ("green.web.service", Rtype::A, OptRcode::NOERROR),
+        ("web.service", Rtype::TXT, OptRcode::NOERROR),
+        ("other.service", Rtype::A, OptRcode::NXDOMAIN),
+    ] {
+        let (heard, _) = ask(&shown, &format!("{name}.rumord."), kind);
+        assert_eq!(
+            (heard.code(), heard.counts()[0]),
+            (code, 0),
+            "{name} {kind}"
+        );
+        assert_eq!(heard.0.header().aa(), code != OptRcode::SERVFAIL);
+    }
+    assert_eq!(texts(&shown, "db.service.rumord.", Rtype::A), ["10.0.0.1"]);
+    assert_eq!(texts(&shown, "n2.node.rumord.", Rtype::A), ["10.0.0.2"]);
 }

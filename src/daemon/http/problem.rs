@@ -111,6 +111,13 @@ impl Problem {
     }
 }
 
+impl From<serde_json::Error> for Problem {
+    fn from(error: serde_json::Error) -> Self {
+        let detail = format!("cannot encode the response as JSON: {error}; please report this bug");
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+    }
+}
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let body = self.document();
@@ -149,4 +156,12 @@ pub(crate) struct JoinJson {
     /// Members in the table it told.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<usize>,
+}
+
+/// A discovery response would omit instances only because this node is isolated.
+pub(crate) fn isolated() -> Problem {
+    let detail = "this node has lost contact with all other members and cannot tell which \
+                  services are healthy; check this host's network, or run \
+                  `rumord forget --force NAME` for members that are permanently gone";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

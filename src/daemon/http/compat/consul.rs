@@ -22,7 +22,7 @@ pub(crate) use self::query::ConsulQuery;
 use crate::daemon::catalog::{Catalog, Health, Instance};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::problem::{Problem, isolated, too_many_blocked};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::member::keyed_hash;
@@ -36,6 +36,7 @@ const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader")
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
 type Answer = Result<Response, Problem>;
+type Encoded = Result<Vec<u8>, Problem>;
 type Named = Result<Path<String>, PathRejection>;
 
 /// All of them, as the router wants them.
@@ -58,20 +59,20 @@ pub(crate) fn routes() -> [(&'static str, &'static str, MethodRouter<App>); 11] 
 /// `GET /v1/agent/self`.
 async fn agent_self(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
-    Ok(respond(&snapshot, json(&SelfJson::new(&snapshot))))
+    Ok(respond(&snapshot, json(&SelfJson::new(&snapshot))?))
 }
 
 /// `GET /v1/agent/members`: everybody, also those who have left.
 async fn agent_members(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
     let members: Vec<_> = snapshot.members.iter().map(MemberJson::new).collect();
-    Ok(respond(&snapshot, json(&members)))
+    Ok(respond(&snapshot, json(&members)?))
 }
 
 /// `GET /v1/catalog/datacenters`.
 async fn datacenters(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
-    Ok(respond(&snapshot, json(&[&snapshot.cluster])))
+    Ok(respond(&snapshot, json(&[&snapshot.cluster])?))
 }
 
 /// `GET /v1/catalog/nodes`.
@@ -132,7 +133,11 @@ async fn health_service(State(app): State<App>, name: Named, query: Parameters) 
     );
     let view = |catalog: Catalog<'_>| {
         let mut instances = wanted(catalog, &name, &asked);
+        let hidden = instances.iter().any(Instance::is_hidden_by_isolation);
         instances.retain(|one| !asked.passing || one.is_ready());
+        if instances.is_empty() && hidden {
+            return Err(isolated());
+        }
         let entry = |one| HealthEntry::new(catalog, one);
         json(&instances.into_iter().map(entry).collect::<Vec<_>>())
     };
@@ -177,8 +182,12 @@ async fn health_state(State(app): State<App>, state: Named, query: Parameters) -
     let view = |catalog: Catalog<'_>| {
         let mut places: Vec<_> = catalog.places().filter(|it| asked.keeps(*it)).collect();
         asked.arrange(catalog, &mut places, |place| *place);
+        let hidden = places.iter().any(|place| place.member.isolated_verdict);
         let mut checks: Vec<_> = places.into_iter().flat_map(CheckJson::of_place).collect();
         checks.retain(|check| state.is_none_or(|state| check.status == state.as_str()));
+        if checks.is_empty() && hidden && state == Some(Health::Passing) {
+            return Err(isolated());
+        }
         json(&checks)
     };
     answer(&app, &asked, view).await
@@ -211,7 +220,7 @@ fn wanted<'a>(catalog: Catalog<'a>, name: &str, asked: &ConsulQuery) -> Vec<Inst
 ///
 /// A larger index than the present one is of another node; its client is answered at once, sees
 /// that the index went back, and begins again.
-async fn answer(app: &App, asked: &ConsulQuery, view: impl Fn(Catalog<'_>) -> Vec<u8>) -> Answer {
+async fn answer(app: &App, asked: &ConsulQuery, view: impl Fn(Catalog<'_>) -> Encoded) -> Answer {
     let shown = app.node.snapshot();
     let body = of_catalog(&shown, &view)?;
     if asked.after == 0 || asked.after != shown.index {
@@ -244,7 +253,7 @@ struct Held {
 }
 
 /// Is over once the view is another, or there is none any more.
-async fn changed(app: &App, held: Held, view: &impl Fn(Catalog<'_>) -> Vec<u8>) {
+async fn changed(app: &App, held: Held, view: &impl Fn(Catalog<'_>) -> Encoded) {
     let mut changes = app.node.changes();
     let mut looked_at = held.index;
     loop {
@@ -267,17 +276,13 @@ fn hash(body: &[u8]) -> u64 {
     keyed_hash(ANSWER_HASH_DOMAIN, body)
 }
 
-fn of_catalog(
-    snapshot: &Snapshot,
-    view: &impl Fn(Catalog<'_>) -> Vec<u8>,
-) -> Result<Vec<u8>, Problem> {
+fn of_catalog(snapshot: &Snapshot, view: &impl Fn(Catalog<'_>) -> Encoded) -> Encoded {
     let catalog = Catalog::of(snapshot).ok_or_else(|| not_ready(snapshot))?;
-    Ok(view(catalog))
+    view(catalog)
 }
 
-fn json(value: &impl Serialize) -> Vec<u8> {
-    // Plain fields and maps with text as keys always serialize.
-    serde_json::to_vec(value).unwrap_or_default()
+fn json(value: &impl Serialize) -> Encoded {
+    Ok(serde_json::to_vec(value)?)
 }
 
 fn respond(snapshot: &Snapshot, body: Vec<u8>) -> Response {

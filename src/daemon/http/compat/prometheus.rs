@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::daemon::catalog::{Catalog, Instance, tag};
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::non_empty;
@@ -50,18 +50,11 @@ fn groups(snapshot: &Snapshot, service: Option<&str>) -> Result<Vec<Group>, Prob
         service.is_none_or(|name| one.service.name.as_str().eq_ignore_ascii_case(name))
     };
     let all = || catalog.all_instances().filter(wanted);
-    if snapshot.node.isolated && all().any(|one| one.place.member.isolated_verdict) {
+    if all().any(|one| one.is_hidden_by_isolation()) {
         return Err(isolated());
     }
     let ready = all().filter(Instance::is_ready);
     Ok(ready.map(|one| Group::new(&catalog, one)).collect())
-}
-
-/// The list would lack members of whom only this node, cut off, holds that they are dead.
-fn isolated() -> Problem {
-    let detail = "this node has lost contact with all others and cannot tell whether their \
-                  services run; keep the targets you have, and check this host's network";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
 impl Group {

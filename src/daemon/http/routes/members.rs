@@ -51,13 +51,8 @@ pub(crate) async fn list(
     if is_not_modified(&headers, &tag) {
         return Ok((StatusCode::NOT_MODIFIED, head).into_response());
     }
-    let body = app.tables.body(&snapshot, filter).map_err(unencoded)?;
+    let body = app.tables.body(&snapshot, filter)?;
     Ok((head, [(header::CONTENT_TYPE, JSON)], body).into_response())
-}
-
-fn unencoded(error: serde_json::Error) -> Problem {
-    let detail = format!("the table cannot be written as JSON ({error}); report this");
-    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
 }
 
 /// One member.

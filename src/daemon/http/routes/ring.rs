@@ -9,6 +9,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
+use super::health::not_ready;
 use super::members::INDEX_HEADER;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
@@ -112,11 +113,8 @@ fn selection(query: &Parameters) -> Result<Selection, Problem> {
 /// A node that has not joined knows nobody, and would call itself the owner of everything.
 fn check(snapshot: &Snapshot) -> Result<(), Problem> {
     match snapshot.node.readiness {
-        Readiness::Ready | Readiness::Leaving => Ok(()),
-        _ => {
-            let detail = "this node is not part of the cluster; /readyz?verbose says why";
-            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1))
-        }
+        Readiness::Ready | Readiness::Leaving if !snapshot.node.returning => Ok(()),
+        _ => Err(not_ready(snapshot).with_retry_after(1)),
     }
 }
 

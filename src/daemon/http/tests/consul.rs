@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::api::{Answer, Api, SOON};
-use crate::daemon::catalog::tests::{offering, service};
+use crate::daemon::catalog::tests::{isolate, offering, service};
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
 use crate::member::Status;
@@ -334,4 +334,39 @@ async fn one_blocking_query_too_many_is_refused() {
     let all = async { tokio::join!(first, second, refused) };
     let (first, second, ()) = tokio::time::timeout(SOON, all).await.expect("in time");
     assert_eq!((first.status, second.status), (200, 200));
+}
+
+#[tokio::test]
+async fn a_list_emptied_by_isolation_is_an_error() {
+    let api = serve().await;
+    api.node.change(|shown| {
+        isolate(shown);
+        shown.members[0].metadata = None;
+    });
+    for path in [
+        "service/web?passing",
+        "service/web?passing&tag=v=1",
+        "state/passing?node-meta=zone:b",
+    ] {
+        let detail = api.get(&format!("/v1/health/{path}")).await.problem(503);
+        assert!(detail.contains("lost contact"), "{path}: {detail}");
+    }
+    for path in ["service/other?passing", "service/web?passing&tag=red"] {
+        assert_eq!(api.get(&format!("/v1/health/{path}")).await.body, "[]");
+    }
+    let all = api.get("/v1/health/service/web").await.json();
+    assert_eq!(
+        all[0]["Checks"][0]["Output"],
+        "unreachable from this isolated node"
+    );
+}
+
+#[tokio::test]
+async fn isolation_ends_a_blocking_query_with_an_error() {
+    let api = serve().await;
+    let path = "/v1/health/service/web?passing&index=42";
+    let answer = while_blocked(&api, path, || api.node.change(isolate)).await;
+    answer.problem(503);
+    let local = api.get("/v1/health/service/db?passing").await.json();
+    assert_eq!(each(&local, "/Node/Node"), ["n1"]);
 }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::snapshot;
+use crate::daemon::catalog::tests::{isolate, offering};
 use crate::node::{Readiness, Selection};
 
 fn names(body: &Value) -> Vec<&str> {
@@ -76,4 +77,19 @@ async fn a_node_that_has_not_joined_names_nobody() {
     let answer = api.get("/v1/ring/k").await;
     assert_eq!(answer.status, 503);
     assert_eq!(answer.header("retry-after"), Some("1"));
+}
+
+#[tokio::test]
+async fn isolation_moves_no_keys() {
+    let api = Api::serve(offering()).await;
+    let before = api.get("/v1/ring/k").await.json();
+    api.node.change(isolate);
+    assert_eq!(names(&api.get("/v1/ring/k").await.json()), names(&before));
+}
+
+#[tokio::test]
+async fn a_restarted_node_names_no_owners_while_it_reconnects() {
+    let api = Api::serve(snapshot()).await;
+    api.node.change(|shown| shown.node.returning = true);
+    api.get("/v1/ring/k").await.problem(503);
 }

@@ -275,6 +275,9 @@ impl<'a> CheckJson<'a> {
         let (status, output) = match place.member.status {
             Status::Alive => (Fitness::Passing, "alive"),
             Status::Suspect => (Fitness::Warning, "suspected of being dead"),
+            Status::Dead if place.member.isolated_verdict => {
+                (Fitness::Critical, "unreachable from this isolated node")
+            }
             Status::Dead => (Fitness::Critical, "dead"),
             Status::Left => (Fitness::Critical, "has left"),
         };
