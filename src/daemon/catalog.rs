@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::member::{Metadata, NodeName, Service, Status, Tags};
+use crate::member::{Attribute, Metadata, NodeName, Service, Status, Tags};
 use crate::node::{MemberView, Readiness, Snapshot};
 
 /// The listed members that have not left, of one snapshot.
@@ -91,8 +91,9 @@ impl<'a> Catalog<'a> {
 
     /// The member of this name, ignoring case.
     pub(super) fn place(self, name: &str) -> Option<Place<'a>> {
-        let named = |place: &Place<'_>| place.member.name.as_str().eq_ignore_ascii_case(name);
-        self.places().find(named)
+        let name = NodeName::shorten(name).ok()?;
+        self.places()
+            .find(|place| place.member.name.hash() == name.hash())
     }
 
     /// Every service of everybody, in the order of the table.
@@ -196,6 +197,13 @@ impl Instance<'_> {
     pub(super) fn is_hidden_by_isolation(&self) -> bool {
         self.place.member.isolated_verdict && !self.place.is_in_maintenance()
     }
+}
+
+/// The original name of a member whose name was shortened. A value that does not shorten to the
+/// member's name is ignored, so that one member cannot be displayed as another.
+pub(super) fn full_name(member: &MemberView) -> Option<&str> {
+    let full = member.metadata.as_deref()?.attribute(Attribute::FullName)?;
+    (NodeName::shorten(full).ok()?.hash() == member.name.hash()).then_some(full)
 }
 
 /// A label as one text: the key alone when its value is empty, else both with `joint` between.

@@ -81,6 +81,17 @@ pub(in crate::daemon) fn isolate(snapshot: &mut Snapshot) {
     }
 }
 
+/// A cloud host name that is too long for the wire format.
+pub(in crate::daemon) const LONG_NAME: &str =
+    "gke-prod-pool-1-a1b2c3d4-x9z8.europe-west4-a.c.example-project-42.internal";
+
+/// Renames `member` to [`LONG_NAME`].
+pub(in crate::daemon) fn give_long_name(member: &mut MemberView) {
+    member.name = NodeName::shorten(LONG_NAME).expect("valid");
+    let key = Attribute::FullName.key().into();
+    metadata_mut(member).tags.insert(key, LONG_NAME.into());
+}
+
 fn metadata_mut(member: &mut MemberView) -> &mut Metadata {
     Arc::make_mut(member.metadata.as_mut().expect("metadata"))
 }

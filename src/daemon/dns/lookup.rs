@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
-use super::super::catalog::{Catalog, Instance, Place, tag};
+use super::super::catalog::{Catalog, Instance, Place, full_name, tag};
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
 use crate::member::NAME_BYTES_MAX;
 
@@ -180,7 +180,10 @@ fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Holder<'a> {
 }
 
 fn of_member<'a>(catalog: Catalog<'a>, name: &str) -> Holder<'a> {
-    let above = |place: Place<'_>| is_below(place.member.name.as_str(), name);
+    let above = |place: Place<'_>| {
+        is_below(place.member.name.as_str(), name)
+            || full_name(place.member).is_some_and(|full| is_below(full, name))
+    };
     match catalog.place(name) {
         Some(place) => Holder::Host(place.ip),
         None if catalog.places().any(above) => Holder::Empty,
@@ -247,7 +250,12 @@ fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance
 /// Whether a tag of the service, as one text in lower case, is what `fits` looks for.
 fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     let mut tags = one.service.tags.iter();
-    tags.any(|(key, value)| fits(&tag(key, value, '-').to_ascii_lowercase()))
+    tags.any(|(key, value)| {
+        let spellings = ['-', '=', ':'].map(|separator| tag(key, value, separator));
+        spellings
+            .iter()
+            .any(|text| fits(&text.to_ascii_lowercase()))
+    })
 }
 
 /// Whether a name of this instance is below `text`, which then is a name without data.

@@ -13,7 +13,7 @@ use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 use super::answer::{Carrier, DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, answer};
 use super::zone::Zone;
 use crate::daemon::catalog::Catalog;
-use crate::daemon::catalog::tests::{isolate, offering, service};
+use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
 use crate::daemon::telemetry::DnsOutcome;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
@@ -585,4 +585,25 @@ fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
     }
     assert_eq!(texts(&shown, "db.service.rumord.", Rtype::A), ["10.0.0.1"]);
     assert_eq!(texts(&shown, "n2.node.rumord.", Rtype::A), ["10.0.0.2"]);
+}
+
+#[test]
+fn a_shortened_member_resolves_by_both_names() {
+    let mut shown = offering();
+    give_long_name(&mut shown.members[1]);
+    for name in [LONG_NAME, shown.members[1].name.as_str()] {
+        let name = format!("{name}.node.rumord.");
+        assert_eq!(texts(&shown, &name, Rtype::A), ["10.0.0.2"]);
+    }
+    // A resolver that minimises query names (RFC 9156) would stop at NXDOMAIN.
+    let (_, parent) = ask(&shown, "internal.node.rumord.", Rtype::A);
+    assert_eq!(parent, DnsOutcome::NoData);
+}
+
+#[test]
+fn a_tag_label_accepts_every_separator() {
+    for tag in ["v-1", "v=1", "v:1"] {
+        let name = format!("{tag}.web.service.rumord.");
+        assert_eq!(texts(&offering(), &name, Rtype::A), ["10.0.0.2"]);
+    }
 }

@@ -4,3 +4,4 @@ pub(super) mod body;
 pub(super) mod etag;
 pub(super) mod path;
 pub(super) mod query;
+pub(super) mod values;

@@ -76,7 +76,7 @@ pub(super) fn routes(app: &App) -> Vec<(&'static str, &'static str, MethodRouter
         ("get", "/v1/agreement", get(agreement::show)),
         ("get", "/v1/reachability", get(reachability::show)),
         ("get", "/v1/paths", get(paths::show)),
-        ("get", "/v1/ring/{key}", get(ring::show)),
+        ("get", "/v1/ring/{*key}", get(ring::show)),
         ("post", "/v1/join", changing.small(post(lifecycle::join))),
         ("post", "/v1/leave", changing.small(post(lifecycle::leave))),
         ("get", "/v1/sd/prometheus", get(prometheus::targets)),
@@ -125,7 +125,13 @@ pub(super) fn router(app: App) -> Router {
     routes(&app)
         .into_iter()
         .fold(Router::new(), |router, (_, path, handler)| {
-            router.route(path, handler)
+            // A trailing slash is ignored, except after a wildcard, where it is part of the value.
+            if path == "/" || path.contains('*') {
+                return router.route(path, handler);
+            }
+            router
+                .route(&format!("{path}/"), handler.clone())
+                .route(path, handler)
         })
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_route)

@@ -9,6 +9,7 @@ mod control;
 mod events;
 mod fake;
 mod idempotency;
+mod input;
 mod keys;
 mod limits;
 mod metadata;

@@ -177,7 +177,7 @@ async fn health_checks(State(app): State<App>, name: Named, query: Parameters) -
 
 /// `GET /v1/health/state/{state}`: the checks of all nodes that are in this state, or in any.
 async fn health_state(State(app): State<App>, state: Named, query: Parameters) -> Answer {
-    let state = state_of(&path_text(state)?)?;
+    let state = state_of(&path_text(state)?.to_ascii_lowercase())?;
     let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
     let view = |catalog: Catalog<'_>| {
         let mut places: Vec<_> = catalog.places().filter(|it| asked.keeps(*it)).collect();

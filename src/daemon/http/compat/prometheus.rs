@@ -17,7 +17,7 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::filter::non_empty;
+use crate::daemon::http::table::filter::Filter;
 use crate::member::Tags;
 use crate::node::Snapshot;
 
@@ -36,18 +36,21 @@ pub(crate) async fn targets(
     State(app): State<App>,
     query: Parameters,
 ) -> Result<Response, Problem> {
-    query.allow(&["service"])?;
-    let service = non_empty(&query, "service")?;
+    query.allow(&["service", "tag"])?;
+    let filter = Filter::from_query(&query)?;
     let snapshot = app.node.snapshot();
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    let groups = groups(&snapshot, service.as_deref())?;
+    let groups = groups(&snapshot, &filter)?;
     Ok((head, Json(groups)).into_response())
 }
 
-fn groups(snapshot: &Snapshot, service: Option<&str>) -> Result<Vec<Group>, Problem> {
+fn groups(snapshot: &Snapshot, filter: &Filter) -> Result<Vec<Group>, Problem> {
     let catalog = Catalog::of(snapshot).ok_or_else(|| not_ready(snapshot))?;
     let wanted = |one: &Instance<'_>| {
-        service.is_none_or(|name| one.service.name.as_str().eq_ignore_ascii_case(name))
+        filter.matches(one.place.member)
+            && filter
+                .service()
+                .is_none_or(|name| one.service.name.as_str().eq_ignore_ascii_case(name))
     };
     let all = || catalog.all_instances().filter(wanted);
     if all().any(|one| one.is_hidden_by_isolation()) {

@@ -6,11 +6,9 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
-use serde::Deserializer;
-use serde::de::{DeserializeOwned, Error, MapAccess, Visitor};
+use serde::de::DeserializeOwned;
 
 use crate::daemon::http::problem::Problem;
-use crate::member::Tags;
 
 /// Largest request body, in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -85,38 +83,13 @@ pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> 
 /// Reads a JSON object into a type that takes no key twice: of two values nobody could say which
 /// one was meant.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
+    // Windows tools often write a byte order mark.
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     // A plain list would also pass for the fields in order.
     if bytes.trim_ascii_start().first() != Some(&b'{') {
         return Err(refuse("it is no JSON object"));
     }
     serde_json::from_slice(bytes).map_err(refuse)
-}
-
-/// Reads tags, no key twice.
-pub(crate) fn tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tags, D::Error> {
-    deserializer.deserialize_map(EachOnce)
-}
-
-/// Takes every key once.
-struct EachOnce;
-
-impl<'de> Visitor<'de> for EachOnce {
-    type Value = Tags;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object of texts")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Tags, A::Error> {
-        let mut tags = Tags::new();
-        while let Some((key, value)) = entries.next_entry::<String, String>()? {
-            if tags.contains_key(&key) {
-                return Err(A::Error::custom(format_args!("{key:?} is given twice")));
-            }
-            tags.insert(key, value);
-        }
-        Ok(tags)
-    }
 }
 
 fn refuse(error: impl fmt::Display) -> Problem {

@@ -40,7 +40,7 @@ pub(crate) async fn forget(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let given = path_text(path)?;
-    let Ok(name) = given.parse::<NodeName>() else {
+    let Ok(name) = NodeName::shorten(&given) else {
         return Err(unknown(&given, &app.node.snapshot()));
     };
     tracing::info!(member = %name, "forget asked for over HTTP");

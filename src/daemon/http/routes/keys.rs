@@ -28,7 +28,8 @@ impl TryFrom<Zeroizing<String>> for Operation {
     type Error = &'static str;
 
     /// An error does not repeat the word: it may be a key in the wrong place.
-    fn try_from(word: Zeroizing<String>) -> Result<Self, Self::Error> {
+    fn try_from(mut word: Zeroizing<String>) -> Result<Self, Self::Error> {
+        word.make_ascii_lowercase();
         match word.as_str() {
             "install" => Ok(Operation::Install),
             "use" => Ok(Operation::Use),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::extract::body::JsonBody;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values;
 use crate::daemon::http::problem::{JoinJson, Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::node::{JoinResult, Snapshot};
@@ -19,6 +20,7 @@ const ADDRESSES_MAX: usize = 64;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JoinBody {
+    #[serde(deserialize_with = "values::list")]
     pub(crate) addresses: Vec<String>,
 }
 

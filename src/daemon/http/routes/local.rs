@@ -12,12 +12,14 @@ use serde::Serialize;
 use super::agreement::AgreementJson;
 use super::metadata::{entity_tag, etag_header};
 use super::reachability::PairCountsJson;
+use crate::daemon::catalog::full_name;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::json::{CountsJson, MaintenanceJson, ServiceJson, fingerprint};
+use crate::daemon::http::table::json::{
+    CountsJson, MaintenanceJson, ServiceJson, UserTags, fingerprint,
+};
 use crate::daemon::json::{millis, thousandths, timestamp};
-use crate::member::Tags;
 use crate::node::{MemberView, NodeView, Readiness, SealingView, Snapshot};
 use crate::protocol::{Rival, Stats, SuspicionOutcome};
 
@@ -26,6 +28,9 @@ type Numbers = BTreeMap<&'static str, u64>;
 #[derive(Serialize)]
 struct SelfJson<'a> {
     name: &'a str,
+    /// The original name. Present only if it exceeds 63 bytes, in which case `name` is shortened.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    full_name: Option<&'a str>,
     cluster: &'a str,
     node_id: String,
     generation: u64,
@@ -46,7 +51,7 @@ struct SelfJson<'a> {
     index: u64,
     fingerprint: String,
     counts: CountsJson,
-    tags: &'a Tags,
+    tags: UserTags<'a>,
     services: Vec<ServiceJson<'a>>,
     maintenance: Option<MaintenanceJson<'a>>,
     agreement: AgreementJson<'a>,
@@ -216,7 +221,6 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
 impl<'a> SelfJson<'a> {
     fn new(snapshot: &'a Snapshot, dns: Option<SocketAddr>) -> Self {
         let node = &snapshot.node;
-        static NO_TAGS: Tags = BTreeMap::new();
         let own = snapshot.members.iter().find(|member| member.local);
         let metadata = own.and_then(|member| member.metadata.as_deref());
         let services = metadata.map_or(&[][..], |metadata| &metadata.services);
@@ -225,6 +229,7 @@ impl<'a> SelfJson<'a> {
             .unwrap_or_default();
         SelfJson {
             name: snapshot.local.as_str(),
+            full_name: own.and_then(full_name),
             cluster: &snapshot.cluster,
             node_id: node.node_id.to_string(),
             generation: own.map_or(0, |member| member.generation.0),
@@ -244,7 +249,7 @@ impl<'a> SelfJson<'a> {
             index: snapshot.index,
             fingerprint: fingerprint(snapshot),
             counts: CountsJson::new(snapshot),
-            tags: metadata.map_or(&NO_TAGS, |metadata| &metadata.tags),
+            tags: UserTags(metadata.map(|metadata| &metadata.tags)),
             services: services.iter().map(ServiceJson::new).collect(),
             maintenance: own.and_then(MaintenanceJson::new),
             agreement: AgreementJson::new(snapshot),

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::metadata::describe;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::MaintenanceJson;
@@ -21,7 +22,7 @@ use crate::protocol::MetadataChange;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MaintenanceBody {
-    #[serde(rename = "for")]
+    #[serde(rename = "for", deserialize_with = "values::text")]
     pub(crate) length: String,
     #[serde(default)]
     reason: String,

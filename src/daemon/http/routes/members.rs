@@ -17,6 +17,7 @@ use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::MemberJson;
+use crate::member::NodeName;
 use crate::node::{MemberView, Snapshot};
 
 /// How long a blocking read waits when it does not say.
@@ -74,7 +75,8 @@ pub(crate) fn listed(
     path: Result<Path<String>, PathRejection>,
 ) -> Result<&MemberView, Problem> {
     let name = path_text(path)?;
-    let member = snapshot.member(&name);
+    let short = NodeName::shorten(&name).ok();
+    let member = short.and_then(|short| snapshot.member(short.as_str()));
     member.ok_or_else(|| unknown(&name, snapshot))
 }
 

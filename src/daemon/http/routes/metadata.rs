@@ -7,11 +7,12 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
-use crate::daemon::http::extract::body::{self, RequiredBody};
+use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::json::ServiceJson;
+use crate::daemon::http::table::json::{ServiceJson, UserTags};
 use crate::member::{Generation, MetadataError, NodeName, Service, Tags};
 use crate::node::{DescribeError, Described, Expected, MetadataVersion, Snapshot};
 use crate::protocol::{MetadataChange, MetadataOutcome};
@@ -19,15 +20,18 @@ use crate::protocol::{MetadataChange, MetadataOutcome};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceBody {
+    /// Must match the name in the path. Accepted so that the body of a GET can be sent back.
+    name: Option<String>,
+    #[serde(deserialize_with = "values::port")]
     port: u16,
-    #[serde(default, deserialize_with = "body::tags")]
+    #[serde(default, deserialize_with = "values::tags")]
     tags: Tags,
 }
 
 /// All tags of this node.
 #[derive(Deserialize)]
 #[serde(transparent)]
-pub(crate) struct TagsBody(#[serde(deserialize_with = "body::tags")] Tags);
+pub(crate) struct TagsBody(#[serde(deserialize_with = "values::tags")] Tags);
 
 /// This node's tags, with the tag for `If-Match`.
 pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
@@ -36,7 +40,7 @@ pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Re
     let own = snapshot.members.iter().find(|member| member.local);
     let metadata = own.and_then(|member| member.metadata.as_deref());
     let tags = metadata.map(|metadata| &metadata.tags);
-    let json = Json(tags.cloned().unwrap_or_default());
+    let json = Json(UserTags(tags));
     Ok((entity_tag(&snapshot).map(etag_header), json).into_response())
 }
 
@@ -52,7 +56,7 @@ pub(crate) async fn service(
     let own = snapshot.members.iter().find(|member| member.local);
     let services = own.and_then(|member| member.metadata.as_deref());
     let mut services = services.iter().flat_map(|metadata| &metadata.services);
-    let Some(service) = services.find(|service| service.name == name) else {
+    let Some(service) = services.find(|service| service.name.hash() == name.hash()) else {
         return Err(no_service(&name));
     };
     let json = Json(ServiceJson::new(service));
@@ -71,7 +75,8 @@ pub(crate) async fn put_tags(
     tracing::info!(tags = tags.len(), "tags set over HTTP");
     let change = MetadataChange::Tags(tags.clone());
     let described = describe(&app, change, expected).await?;
-    Ok((etag_header(tag_text(described.version)), Json(tags)).into_response())
+    let etag = etag_header(tag_text(described.version));
+    Ok((etag, Json(UserTags(Some(&tags)))).into_response())
 }
 
 /// Offers a service, or replaces it.
@@ -83,8 +88,17 @@ pub(crate) async fn put_service(
     RequiredBody(body): RequiredBody<ServiceBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
+    let name = service_name(path)?;
+    if let Some(other) = body
+        .name
+        .filter(|given| !given.eq_ignore_ascii_case(name.as_str()))
+    {
+        let detail =
+            format!("the body names service {other:?} but the path names {name}; use one name");
+        return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+    }
     let service = Service {
-        name: service_name(path)?,
+        name,
         port: body.port,
         tags: body.tags,
     };

@@ -15,9 +15,10 @@ use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
+use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
 use crate::member::NodeName;
-use crate::member::ring::ZONE_TAG;
+use crate::member::ring::{Ring, RingMember, ZONE_TAG};
 use crate::node::{Readiness, Selection, Snapshot};
 
 /// Owners named when nobody says how many.
@@ -69,10 +70,10 @@ pub(crate) async fn show(
         wanted @ 1..=OWNERS_MAX => usize::try_from(wanted).unwrap_or(usize::MAX),
         _ => return Err(Problem::parameter("n", "must be from 1 to 1000")),
     };
-    let selection = selection(&query)?;
+    let filter = Filter::from_query(&query)?;
     let snapshot = app.node.snapshot();
     check(&snapshot)?;
-    let ring = snapshot.ring(&selection);
+    let ring = ring(&snapshot, &filter);
     let owners = ring.owners(&key, wanted).into_iter();
     let body = RingJson {
         key: &key,
@@ -80,7 +81,7 @@ pub(crate) async fn show(
         index: snapshot.index,
         members: ring.len(),
         owners: owners
-            .map(|owner| OwnerJson::new(&snapshot, owner, &selection))
+            .map(|owner| OwnerJson::new(&snapshot, owner, &filter))
             .collect(),
     };
     let head = [
@@ -90,24 +91,18 @@ pub(crate) async fn show(
     Ok((head, Json(body)).into_response())
 }
 
-/// Which members share the keys.
-fn selection(query: &Parameters) -> Result<Selection, Problem> {
-    let mut selection = Selection::all();
-    match query.one("service")? {
-        Some("") => {
-            let remedy = "is empty; give a name or leave it out";
-            return Err(Problem::parameter("service", remedy));
-        }
-        Some(service) => selection = selection.with_service(service),
-        None => {}
-    }
-    for tag in query.all("tag") {
-        let Some((key, value)) = tag.split_once(':').filter(|(key, _)| !key.is_empty()) else {
-            return Err(Problem::parameter("tag", "must be KEY:VALUE"));
-        };
-        selection = selection.with_tag(key, value);
-    }
-    Ok(selection)
+/// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value.
+fn ring(snapshot: &Snapshot, filter: &Filter) -> Ring {
+    let selection = match filter.service() {
+        Some(service) => Selection::all().with_service(service),
+        None => Selection::all(),
+    };
+    let members = snapshot.members.iter();
+    let eligible = members.filter(|member| member.is_present() && filter.matches(member));
+    Ring::new(eligible.map(|member| match member.metadata.as_deref() {
+        Some(metadata) => selection.place(&member.name, &metadata.tags, &metadata.services),
+        None => RingMember::new(member.name.clone()),
+    }))
 }
 
 /// A node that has not joined knows nobody, and would call itself the owner of everything.
@@ -119,7 +114,7 @@ fn check(snapshot: &Snapshot) -> Result<(), Problem> {
 }
 
 impl<'a> OwnerJson<'a> {
-    fn new(snapshot: &'a Snapshot, owner: &NodeName, selection: &Selection) -> Self {
+    fn new(snapshot: &'a Snapshot, owner: &NodeName, filter: &Filter) -> Self {
         let member = snapshot.member(owner.as_str());
         OwnerJson {
             name: member.map_or("", |member| member.name.as_str()),
@@ -127,7 +122,7 @@ impl<'a> OwnerJson<'a> {
             status: member.map_or("", |member| member.status.as_str()),
             zone: member.and_then(|member| member.tag(ZONE_TAG)),
             service_address: member
-                .zip(selection.service())
+                .zip(filter.service())
                 .and_then(|(member, service)| member.service_address(service)),
         }
     }

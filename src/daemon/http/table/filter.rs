@@ -1,66 +1,67 @@
-//! Which members a reader asked for.
+//! Member filters read from the query string.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values::split_tag;
 use crate::daemon::http::problem::Problem;
-use crate::member::{Status, keyed_hash};
+use crate::member::{NameHash, NodeName, Status, keyed_hash};
 use crate::node::MemberView;
 
-/// Keeps the filter's hash apart from other uses of the keyed hash.
+/// Domain separator for the keyed hash.
 const FILTER_HASH_DOMAIN: u64 = 0x6874_7470;
 
-/// A conjunction of conditions; empty ones match everything.
+/// Conditions that must all hold. An empty condition matches every member.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     statuses: BTreeSet<Status>,
-    /// Tags that must be there, with a value where one was asked for.
+    /// Required tag keys, each with its required value if one was given.
     tags: BTreeSet<(String, Option<String>)>,
-    service: Option<String>,
-    name: Option<String>,
+    service: Option<NodeName>,
+    names: BTreeSet<NameHash>,
 }
 
 impl Filter {
-    /// Names of the parameters a filter is read from.
+    /// The query parameters that make up a filter.
     pub(crate) const PARAMETERS: [&'static str; 4] = ["status", "tag", "service", "name"];
 
-    /// Reads the filter of a query.
-    ///
-    /// # Errors
-    /// Names the parameter that cannot be used.
+    /// Parses the filter. A name or tag key that no member could have is an error, because an empty
+    /// result would hide the mistake.
     pub(crate) fn from_query(query: &Parameters) -> Result<Self, Problem> {
-        let mut filter = Filter {
-            service: non_empty(query, "service")?,
-            name: non_empty(query, "name")?,
-            ..Filter::default()
+        let list = |parameter| {
+            query
+                .all(parameter)
+                .flat_map(|list| list.split(','))
+                .map(str::trim)
         };
-        for word in query.all("status").flat_map(|list| list.split(',')) {
-            filter.statuses.insert(status(word.trim())?);
-        }
-        for tag in query.all("tag") {
-            filter.tags.insert(condition(tag)?);
-        }
-        Ok(filter)
+        Ok(Filter {
+            statuses: list("status").map(status).collect::<Result<_, _>>()?,
+            tags: query.all("tag").map(tag).collect::<Result<_, _>>()?,
+            service: query.one("service")?.map(service).transpose()?,
+            names: list("name").map(name).collect::<Result<_, _>>()?,
+        })
     }
 
-    /// Whether `member` fulfils every condition.
+    /// The service that members must offer.
+    pub(crate) fn service(&self) -> Option<&str> {
+        self.service.as_ref().map(NodeName::as_str)
+    }
+
     pub(crate) fn matches(&self, member: &MemberView) -> bool {
+        let has_tag = |(key, expected): &(String, Option<String>)| {
+            member
+                .tag(key)
+                .is_some_and(|value| expected.as_deref().is_none_or(|it| it == value))
+        };
         (self.statuses.is_empty() || self.statuses.contains(&member.status))
+            && (self.names.is_empty() || self.names.contains(&member.name.hash()))
+            && self.tags.iter().all(has_tag)
             && self
-                .name
-                .as_ref()
-                .is_none_or(|name| member.name.as_str().eq_ignore_ascii_case(name))
-            && self
-                .tags
-                .iter()
-                .all(|(key, value)| has_tag(member, key, value.as_deref()))
-            && self
-                .service
-                .as_ref()
-                .is_none_or(|service| has_service(member, service))
+                .service()
+                .is_none_or(|name| member.service(name).is_some())
     }
 
-    /// Tells two filters apart; the same for the same conditions in another order; 0 for none.
+    /// Identifies the filter in an ETag, whatever the order of its conditions. 0 if it is empty.
     pub(crate) fn hash(&self) -> u64 {
         if *self == Filter::default() {
             return 0;
@@ -69,52 +70,36 @@ impl Filter {
     }
 }
 
-/// The text under `name`, which says something.
-pub(crate) fn non_empty(query: &Parameters, name: &'static str) -> Result<Option<String>, Problem> {
-    match query.one(name)? {
-        Some("") => Err(Problem::parameter(
-            name,
-            "is empty; give a name or leave it out",
-        )),
-        value => Ok(value.map(str::to_owned)),
-    }
+fn name(text: &str) -> Result<NameHash, Problem> {
+    NodeName::shorten(text)
+        .map(|name| name.hash())
+        .map_err(|error| Problem::parameter("name", &error.to_string()))
 }
 
-fn status(word: &str) -> Result<Status, Problem> {
+fn service(text: &str) -> Result<NodeName, Problem> {
+    let invalid = |error| Problem::parameter("service", &format!("expected one name: {error}"));
+    text.parse().map_err(invalid)
+}
+
+fn status(text: &str) -> Result<Status, Problem> {
+    // Serf and Consul call a dead member "failed".
+    if text.eq_ignore_ascii_case("failed") {
+        return Ok(Status::Dead);
+    }
     Status::ALL
         .into_iter()
-        .find(|status| status.as_str() == word)
-        .ok_or_else(|| Problem::parameter("status", "must be of alive, suspect, dead, left"))
+        .find(|status| status.as_str().eq_ignore_ascii_case(text))
+        .ok_or_else(|| Problem::parameter("status", "expected alive, suspect, dead or left"))
 }
 
-fn condition(tag: &str) -> Result<(String, Option<String>), Problem> {
-    let (key, value) = match tag.split_once(':') {
-        Some((key, value)) => (key, Some(value.to_owned())),
-        None => (tag, None),
-    };
-    if key.is_empty() {
-        return Err(Problem::parameter(
-            "tag",
-            "must be KEY:VALUE, or KEY for any value",
-        ));
+fn tag(text: &str) -> Result<(String, Option<String>), Problem> {
+    let (key, value) = split_tag(text);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if key.is_empty() || !key.chars().all(is_allowed) {
+        let remedy = format!(
+            "invalid key {key:?}; expected KEY=VALUE, KEY:VALUE or KEY, one tag per parameter"
+        );
+        return Err(Problem::parameter("tag", &remedy));
     }
-    Ok((key.to_owned(), value))
-}
-
-fn has_tag(member: &MemberView, key: &str, value: Option<&str>) -> bool {
-    let tags: Option<&BTreeMap<_, _>> = member.metadata.as_ref().map(|metadata| &metadata.tags);
-    match (tags.and_then(|tags| tags.get(key)), value) {
-        (Some(held), Some(wanted)) => held == wanted,
-        (held, None) => held.is_some(),
-        (None, Some(_)) => false,
-    }
-}
-
-fn has_service(member: &MemberView, name: &str) -> bool {
-    member.metadata.as_ref().is_some_and(|metadata| {
-        metadata
-            .services
-            .iter()
-            .any(|service| service.name.as_str().eq_ignore_ascii_case(name))
-    })
+    Ok((key.to_owned(), value.map(str::to_owned)))
 }

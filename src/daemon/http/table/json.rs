@@ -1,13 +1,13 @@
 //! The JSON of members, as the API promises it.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::filter::Filter;
+use crate::daemon::catalog::full_name;
 use crate::daemon::json::{thousandths, timestamp};
-use crate::member::{Service, Status, Tags};
+use crate::member::{Attribute, Service, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
 /// The member table, or the part of it that a filter left.
@@ -34,6 +34,9 @@ pub(crate) struct CountsJson {
 #[derive(Serialize)]
 pub(crate) struct MemberJson<'a> {
     name: &'a str,
+    /// The original name. Present only if it exceeds 63 bytes, in which case `name` is shortened.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    full_name: Option<&'a str>,
     address: Option<SocketAddr>,
     status: &'static str,
     local: bool,
@@ -43,7 +46,7 @@ pub(crate) struct MemberJson<'a> {
     phi: f64,
     rtt_ms: Option<f64>,
     since: String,
-    tags: &'a Tags,
+    tags: UserTags<'a>,
     services: Vec<ServiceJson<'a>>,
     maintenance: Option<MaintenanceJson<'a>>,
     wire_version: Option<u8>,
@@ -67,6 +70,16 @@ pub(crate) struct ServiceJson<'a> {
     name: &'a str,
     port: u16,
     tags: &'a Tags,
+}
+
+/// A member's tags without the reserved ones, which appear as fields of their own.
+pub(crate) struct UserTags<'a>(pub(crate) Option<&'a Tags>);
+
+impl Serialize for UserTags<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let tags = self.0.into_iter().flatten();
+        serializer.collect_map(tags.filter(|(key, _)| !Attribute::is_reserved(key)))
+    }
 }
 
 impl<'a> TableJson<'a> {
@@ -102,10 +115,10 @@ impl CountsJson {
 impl<'a> MemberJson<'a> {
     /// One row.
     pub(crate) fn new(member: &'a MemberView) -> Self {
-        static NO_TAGS: Tags = BTreeMap::new();
         let metadata = member.metadata.as_deref();
         MemberJson {
             name: member.name.as_str(),
+            full_name: full_name(member),
             address: member.address,
             status: member.status.as_str(),
             local: member.local,
@@ -117,7 +130,7 @@ impl<'a> MemberJson<'a> {
                 .rtt
                 .map(|rtt| thousandths(rtt.as_secs_f64() * 1000.0)),
             since: timestamp(member.since),
-            tags: metadata.map_or(&NO_TAGS, |metadata| &metadata.tags),
+            tags: UserTags(metadata.map(|metadata| &metadata.tags)),
             services: metadata
                 .map(|metadata| metadata.services.iter().map(ServiceJson::new).collect())
                 .unwrap_or_default(),

@@ -229,7 +229,8 @@ async fn blocked(api: &Api) {
 
 /// Runs a blocking query of the present index, and `act` once it is blocked.
 async fn while_blocked(api: &Api, path: &str, act: impl FnOnce()) -> Answer {
-    let target = format!("{path}?index=42&wait=10m");
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let target = format!("{path}{separator}index=42&wait=10m");
     let read = api.get(&target);
     let acted = async {
         blocked(api).await;
@@ -364,7 +365,7 @@ async fn a_list_emptied_by_isolation_is_an_error() {
 #[tokio::test]
 async fn isolation_ends_a_blocking_query_with_an_error() {
     let api = serve().await;
-    let path = "/v1/health/service/web?passing&index=42";
+    let path = "/v1/health/service/web?passing";
     let answer = while_blocked(&api, path, || api.node.change(isolate)).await;
     answer.problem(503);
     let local = api.get("/v1/health/service/db?passing").await.json();

@@ -57,7 +57,8 @@ async fn bad_tags_say_why_and_change_nothing() {
     for (body, status, reason) in [
         (r#"{"a b": "1"}"#, 400, "tag key \"a b\""),
         (r#"{"": "1"}"#, 400, "1-64 characters"),
-        (r#"{"a": 1}"#, 400, "expected a string"),
+        (r#"{"a": null}"#, 400, "omit a tag to remove it"),
+        (r#"{"a": [1]}"#, 400, "string, number or boolean"),
         (r#"{"a": "1", "a": "1"}"#, 400, "\"a\" is given twice"),
         (r#"["a"]"#, 400, "no JSON object"),
         ("", 400, "is empty"),

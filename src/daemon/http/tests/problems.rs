@@ -6,13 +6,7 @@ use super::snapshot;
 #[tokio::test]
 async fn unknown_routes_and_members_are_told_apart() {
     let api = Api::serve(snapshot()).await;
-    for target in [
-        "/index",
-        "/v1",
-        "/v1/members/",
-        "/v1/members/n1/history",
-        "/v2/members",
-    ] {
+    for target in ["/index", "/v1", "/v1/members/n1/history", "/v2/members"] {
         let detail = api.get(target).await.problem(404);
         assert!(detail.contains("/openapi.json"), "{target}: {detail}");
     }
@@ -52,10 +46,14 @@ async fn a_bad_query_names_the_parameter() {
         ("status=gone", "status"),
         ("status=", "status"),
         ("tag=", "tag"),
+        ("tag=zone!=a", "tag"),
+        ("tag=zone,rack", "tag"),
+        ("name=web*", "name"),
+        ("service=web,db", "service"),
         ("tag=:a", "tag"),
         ("service=", "service"),
         ("name=", "name"),
-        ("name=a&name=b", "name"),
+        ("service=a&service=b", "service"),
         ("index=-1", "index"),
         ("index=1.5", "index"),
         ("index=18446744073709551616", "index"),

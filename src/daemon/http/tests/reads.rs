@@ -242,7 +242,7 @@ async fn the_description_lists_exactly_the_served_routes() {
         streams: std::sync::Arc::new(tokio::sync::Semaphore::new(1)),
         stop: tokio::sync::watch::channel(()).1,
     };
-    let named = |(method, path, _): (&str, &str, _)| (method.to_owned(), path.to_owned());
+    let named = |(method, path, _): (&str, &str, _)| (method.to_owned(), path.replace('*', ""));
     let mut served: Vec<_> = routes(&app).into_iter().map(named).collect();
     served.sort();
     described.sort();

@@ -54,9 +54,7 @@ async fn a_service_and_tags_say_who_shares_the_keys() {
 #[tokio::test]
 async fn what_cannot_be_asked_is_named() {
     let api = Api::serve(snapshot()).await;
-    let wrong = [
-        "n=0", "n=1001", "n=x", "service=", "tag=zone", "tag=:a", "index=1",
-    ];
+    let wrong = ["n=0", "n=1001", "n=x", "service=", "tag=:a", "index=1"];
     for query in wrong {
         let answer = api.get(&format!("/v1/ring/k?{query}")).await;
         assert_eq!(answer.status, 400, "{query}");

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 
-use crate::daemon::catalog::{Catalog, Place, tag};
+use crate::daemon::catalog::{Catalog, Place};
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values::split_tag;
 use crate::daemon::http::problem::Problem;
-use crate::member::Service;
+use crate::member::{NodeName, Service};
 use crate::node::Snapshot;
 
 /// How long a blocking query waits when it does not say.
@@ -97,8 +98,11 @@ impl ConsulQuery {
     /// Whether `service` has the tags asked for.
     pub(super) fn keeps_service(&self, service: &Service) -> bool {
         let held = |wanted: &String| {
-            let mut tags = service.tags.iter();
-            tags.any(|(key, value)| tag(key, value, '=').eq_ignore_ascii_case(wanted))
+            let (key, value) = split_tag(wanted);
+            service.tags.iter().any(|tag| {
+                tag.0.eq_ignore_ascii_case(key)
+                    && tag.1.eq_ignore_ascii_case(value.unwrap_or_default())
+            })
         };
         self.tags.iter().all(held)
     }
@@ -111,8 +115,10 @@ impl ConsulQuery {
         found: &mut [T],
         place: impl Fn(&T) -> Place<'_>,
     ) {
-        let local = catalog.local.as_str();
-        let here = |near: &String| near == NEAR_AGENT || near.eq_ignore_ascii_case(local);
+        let here = |near: &String| {
+            near == NEAR_AGENT
+                || NodeName::shorten(near).is_ok_and(|name| name.hash() == catalog.local.hash())
+        };
         if self.near.as_ref().is_some_and(here) {
             found.sort_by(|one, other| place(one).compare_distance(&place(other)));
         }
@@ -130,9 +136,12 @@ fn flag(query: &Parameters, name: &'static str) -> Result<bool, Problem> {
 }
 
 fn pair(text: &str) -> Result<(String, String), Problem> {
-    let (key, value) = text
-        .split_once(':')
-        .ok_or_else(|| Problem::parameter("node-meta", "must be KEY:VALUE"))?;
+    let (key, Some(value)) = split_tag(text) else {
+        return Err(Problem::parameter(
+            "node-meta",
+            "expected KEY=VALUE or KEY:VALUE",
+        ));
+    };
     Ok((key.to_owned(), value.to_owned()))
 }
 

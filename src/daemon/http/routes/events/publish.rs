@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::daemon::digest::event_key;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::idempotency::{is_final, respond};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
@@ -25,6 +26,7 @@ const FULL_RETRY_SECONDS: u32 = 1;
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventBody {
     name: String,
+    #[serde(default, deserialize_with = "values::optional_text")]
     pub(crate) payload: Option<String>,
     pub(crate) payload_base64: Option<String>,
     delivery: Option<String>,
@@ -99,7 +101,8 @@ fn draft(app: &App, body: EventBody, keyed: Option<&Keyed>) -> Result<Draft, Pro
     let cluster = &app.node.snapshot().cluster;
     Ok(Draft {
         delivery: match &body.delivery {
-            Some(word) => delivery(word).ok_or_else(|| unknown_delivery(word))?,
+            Some(word) => delivery(&word.to_ascii_lowercase().replace('_', "-"))
+                .ok_or_else(|| unknown_delivery(word))?,
             None => Delivery::AtLeastOnce,
         },
         key: keyed.map(|keyed| event_key(cluster, &keyed.scope, &keyed.key)),
@@ -116,7 +119,7 @@ pub(crate) fn payload(text: Option<String>, base64: Option<String>) -> Result<Ve
         )),
         (Some(text), None) => Ok(text.into()),
         (None, Some(base64)) => BASE64
-            .decode(base64)
+            .decode(base64.split_ascii_whitespace().collect::<String>())
             .map_err(|error| refuse(format!("payload_base64 is no base64 ({error})"))),
         (None, None) => Ok(Vec::new()),
     }

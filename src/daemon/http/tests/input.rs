@@ -1,0 +1,195 @@
+//! Requests in the forms that people ordinarily type.
+
+use serde_json::json;
+
+use super::api::{Answer, Api};
+use super::snapshot;
+use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, offering};
+
+const JSON: &str = "Content-Type: application/json";
+
+async fn put(api: &Api, path: &str, body: &str) -> Answer {
+    api.send("PUT", path, &[JSON], body).await
+}
+
+#[tokio::test]
+async fn every_tag_filter_accepts_both_separators() {
+    let api = Api::serve(offering()).await;
+    for (route, value) in [
+        ("members?tag=zone", "b"),
+        ("ring/k?n=9&tag=zone", "b"),
+        ("sd/prometheus?tag=zone", "b"),
+        ("catalog/nodes?node-meta=zone", "b"),
+        ("catalog/service/web?tag=v", "1"),
+        ("health/service/web?tag=v", "1"),
+        ("health/checks/web?tag=v", "1"),
+        ("health/state/PASSING?node-meta=zone", "b"),
+    ] {
+        for separator in ["=", ":", "%3D"] {
+            for (value, found) in [(value, true), ("other", false)] {
+                let path = format!("/v1/{route}{separator}{value}");
+                let answer = api.get(&path).await;
+                assert_eq!(answer.status, 200, "{path}");
+                assert_eq!(answer.body.contains("\"n2\""), found, "{path}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn member_filters_accept_common_spellings() {
+    let api = Api::serve(snapshot()).await;
+    put(&api, "/v1/self/tags", r#"{"url": "h:1?a=b,c"}"#).await;
+    for (query, names) in [
+        ("status=ALIVE", &["n1", "n2"][..]),
+        ("status=failed", &["n3"]),
+        ("name=n1,N3", &["n1", "n3"]),
+        ("name=n1&name=n2", &["n1", "n2"]),
+        ("tag=url=h:1?a=b,c", &["n1"]),
+        ("tag=url:h:1?a=b,c", &["n1"]),
+    ] {
+        let answer = api.get(&format!("/v1/members?{query}")).await;
+        assert_eq!(answer.names(), names, "{query}");
+    }
+    assert_eq!(api.get("/v1/ring/k?tag=canary").await.json()["members"], 1);
+}
+
+#[tokio::test]
+async fn numbers_and_booleans_become_tag_values_as_written() {
+    let api = Api::serve(snapshot()).await;
+    let expected = json!({"rack": "7", "v": "1.10", "ssd": "true"});
+    for byte_order_mark in ["", "\u{feff}"] {
+        let body = format!(r#"{byte_order_mark}{{"rack":7, "v": 1.10 , "ssd": true}}"#);
+        assert_eq!(put(&api, "/v1/self/tags", &body).await.json(), expected);
+        assert_eq!(api.get("/v1/self/tags").await.json(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_service_accepts_a_quoted_port_and_a_tag_list() {
+    let api = Api::serve(snapshot()).await;
+    for (tags, expected) in [
+        (r#"["primary", "v=2"]"#, json!({"primary": "", "v": "2"})),
+        (r#"{"v": 2}"#, json!({"v": "2"})),
+        ("null", json!({})),
+    ] {
+        let body = format!(r#"{{"port": "81", "tags": {tags}}}"#);
+        let service = put(&api, "/v1/self/services/db", &body).await.json();
+        assert_eq!(service, json!({"name": "db", "port": 81, "tags": expected}));
+    }
+}
+
+#[tokio::test]
+async fn put_accepts_the_body_that_get_returned() {
+    let api = Api::serve(snapshot()).await;
+    for path in ["/v1/self/tags", "/v1/self/services/web"] {
+        let body = api.get(path).await.body;
+        let answer = put(&api, path, &body).await;
+        assert_eq!((answer.status, answer.body), (200, body));
+    }
+    let web = api.get("/v1/self/services/WEB").await.body;
+    let detail = put(&api, "/v1/self/services/db", &web).await.problem(400);
+    assert!(detail.contains("the path names db"), "{detail}");
+}
+
+#[tokio::test]
+async fn a_json_payload_is_delivered_as_written() {
+    let api = Api::serve(snapshot()).await;
+    let object = r#"{"z": 1.10, "a": [123456789012345678901234567890]}"#;
+    for (fields, payload) in [
+        (format!(r#""payload": {object}"#).as_str(), object),
+        (r#""payload": [1,2]"#, "[1,2]"),
+        (r#""payload": 7, "delivery": "AT_MOST_ONCE""#, "7"),
+        (r#""payload": null"#, ""),
+        // The base64 command wraps long lines.
+        (r#""payload_base64": "aGVs\nbG8=\n""#, "hello"),
+    ] {
+        let body = format!(r#"{{"name": "deploy", {fields}}}"#);
+        let created = api.post("/v1/events", &body).await;
+        let event = api.get(created.header("location").expect(fields)).await;
+        assert_eq!(event.json()["payload"], payload);
+    }
+}
+
+#[tokio::test]
+async fn join_addresses_may_be_one_string() {
+    let api = Api::serve(snapshot()).await;
+    let list = api.post("/v1/join", r#"{"addresses": ["a", "b"]}"#).await;
+    let string = api.post("/v1/join", r#"{"addresses": "a, b"}"#).await;
+    assert_eq!(string.json()["results"][1]["address"], "b");
+    assert_eq!(string.body, list.body);
+}
+
+#[tokio::test]
+async fn a_duration_without_a_unit_gets_an_example() {
+    let api = Api::serve(snapshot()).await;
+    let answer = api.post("/v1/maintenance", r#"{"for": 60}"#).await;
+    assert!(answer.problem(400).contains("60s"));
+}
+
+#[tokio::test]
+async fn a_trailing_slash_reaches_the_same_route_and_the_same_checks() {
+    let api = Api::serve(snapshot()).await;
+    for path in [
+        "/v1/members",
+        "/v1/members/n1",
+        "/v1/catalog/nodes",
+        "/readyz",
+    ] {
+        let answer = api.get(&format!("{path}/")).await;
+        assert_eq!(
+            (answer.status, answer.body),
+            (200, api.get(path).await.body)
+        );
+    }
+    let (path, event) = ("/v1/events/", r#"{"name": "a"}"#);
+    assert_eq!(api.post(path, event).await.status, 201);
+    let cross_site = [JSON, "Origin: http://other.example"];
+    api.send("POST", path, &cross_site, event)
+        .await
+        .problem(403);
+    let form = ["Content-Type: application/x-www-form-urlencoded"];
+    api.send("POST", path, &form, event).await.problem(415);
+}
+
+#[tokio::test]
+async fn a_ring_key_may_contain_slashes() {
+    let api = Api::serve(snapshot()).await;
+    for key in ["user/4711", "photos/"] {
+        let plain = api.get(&format!("/v1/ring/{key}")).await.json();
+        assert_eq!(plain["key"], key);
+        let encoded = format!("/v1/ring/{}", key.replace('/', "%2F"));
+        assert_eq!(api.get(&encoded).await.json(), plain);
+    }
+}
+
+#[tokio::test]
+async fn a_shortened_member_is_found_by_its_full_name() {
+    let mut table = snapshot();
+    give_long_name(&mut table.members[0]);
+    // n2 claims the same full name.
+    table.members[1].metadata = table.members[0].metadata.clone();
+    let short = table.members[0].name.to_string();
+    let api = Api::serve(table).await;
+    for route in [
+        "members/NAME",
+        "members/NAME/explain",
+        "members?name=NAME",
+        "catalog/node/NAME",
+        "health/node/NAME",
+    ] {
+        let path = format!("/v1/{}", route.replace("NAME", &LONG_NAME.to_uppercase()));
+        let answer = api.get(&path).await;
+        assert!(answer.body.contains(&short), "{path}: {answer:?}");
+    }
+    for path in ["/v1/self", &format!("/v1/members/{short}")] {
+        let member = api.get(path).await.json();
+        assert_eq!(member["full_name"], LONG_NAME);
+        assert_eq!(member["tags"], json!({"zone": "a"}));
+    }
+    assert_eq!(api.get("/v1/self/tags").await.json(), json!({"zone": "a"}));
+    assert_eq!(
+        api.get("/v1/members/n2").await.json().get("full_name"),
+        None
+    );
+}
