@@ -84,14 +84,17 @@ async fn serve_on(
     };
     tokio::select! {
         () = server::run(bounded, app.clone(), router(app), shutdown) => {}
-        () = overtime => tracing::warn!("gave up on HTTP answers that clients did not take"),
+        () = overtime => tracing::warn!("closing HTTP connections that did not finish within the \
+                                         shutdown timeout"),
     }
     // What was done is remembered, though its client has hung up.
     if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
         .await
         .is_err()
     {
-        tracing::warn!("gave up on requests under a key that take too long");
+        tracing::warn!(
+            "abandoning idempotent requests that did not finish within the shutdown timeout"
+        );
     }
 }
 

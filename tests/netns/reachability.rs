@@ -71,7 +71,7 @@ pub fn blocked_datagrams_are_named_and_mended() {
     println!("{text}");
     assert!(output.status.success(), "{output:?}");
     assert!(
-        text.contains("UDP blocked: datagrams between n1 and n2"),
+        text.contains("UDP blocked: TCP works between n1 and n2"),
         "{text}"
     );
     let datagram = ["transport=\"datagram\""];
@@ -100,7 +100,7 @@ pub fn one_way_is_told_from_both() {
     let output = lab.hosts[3].client(&["reachability"]);
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{text}");
-    let broken = text.matches("look at the way from n1 to n2").count();
+    let broken = text.matches("packets from n1 to n2 are lost").count();
     assert_eq!(broken, 2, "{text}");
     nobody_dies(&lab);
 }

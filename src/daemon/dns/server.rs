@@ -94,7 +94,7 @@ async fn over_datagrams(mut datagrams: Datagrams, served: &Served) {
         let (question, asker) = match datagrams.receive().await {
             Ok(received) => received,
             Err(error) => {
-                tracing::debug!(%error, "cannot receive a DNS question");
+                tracing::debug!(%error, "failed to receive a DNS query");
                 sleep(ERROR_PAUSE).await;
                 continue;
             }
@@ -105,7 +105,7 @@ async fn over_datagrams(mut datagrams: Datagrams, served: &Served) {
         // An answer that does not go out at once is as good as lost on the way.
         if let Err(error) = datagrams.answer(&answer, &asker) {
             served.metrics.asked(DnsOutcome::Unsent);
-            tracing::debug!(%error, from = %asker.from, "cannot send a DNS answer");
+            tracing::debug!(%error, from = %asker.from, "failed to send a DNS response");
         }
     }
 }

@@ -41,12 +41,12 @@ pub struct Zone {
 pub enum ZoneError {
     /// A label is empty, too long, or has other characters than those of names.
     #[error(
-        "is no zone: labels are 1-63 characters of a-z 0-9 - _, none at an end a -; write it as \
-         rumord. or cluster.example.net."
+        "expected a DNS zone such as rumord. or cluster.example.net. (labels have 1-63 letters, \
+         digits, - or _ and cannot start or end with -)"
     )]
     Label,
     /// It leaves too little room for names below it.
-    #[error("has {0} bytes, at most {ZONE_BYTES_MAX} fit; shorten it")]
+    #[error("the zone is {0} bytes long; the limit is {ZONE_BYTES_MAX}")]
     TooLong(usize),
 }
 

@@ -18,9 +18,8 @@ use crate::member::keyed_hash;
 const FILE_HASH_DOMAIN: u64 = 0x7061_6765;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-                      connect-src 'self'; base-uri 'none'; form-action 'none'; \
-                      frame-ancestors 'none'; require-trusted-types-for 'script'; \
-                      trusted-types 'none'";
+                      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors \
+                      'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -94,7 +93,7 @@ pub(super) async fn file(
 fn unknown(name: &str) -> Problem {
     let files: Vec<_> = ASSETS.iter().map(|asset| asset.file).collect();
     let files = files.join(", ");
-    let detail = format!("the page has no file {name:?}; it consists of {files}");
+    let detail = format!("unknown file {name:?}; the page consists of {files}");
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 

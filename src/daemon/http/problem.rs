@@ -134,7 +134,8 @@ impl IntoResponse for Problem {
 
 /// No place is left for a read that waits as `parameter` says.
 pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
-    let detail = format!("too many reads wait for a change; ask later, or without {parameter}");
+    let detail =
+        format!("too many blocking queries; retry later or omit the {parameter} parameter");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
@@ -161,7 +162,7 @@ pub(crate) struct JoinJson {
 /// A discovery response would omit instances only because this node is isolated.
 pub(crate) fn isolated() -> Problem {
     let detail = "this node has lost contact with all other members and cannot tell which \
-                  services are healthy; check this host's network, or run \
-                  `rumord forget --force NAME` for members that are permanently gone";
+                  services are healthy; check this host's network, or run `rumord forget --force \
+                  NAME` for members that are permanently gone";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

@@ -141,13 +141,16 @@ pub(super) fn router(app: App) -> Router {
 }
 
 async fn unknown_route(uri: Uri) -> Problem {
-    let detail = format!("no route {:?}; /openapi.json lists them", uri.path());
+    let detail = format!(
+        "no route matches {:?}; see /openapi.json for the available routes",
+        uri.path()
+    );
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
 async fn wrong_method(uri: Uri) -> Problem {
     let detail = format!(
-        "{:?} does not take this method; Allow names those it does",
+        "method not allowed for {:?}; the Allow header lists the supported methods",
         uri.path()
     );
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, detail)

@@ -120,7 +120,7 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
         let text = String::from_utf8_lossy(&text.stdout).into_owned();
         let sentence = text.lines().next().unwrap_or_default();
         assert!(
-            sentence.starts_with("n3 is dead: this node decided so at"),
+            sentence.starts_with("n3 is dead: this node decided this at"),
             "{text}"
         );
         for heading in ["WITNESS", "PROBE", "PHI", "relayed", "nacked"] {

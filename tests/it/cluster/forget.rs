@@ -98,9 +98,15 @@ fn a_running_member_is_asked_stays_and_the_repeat_says_so() {
         "{asked}"
     );
     let stderr = refused(first, &["n3", "--wait"]);
-    assert!(stderr.contains("n3 runs: it answered"), "{stderr}");
+    assert!(
+        stderr.contains("n3 is still running: it answered"),
+        "{stderr}"
+    );
     let stderr = refused(second, &["n3", "--wait"]);
-    assert!(stderr.contains("n3 runs: it answered"), "{stderr}");
+    assert!(
+        stderr.contains("n3 is still running: it answered"),
+        "{stderr}"
+    );
     for agent in &agents {
         agent.wait_for("three alive", |table| count(table, "alive") == 3);
         assert_eq!(events(agent, "member-forgotten"), 0.0);

@@ -235,7 +235,7 @@ fn a_second_agent_of_one_name_is_refused_and_the_first_untouched() {
     let body = format!("{{\"addresses\":[\"{}\"]}}", second.gossip);
     let answer = intruder.post("/v1/join", &body).expect("it serves");
     assert!(
-        answer.status == 502 && answer.body.contains("holds this name"),
+        answer.status == 502 && answer.body.contains("already uses this name"),
         "{}",
         answer.body
     );

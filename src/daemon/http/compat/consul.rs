@@ -200,7 +200,7 @@ fn state_of(word: &str) -> Result<Option<Health>, Problem> {
     }
     let state = Health::ALL.into_iter().find(|state| state.as_str() == word);
     let unknown = || {
-        let detail = format!("no state {word:?}; give any, passing, warning or critical");
+        let detail = format!("invalid state {word:?}: expected any, passing, warning or critical");
         Problem::new(StatusCode::BAD_REQUEST, detail)
     };
     state.map(Some).ok_or_else(unknown)

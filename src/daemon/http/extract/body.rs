@@ -41,7 +41,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         let bytes = read(request, state, METADATA_BODY_BYTES_MAX).await?;
         let Some(bytes) = bytes else {
-            let detail = "the body is empty; send a JSON object, see /openapi.json";
+            let detail = "the request body is empty; send a JSON object (see /openapi.json)";
             return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
         };
         parse(&bytes).map(RequiredBody)
@@ -64,7 +64,8 @@ async fn read<S: Send + Sync>(
         return Ok(None);
     }
     if !is_json {
-        let detail = "the body must be JSON; send it with Content-Type: application/json";
+        let detail = "the request body must be JSON; add the header Content-Type: \
+                      application/json (curl --json does this)";
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
     }
     Ok(Some(bytes))
@@ -87,13 +88,13 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     // A plain list would also pass for the fields in order.
     if bytes.trim_ascii_start().first() != Some(&b'{') {
-        return Err(refuse("it is no JSON object"));
+        return Err(refuse("expected a JSON object"));
     }
     serde_json::from_slice(bytes).map_err(refuse)
 }
 
 fn refuse(error: impl fmt::Display) -> Problem {
-    let detail = format!("the body is not what this route takes: {error}; see /openapi.json");
+    let detail = format!("invalid request body: {error}; see /openapi.json");
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }
 
@@ -109,16 +110,17 @@ fn is_json(headers: &HeaderMap) -> bool {
 }
 
 fn slow() -> Problem {
-    let detail = format!("the body did not arrive within {BODY_TIMEOUT:?}; send it at once");
+    let detail =
+        format!("the request body did not arrive within {BODY_TIMEOUT:?}; retry the request");
     Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
 }
 
 fn unread(status: StatusCode, limit: usize) -> Problem {
     let detail = match status {
         StatusCode::PAYLOAD_TOO_LARGE => {
-            format!("the body is larger than {limit} bytes; send less")
+            format!("the request body exceeds the limit of {limit} bytes")
         }
-        _ => "the body ended early; send it again".into(),
+        _ => "the request body is incomplete; retry the request".into(),
     };
     Problem::new(status, detail)
 }

@@ -19,7 +19,7 @@ pub(crate) fn path_id(
 ) -> Result<u64, Problem> {
     let text = path_text(path)?;
     text.parse().map_err(|_| {
-        let detail = format!("{text:?} is no id; give an integer, as GET {list} lists it");
+        let detail = format!("invalid id {text:?}: expected an integer; GET {list} lists the ids");
         Problem::new(StatusCode::BAD_REQUEST, detail)
     })
 }

@@ -31,7 +31,7 @@ impl Parameters {
             .iter()
             .find(|(_, value)| value.len() > VALUE_BYTES_MAX)
         {
-            Some((name, _)) => Err(Problem::parameter(name, "at most 1024 bytes; shorten it")),
+            Some((name, _)) => Err(Problem::parameter(name, "the value exceeds 1024 bytes")),
             None => Ok(Parameters(pairs)),
         }
     }
@@ -43,11 +43,12 @@ impl Parameters {
             .iter()
             .find(|(name, _)| !known.contains(&name.as_str()))
         {
-            Some((name, _)) if known.is_empty() => {
-                Err(Problem::parameter(name, "this route takes none; remove it"))
-            }
+            Some((name, _)) if known.is_empty() => Err(Problem::parameter(
+                name,
+                "this route has no query parameters",
+            )),
             Some((name, _)) => {
-                let remedy = format!("not known here; this route takes {}", known.join(", "));
+                let remedy = format!("unknown parameter; expected one of {}", known.join(", "));
                 Err(Problem::parameter(name, &remedy))
             }
             None => Ok(()),
@@ -67,14 +68,14 @@ impl Parameters {
         let mut values = self.all(name);
         let first = values.next();
         match values.next() {
-            Some(_) => Err(Problem::parameter(name, "given twice; keep one")),
+            Some(_) => Err(Problem::parameter(name, "may be given only once")),
             None => Ok(first),
         }
     }
 
     /// The unsigned integer under `name`.
     pub(crate) fn integer(&self, name: &'static str) -> Result<Option<u64>, Problem> {
-        let refuse = |_| Problem::parameter(name, "must be an integer from 0 to 2^64 - 1");
+        let refuse = |_| Problem::parameter(name, "expected an integer from 0 to 2^64 - 1");
         self.one(name)?
             .map(|text| text.parse().map_err(refuse))
             .transpose()
@@ -82,7 +83,12 @@ impl Parameters {
 
     /// The duration under `name`.
     pub(crate) fn duration(&self, name: &'static str) -> Result<Option<Duration>, Problem> {
-        let refuse = |_| Problem::parameter(name, "must be a duration like 500ms, 30s or 5m");
+        let refuse = |_| {
+            Problem::parameter(
+                name,
+                "expected a duration with a unit, such as 500ms, 30s or 5m",
+            )
+        };
         self.one(name)?
             .map(|text| humantime::parse_duration(text).map_err(refuse))
             .transpose()

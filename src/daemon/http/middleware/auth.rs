@@ -66,22 +66,22 @@ fn bearer(header: &[u8]) -> Option<&[u8]> {
 }
 
 fn no_token() -> (Refusal, Problem) {
-    let detail = "changes of this node need a token; send Authorization: Bearer TOKEN, or give \
-                  rumord --token-file FILE";
+    let detail = "write requests need a token; send Authorization: Bearer TOKEN, or run rumord \
+                  with --token-file FILE";
     let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
     (Refusal::NoToken, problem.with_challenge(CHALLENGE))
 }
 
 fn wrong_token() -> (Refusal, Problem) {
-    let detail = "this is no token of this node; send Authorization: Bearer TOKEN with one of its \
-                  --http-token-file, which it reads again on SIGHUP";
+    let detail = "invalid token; send Authorization: Bearer TOKEN with a token from the agent's \
+                  --http-token-file (reloaded on SIGHUP)";
     let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
     (Refusal::WrongToken, problem.with_challenge(WRONG_CHALLENGE))
 }
 
 fn no_certificate() -> (Refusal, Problem) {
-    let detail = "changes of this node need a client certificate; connect with one of an \
-                  authority in its --tls-client-ca (rumord --client-cert FILE --client-key FILE)";
+    let detail = "write requests need a client certificate issued by a CA in the agent's \
+                  --tls-client-ca; run rumord with --client-cert FILE --client-key FILE";
     (
         Refusal::NoCertificate,
         Problem::new(StatusCode::FORBIDDEN, detail),

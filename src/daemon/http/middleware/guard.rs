@@ -109,15 +109,15 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
     if hosts.all(|host| host.is_some_and(is_loopback_host)) {
         return Ok(());
     }
-    let detail = "Host names another server; on loopback ask for localhost, 127.0.0.1 or [::1]";
+    let detail = "the Host header must be localhost, 127.0.0.1 or [::1] because this agent \
+                  listens on loopback";
     Err(Problem::new(StatusCode::FORBIDDEN, detail))
 }
 
 fn check_write(app: &App, headers: &HeaderMap) -> Result<(), (Refusal, Problem)> {
     let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
     if app.writes == Writes::Off {
-        let detail = "changes over HTTP are off on this address; ask on loopback, or see \
-                      --http-writes";
+        let detail = "write requests are disabled on this address; see --http-writes";
         return Err((Refusal::Writes, forbidden(detail)));
     }
     let scheme = match app.credentials.tls() {
@@ -125,7 +125,8 @@ fn check_write(app: &App, headers: &HeaderMap) -> Result<(), (Refusal, Problem)>
         None => "http://",
     };
     if is_cross_origin(headers, scheme) {
-        let detail = "a page of another origin may not change this node; use the command line";
+        let detail = "cross-origin write requests are not allowed; use the command line or a \
+                      client that sends no Origin header";
         return Err((Refusal::Origin, forbidden(detail)));
     }
     Ok(())

@@ -120,7 +120,7 @@ async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Respo
         app.metrics.keyed("executed");
         let answer = answer(parts.status, &parts.headers, &bytes);
         if !app.store.complete(keyed, token, answer).await {
-            tracing::warn!("the answer to a request could not be remembered under its key");
+            tracing::warn!("failed to store the response for an idempotency key");
         }
     } else {
         app.metrics.keyed("abandoned");
@@ -148,8 +148,8 @@ pub(crate) fn is_final(status: StatusCode) -> bool {
 fn answer(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> Answer {
     if body.len() > ANSWER_BYTES_MAX {
         let detail = format!(
-            "the request was done, and answered with status {}; the answer was too large to be \
-             remembered, so read what it has changed",
+            "the original request completed with status {}, but its response was too large to \
+             store; read the resource to see the result",
             status.as_u16()
         );
         return Answer::problem(410, "Gone", &detail);
@@ -175,24 +175,25 @@ pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
         }
         Outcome::OtherRequest => {
             app.metrics.keyed("other-request");
-            let detail = "this key was used for another request: its method, path or body \
-                          differs; take a new key for a new request";
+            let detail = "this idempotency key was used for another request with a different \
+                          method, path or body; use a new key";
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
         }
         Outcome::Running => {
             app.metrics.keyed("running");
-            let detail = "the first request with this key still runs; send this one again";
+            let detail = "the first request with this idempotency key is still in progress; \
+                          retry it";
             Problem::new(StatusCode::CONFLICT, detail).with_retry_after(RUNNING_RETRY_SECONDS)
         }
         Outcome::Full => {
             app.metrics.keyed("full");
-            let detail = "no further idempotency key can be remembered now; send the request \
-                          again later, or without a key";
+            let detail = "the idempotency key store is full; retry later or omit the key";
             let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, detail);
             problem.with_retry_after(FULL_RETRY_SECONDS)
         }
         Outcome::Failed(reason) => {
-            let detail = format!("the store cannot write ({reason}); nothing was done");
+            let detail =
+                format!("cannot write to the store ({reason}); the request was not applied");
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
         }
         // Only who asked to begin is told so.
@@ -228,7 +229,7 @@ fn shown(answer: Answer, shown: Shown) -> Response {
 }
 
 fn broken() -> Problem {
-    let detail = "the request ended early, and may have had an effect; see the agent's log";
+    let detail = "the request was interrupted and may have been applied; see the agent's log";
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
 }
 
@@ -239,10 +240,12 @@ pub(crate) fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     for value in headers.get_all(KEY) {
         let text = value
             .to_str()
-            .map_err(|_| wrong("holds other than ASCII"))?;
+            .map_err(|_| wrong("contains non-ASCII characters"))?;
         for key in parse(text)? {
             match &found {
-                Some(other) if *other != key => return Err(wrong("is given twice, differently")),
+                Some(other) if *other != key => {
+                    return Err(wrong("is given twice with different values"));
+                }
                 _ => found = Some(key),
             }
         }
@@ -268,7 +271,7 @@ fn parse(line: &str) -> Result<Vec<String>, Problem> {
         match behind.strip_prefix(',') {
             Some(next) => rest = next.trim(),
             None if behind.is_empty() => return Ok(keys),
-            None => return Err(wrong("goes on behind its closing quote")),
+            None => return Err(wrong("has text after its closing quote")),
         }
     }
 }
@@ -282,7 +285,7 @@ fn unquote(quoted: &str) -> Result<(String, &str), Problem> {
             '"' => return Ok((key, &quoted[at + 1..])),
             '\\' => match characters.next() {
                 Some((_, escaped @ ('"' | '\\'))) => key.push(escaped),
-                _ => return Err(wrong("has a backslash before neither quote nor backslash")),
+                _ => return Err(wrong("contains an invalid escape sequence")),
             },
             character => key.push(character),
         }
@@ -298,16 +301,15 @@ fn check(key: String) -> Result<String, Problem> {
         return Err(wrong("is longer than 255 characters"));
     }
     if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(wrong(
-            "holds a space, or another character that is not visible",
-        ));
+        return Err(wrong("contains a space or control character"));
     }
     Ok(key)
 }
 
 fn wrong(what: &str) -> Problem {
     let detail = format!(
-        "Idempotency-Key {what}; give 1-255 visible ASCII characters, bare or in double quotes"
+        "Idempotency-Key {what}; expected 1-255 visible ASCII characters, optionally in double \
+         quotes"
     );
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::fingerprint;
+use crate::daemon::json::millis;
 use crate::node::Snapshot;
 
 /// How long an answer may be waited for; longer wishes are cut to this.
@@ -53,7 +54,10 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     query.allow(&["wait", "pause"])?;
     let pause = query.duration("pause")?.unwrap_or(PAUSE_DEFAULT);
     if !(PAUSE_MIN..=PAUSE_MAX).contains(&pause) {
-        return Err(Problem::parameter("pause", "must be from 50ms to 1s"));
+        return Err(Problem::parameter(
+            "pause",
+            "expected a duration from 50ms to 1s",
+        ));
     }
     let snapshot = match query.duration("wait")? {
         Some(wait) => converged(&app, wait.min(WAIT_MAX), pause).await?,
@@ -69,7 +73,10 @@ async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Sna
     if app.node.snapshot().agreement.converged || wait.is_zero() {
         return Ok(app.node.snapshot());
     }
-    let _place = app.blocked.try_acquire().map_err(|_| too_many_waiting())?;
+    let _place = app
+        .blocked
+        .try_acquire()
+        .map_err(|_| too_many_blocked("wait"))?;
     let agreed = async {
         if let Ok(mut converged) = app.node.await_agreement(wait, pause).await {
             // An error means that the node has stopped.
@@ -84,11 +91,6 @@ async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Sna
     Ok(app.node.snapshot())
 }
 
-fn too_many_waiting() -> Problem {
-    let detail = "too many reads wait; ask again later, or without wait";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-}
-
 impl<'a> AgreementJson<'a> {
     /// What `snapshot` shows.
     pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
@@ -99,19 +101,14 @@ impl<'a> AgreementJson<'a> {
             agree: agreement.agree,
             laggards: laggards().map(|laggard| laggard.name.as_str()).collect(),
             converged: agreement.converged,
-            stable_for_ms: milliseconds(snapshot.stable_for()),
+            stable_for_ms: millis(snapshot.stable_for()),
             fingerprint: fingerprint(snapshot),
             laggard_ages: laggards()
                 .map(|laggard| LaggardJson {
                     name: laggard.name.as_str(),
-                    heard_ms_ago: laggard.heard.map(milliseconds),
+                    heard_ms_ago: laggard.heard.map(millis),
                 })
                 .collect(),
         }
     }
-}
-
-/// Whole milliseconds.
-fn milliseconds(length: Duration) -> u64 {
-    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
 }

@@ -43,7 +43,7 @@ pub(crate) async fn forget(
     let Ok(name) = NodeName::shorten(&given) else {
         return Err(unknown(&given, &app.node.snapshot()));
     };
-    tracing::info!(member = %name, "forget asked for over HTTP");
+    tracing::info!(member = %name, "forget requested over HTTP");
     let progress = app.node.forget(name.clone()).await.map_err(stopped)?;
     let Some(answer) = answer(name.as_str(), progress) else {
         let refused = refuse(name.as_str(), progress);
@@ -82,30 +82,30 @@ fn refuse(name: &str, progress: Forgetting) -> Option<Problem> {
     let (status, detail) = match progress {
         Forgetting::Itself => (
             StatusCode::BAD_REQUEST,
-            format!("{name} is this node itself; it leaves with POST /v1/leave (rumord leave)"),
+            format!("{name} is this node itself; use POST /v1/leave (rumord leave) instead"),
         ),
         Forgetting::Refused { ago } => {
             let detail = format!(
-                "{name} runs: it answered {} s ago, so it stays a member; stop it, or let it leave \
-                 with rumord leave, and forget it then",
+                "{name} is still running: it answered a probe {} s ago; stop it or run rumord \
+                 leave on it first",
                 ago.as_secs()
             );
             return Some(Problem::new(StatusCode::CONFLICT, detail).with_state("refused"));
         }
         Forgetting::NotReady => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "this node is not part of the cluster; /readyz?verbose says why".into(),
+            "this node is not part of the cluster; see /readyz?verbose".into(),
         ),
         Forgetting::Isolated => (
             StatusCode::SERVICE_UNAVAILABLE,
             format!(
-                "this node has no contact to any other member, and cannot tell whether {name} \
-                 runs; ask a member that has, or start or join another one first"
+                "this node has no contact with any other member and cannot tell whether {name} \
+                 is running; send the request to a connected member"
             ),
         ),
         Forgetting::Busy => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "too many members are being forgotten at once; ask again in some seconds".into(),
+            "too many members are being forgotten at once; retry in a few seconds".into(),
         ),
         Forgetting::Unknown | Forgetting::Asking { .. } | Forgetting::Spreading { .. } => {
             return None;

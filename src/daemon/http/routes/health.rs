@@ -21,22 +21,22 @@ const TEXT: [(HeaderName, HeaderValue); 2] = [
     (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
 ];
 
-const JOINING: &str = "no join address has admitted this node yet; it keeps trying, \
-                       check the addresses and that one of them runs";
-const CLOCK_AHEAD: &str = "this node's own clock is the cause: every join address refused its \
-                           generation as more than a day ahead; set the clock, then restart";
-const LEAVING: &str = "this node leaves or has left; start the agent again to rejoin";
-const FORGOTTEN: &str = "this node was removed from the cluster (rumord forget) and keeps silent; \
-                         to come back restart the agent, or run rumord join ADDRESS";
-const ISOLATED: &str = "no contact to any other member; does not affect readiness, \
-                        check this host's network";
+const JOINING: &str = "this node has not joined a cluster yet and keeps retrying; check the join \
+                       addresses and that an agent is running at one of them";
+const CLOCK_AHEAD: &str = "this node's clock is more than a day ahead of the cluster's, so every \
+                           join was refused; set the clock, then restart";
+const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
+const FORGOTTEN: &str = "this node was removed from the cluster (rumord forget); to rejoin, \
+                         restart the agent or run rumord join ADDRESS";
+const ISOLATED: &str = "no contact with any other member; check this host's network (does not \
+                        affect readiness)";
 
-const EVICTED: &str = "the others evicted this node because it loses most packets; it comes back \
-                       by itself once most of its questions are answered again, a minute later at \
-                       the earliest; does not affect readiness, check this host's network";
+const EVICTED: &str = "this node was evicted for heavy packet loss and will rejoin once its \
+                       probes succeed, after a minute at the earliest; check this host's network \
+                       (does not affect readiness)";
 
-const RETURNING: &str = "this node was started again and still looks for the members that it knew; \
-                         ask again in a few seconds";
+const RETURNING: &str = "this node has restarted and is still reconnecting to its previous \
+                         peers; retry in a few seconds";
 
 /// The process runs and serves HTTP.
 pub(crate) async fn live(query: Parameters) -> Result<Response, Problem> {
@@ -98,8 +98,8 @@ fn conflict(snapshot: &Snapshot) -> String {
         false => "give one of them another --name or stop it",
     };
     format!(
-        "two processes are called {name}, this one {here} and one {there}; {remedy}. It is asked \
-         now and then whether the other has gone; `rumord join` asks at once"
+        "two processes are called {name}, this one {here} and one {there}; {remedy}. The \
+         conflict is rechecked periodically, or immediately by `rumord join`"
     )
 }
 
@@ -111,10 +111,10 @@ fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
         true => conflict(snapshot),
         false => {
             let reason = conflict(snapshot);
-            format!("does not affect readiness, the other one has fallen silent: {reason}")
+            format!("{reason} (does not affect readiness: this node keeps the name)")
         }
     });
-    let returning = || format!("does not affect readiness, {RETURNING}");
+    let returning = || format!("{RETURNING} (does not affect readiness)");
     let mut own = snapshot.members.iter().filter(|member| member.local);
     let evicted = own.any(|member| member.status == Status::Dead);
     let checks = [
@@ -139,8 +139,8 @@ fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
     let _ = match store {
         Some(reason) => writeln!(
             text,
-            "[-]store the data directory cannot be written ({reason}); the node serves from \
-             memory, does not affect readiness; free space or repair the disk"
+            "[-]store the data directory cannot be written ({reason}), so the node is serving \
+             from memory; free space or repair the disk (does not affect readiness)"
         ),
         None => writeln!(text, "[+]store ok"),
     };
@@ -164,30 +164,30 @@ fn explain_others(snapshot: &Snapshot) -> String {
         (true, _) => ('+', ""),
         (false, false) => (
             '-',
-            "; does not affect readiness, /v1/agreement names the others",
+            "; /v1/agreement lists the rest (does not affect readiness)",
         ),
         (false, true) => (
             '-',
-            ", but there may be others that this node does not know now; does not affect \
-             readiness, see what is wrong above",
+            ", but this node's view may be incomplete; see the checks above (does not affect \
+             readiness)",
         ),
     };
     let (agree, alive) = (agreement.agree, agreement.alive);
     let _ = writeln!(
         text,
-        "[{sign}]agreement {agree} of {alive} hold this table{advice}"
+        "[{sign}]agreement {agree} of {alive} members have the same table{advice}"
     );
     let _ = match snapshot.unreached.len() {
         0 if snapshot.node.isolated => writeln!(
             text,
-            "[-]reachability this node reaches nobody, and hears of no others; does not affect \
-             readiness, check this host's network"
+            "[-]reachability this node cannot reach any member; check this host's network (does \
+             not affect readiness)"
         ),
         0 => writeln!(text, "[+]reachability ok"),
         pairs => writeln!(
             text,
-            "[-]reachability {pairs} pairs of members do not reach each other in every way; does \
-             not affect readiness, `rumord reachability` names them"
+            "[-]reachability member pairs with connectivity problems: {pairs}; run `rumord \
+             reachability` for details (does not affect readiness)"
         ),
     };
     text

@@ -34,7 +34,7 @@ impl TryFrom<Zeroizing<String>> for Operation {
             "install" => Ok(Operation::Install),
             "use" => Ok(Operation::Use),
             "remove" => Ok(Operation::Remove),
-            _ => Err("\"op\" is none of install, use and remove"),
+            _ => Err("\"op\" must be install, use or remove"),
         }
     }
 }
@@ -85,7 +85,7 @@ pub(crate) async fn change(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let change = read(&body)?;
-    tracing::info!(change = ?change, "change of the keys over HTTP");
+    tracing::info!(change = ?change, "keyring change requested over HTTP");
     let report = app.node.change_keys(change).await?;
     Ok((StatusCode::ACCEPTED, Json(json(&app, &report))).into_response())
 }

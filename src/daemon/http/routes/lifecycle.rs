@@ -47,7 +47,7 @@ pub(crate) async fn join(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     check(&body.addresses)?;
-    tracing::info!(addresses = ?body.addresses, "join asked for over HTTP");
+    tracing::info!(addresses = ?body.addresses, "join requested over HTTP");
     let outcomes = app.node.join(body.addresses).await.map_err(stopped)?;
     let snapshot = app.node.snapshot();
     let results = outcomes
@@ -58,8 +58,8 @@ pub(crate) async fn join(
     if results.iter().any(has("joined")) || results.iter().all(has("itself")) {
         return Ok(Json(JoinAnswer { results }).into_response());
     }
-    let detail = "no join address admitted this node; results says why for each. \
-                  Those that did not answer are retried in the background";
+    let detail = "failed to join through any address; see results for the causes. Unreachable \
+                  addresses are retried in the background";
     Err(Problem::new(StatusCode::BAD_GATEWAY, detail).with_results(results))
 }
 
@@ -70,7 +70,7 @@ pub(crate) async fn leave(
     JsonBody(LeaveBody {}): JsonBody<LeaveBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    tracing::info!("leave asked for over HTTP");
+    tracing::info!("leave requested over HTTP");
     let report = app.node.leave().await.map_err(stopped)?;
     let answer = LeaveAnswer {
         acknowledged: report.acknowledged,
@@ -82,13 +82,13 @@ pub(crate) async fn leave(
 pub(crate) fn check(addresses: &[String]) -> Result<(), Problem> {
     let refuse = |detail: &str| Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     if addresses.is_empty() {
-        return refuse("addresses is empty; give at least one HOST[:PORT]");
+        return refuse("addresses is empty; expected at least one HOST[:PORT]");
     }
     if addresses.len() > ADDRESSES_MAX {
         return refuse("more than 64 addresses; a few are enough to join");
     }
     if addresses.iter().any(|address| address.trim().is_empty()) {
-        return refuse("addresses holds an empty one; give each as HOST[:PORT]");
+        return refuse("addresses contains an empty entry; expected HOST[:PORT]");
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn result(result: JoinResult, snapshot: &Snapshot) -> JoinJson {
         Ok(JoinOutcome::Refused(reason)) => ("refused", Some(refused(reason, snapshot)), None),
         Ok(JoinOutcome::Unreachable) => (
             "unreachable",
-            Some("no answer; check the address, the port and firewalls".into()),
+            Some("no response; check the address, the port and firewalls".into()),
             None,
         ),
         Err(error) => ("unresolvable", Some(error.to_string()), None),
@@ -127,7 +127,7 @@ fn refused(reason: RefusalReason, snapshot: &Snapshot) -> String {
     match (reason, addresses) {
         (RefusalReason::NameConflict, (Some(own), Some(other))) => {
             format!(
-                "{}; that one runs at {other}, this one at {own}",
+                "{}; the other node is at {other} and this one at {own}",
                 refusal(reason)
             )
         }
@@ -138,20 +138,26 @@ fn refused(reason: RefusalReason, snapshot: &Snapshot) -> String {
 /// Why a join was refused and what to do, in one line.
 pub(crate) const fn refusal(reason: RefusalReason) -> &'static str {
     match reason {
-        RefusalReason::Cluster => "it belongs to another cluster; check --cluster on both nodes",
+        RefusalReason::Cluster => {
+            "the peer belongs to another cluster; check --cluster on both nodes"
+        }
         RefusalReason::NameConflict => {
-            "a running node holds this name; choose another with --name, or stop that node"
+            "a running node already uses this name; choose another with --name, or stop that node"
         }
         RefusalReason::FutureGeneration => {
-            "this node's generation is more than a day ahead of its clock; set the clock right"
+            "this node's generation is more than a day ahead of the peer's clock; check the \
+             clock on both hosts"
         }
-        RefusalReason::Record => "this node's record breaks a rule there; upgrade the older node",
+        RefusalReason::Record => {
+            "the peer rejected this node's record as invalid; upgrade the older node"
+        }
         RefusalReason::Forgotten => {
             "this node was removed from the cluster; restart it, or run rumord join ADDRESS"
         }
         RefusalReason::Key => {
-            "it seals with another key, or one of the two does not seal; compare --key-file on both"
+            "the peer encrypts with another key, or only one side uses encryption; compare \
+             --key-file on both nodes"
         }
-        RefusalReason::Unavailable => "it is leaving or busy; it is tried again",
+        RefusalReason::Unavailable => "the peer is leaving or busy; the join will be retried",
     }
 }

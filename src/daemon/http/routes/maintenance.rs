@@ -39,7 +39,7 @@ pub(crate) async fn begin(
         length: length(&body.length)?,
         reason: body.reason,
     };
-    tracing::info!(length = ?lease.length, reason = %lease.reason, "maintenance begun over HTTP");
+    tracing::info!(length = ?lease.length, reason = %lease.reason, "maintenance requested over HTTP");
     describe(&app, MetadataChange::BeginMaintenance(lease), Expected::Any).await?;
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
@@ -50,14 +50,17 @@ pub(crate) async fn begin(
 /// Ends the maintenance; also when none runs.
 pub(crate) async fn end(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    tracing::info!("maintenance ended over HTTP");
+    tracing::info!("end of maintenance requested over HTTP");
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 pub(crate) fn length(text: &str) -> Result<Duration, Problem> {
     humantime::parse_duration(text).map_err(|_| {
-        let detail = format!("\"for\" is {text:?}; give a duration like 60s, 5m or 2h");
+        let detail = format!(
+            "invalid \"for\" value {text:?}: expected a duration with a unit, such as 60s, 5m or \
+             2h"
+        );
         Problem::new(StatusCode::BAD_REQUEST, detail)
     })
 }

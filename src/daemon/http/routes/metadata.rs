@@ -72,7 +72,7 @@ pub(crate) async fn put_tags(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let expected = expected(&headers)?;
-    tracing::info!(tags = tags.len(), "tags set over HTTP");
+    tracing::info!(tags = tags.len(), "tag update requested over HTTP");
     let change = MetadataChange::Tags(tags.clone());
     let described = describe(&app, change, expected).await?;
     let etag = etag_header(tag_text(described.version));
@@ -102,7 +102,7 @@ pub(crate) async fn put_service(
         port: body.port,
         tags: body.tags,
     };
-    tracing::info!(service = %service.name, port = service.port, "service set over HTTP");
+    tracing::info!(service = %service.name, port = service.port, "service registration requested over HTTP");
     let expected = expected(&headers)?;
     let change = MetadataChange::PutService(service.clone());
     let described = describe(&app, change, expected).await?;
@@ -126,7 +126,7 @@ pub(crate) async fn remove_service(
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let name = service_name(path)?;
-    tracing::info!(service = %name, "service removed over HTTP");
+    tracing::info!(service = %name, "service removal requested over HTTP");
     let change = MetadataChange::RemoveService(name.clone());
     let described = describe(&app, change, expected(&headers)?).await?;
     if described.outcome == MetadataOutcome::Absent {
@@ -137,7 +137,7 @@ pub(crate) async fn remove_service(
 }
 
 fn no_service(name: &NodeName) -> Problem {
-    let detail = format!("this node offers no service {name}; GET /v1/self lists them");
+    let detail = format!("this node has no service {name}; GET /v1/self lists its services");
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
@@ -165,18 +165,18 @@ fn refusal(error: DescribeError) -> Problem {
             return Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail);
         }
         DescribeError::Stale => {
-            let detail = "If-Match names an earlier state: tags or services have changed since; \
-                          read GET /v1/self/tags again, and send what it says in ETag";
+            let detail = "If-Match failed because this node's metadata has changed; fetch the \
+                          current ETag with GET /v1/self/tags and retry";
             return Problem::new(StatusCode::PRECONDITION_FAILED, detail);
         }
         DescribeError::Exists => {
-            let detail = "If-None-Match: * asks for something new, and it is there already; leave \
-                          the header out to replace it";
+            let detail = "If-None-Match: * failed because the resource already exists; omit the \
+                          header to replace it";
             return Problem::new(StatusCode::PRECONDITION_FAILED, detail);
         }
         DescribeError::Missing => {
-            let detail = "If-Match: * asks for a service that is there, and this node does not \
-                          offer it; leave the header out to add it";
+            let detail = "If-Match: * failed because the service does not exist; omit the header \
+                          to create it";
             return Problem::new(StatusCode::PRECONDITION_FAILED, detail);
         }
         DescribeError::Refused(MetadataError::TooLarge(_) | MetadataError::TooMany(_)) => {
@@ -214,11 +214,11 @@ pub(crate) fn expected(headers: &HeaderMap) -> Result<Expected, Problem> {
         return matching(headers);
     }
     if !absent.all(|value| value.as_bytes().trim_ascii() == b"*") {
-        let detail = "If-None-Match must be * here: the change is made where there is nothing yet";
+        let detail = "If-None-Match must be * on a write request";
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
     if headers.contains_key(header::IF_MATCH) {
-        let detail = "If-Match and If-None-Match contradict each other; keep one";
+        let detail = "If-Match and If-None-Match cannot be used together";
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
     Ok(Expected::Absent)
@@ -261,6 +261,6 @@ fn version_of(opaque: &str) -> Option<MetadataVersion> {
 }
 
 fn wrong_if_match() -> Problem {
-    let detail = "If-Match must be an ETag as GET /v1/self/tags gives it, quotes included, or *";
+    let detail = "If-Match must be * or an ETag from GET /v1/self/tags, including its quotes";
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }

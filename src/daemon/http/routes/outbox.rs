@@ -79,7 +79,7 @@ fn cursor(text: &str) -> Option<CallCursor> {
 /// The calls that have not succeeded, those that are parked first.
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["after", "limit"])?;
-    let wrong = || Problem::parameter("after", "must be what next says in the answer before");
+    let wrong = || Problem::parameter("after", "expected the next field of the previous page");
     let after = query.one("after")?;
     let after = after
         .map(|text| cursor(text).ok_or_else(wrong))
@@ -111,7 +111,7 @@ pub(crate) async fn redrive(
     query: Parameters,
 ) -> Result<Response, Problem> {
     let id = named_call(path, &query)?;
-    tracing::info!(call = id, "redrive asked for over HTTP");
+    tracing::info!(call = id, "delivery retry requested over HTTP");
     match app.store.redrive_call(id).await.map_err(|_| no_store())? {
         Redriven::Again(call) => {
             Ok((StatusCode::ACCEPTED, Json(CallJson::from(call))).into_response())
@@ -119,8 +119,8 @@ pub(crate) async fn redrive(
         Redriven::Unknown => Err(unknown(id)),
         Redriven::NoTarget(target) => {
             let detail = format!(
-                "call {id} is for {target:?}, which the configuration does not have any more; add \
-                 it, and reload the agent (SIGHUP)"
+                "delivery {id} is for {target:?}, which is no longer configured; restore it and \
+                 reload the agent (SIGHUP)"
             );
             Err(Problem::new(StatusCode::CONFLICT, detail))
         }
@@ -134,7 +134,7 @@ pub(crate) async fn discard(
     query: Parameters,
 ) -> Result<Response, Problem> {
     let id = named_call(path, &query)?;
-    tracing::info!(call = id, "discard asked for over HTTP");
+    tracing::info!(call = id, "delivery discard requested over HTTP");
     match app.store.discard_call(id).await.map_err(|_| no_store())? {
         true => Ok(StatusCode::NO_CONTENT.into_response()),
         false => Err(unknown(id)),
@@ -142,11 +142,11 @@ pub(crate) async fn discard(
 }
 
 fn unknown(id: u64) -> Problem {
-    let detail = format!("no call {id} waits; GET {LIST} lists those that do");
+    let detail = format!("no delivery {id} in the outbox; GET {LIST} lists the deliveries");
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
 fn no_store() -> Problem {
-    let detail = "the store cannot be used now; /readyz?verbose says why";
+    let detail = "the store is unavailable; see /readyz?verbose";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

@@ -56,7 +56,7 @@ struct PathJson<'a> {
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let _place = app.blocked.try_acquire().map_err(|_| {
-        let detail = "too many reads wait; ask again later";
+        let detail = "too many blocking queries; retry later";
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;
     let report = tokio::select! {
@@ -69,7 +69,10 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
 }
 
 fn stopping() -> Problem {
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "this node stops")
+    Problem::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "this node is shutting down",
+    )
 }
 
 impl<'a> PathsJson<'a> {

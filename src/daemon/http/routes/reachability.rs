@@ -82,28 +82,28 @@ fn detail(pair: &UnreachedView) -> String {
     let (observer, subject) = (&pair.observer, &pair.subject);
     match pair.cause {
         ReachCause::UdpBlocked => format!(
-            "UDP blocked: datagrams between {observer} and {subject} are lost, streams pass; \
-             look for a filter on UDP"
+            "UDP blocked: TCP works between {observer} and {subject} but UDP does not; check the \
+             firewall rules for UDP"
         ),
         ReachCause::TcpBlocked => format!(
-            "TCP blocked: streams from {observer} to {subject} fail, datagrams pass; look for a \
-             filter on TCP"
+            "TCP blocked: UDP works from {observer} to {subject} but TCP does not; check the \
+             firewall rules for TCP"
         ),
         ReachCause::OneWayThere => format!(
-            "one-way: what {observer} sends does not reach {subject}, what {subject} sends \
-             arrives; look at the way from {observer} to {subject}"
+            "one-way: packets from {observer} to {subject} are lost but the reverse direction \
+             works; check routes and firewalls"
         ),
         ReachCause::OneWayBack => format!(
-            "one-way: what {observer} sends reaches {subject}, what {subject} sends does not \
-             arrive; look at the way from {subject} to {observer}"
+            "one-way: packets from {subject} to {observer} are lost but the reverse direction \
+             works; check routes and firewalls"
         ),
         ReachCause::Mtu => format!(
-            "MTU: short datagrams between {observer} and {subject} pass, the largest do not; look \
-             for a link with a smaller MTU"
+            "MTU: small UDP packets pass between {observer} and {subject} but full-size ones do \
+             not; look for a link with a smaller MTU"
         ),
         ReachCause::NoPath => format!(
-            "no path: neither datagrams nor streams pass between {observer} and {subject}, though \
-             others reach {subject}; look for a filter or a missing route"
+            "no path: neither UDP nor TCP works between {observer} and {subject}, although other \
+             members reach {subject}; check routes and firewalls"
         ),
     }
 }

@@ -61,14 +61,14 @@ pub(crate) async fn show(
     let key = path_text(path)?;
     if key.len() > KEY_BYTES_MAX {
         let detail = format!(
-            "the key has {} bytes, at most {KEY_BYTES_MAX} fit",
+            "the key is {} bytes long; the limit is {KEY_BYTES_MAX}",
             key.len()
         );
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
     let wanted = match query.integer("n")?.unwrap_or(OWNERS_DEFAULT) {
         wanted @ 1..=OWNERS_MAX => usize::try_from(wanted).unwrap_or(usize::MAX),
-        _ => return Err(Problem::parameter("n", "must be from 1 to 1000")),
+        _ => return Err(Problem::parameter("n", "expected a number from 1 to 1000")),
     };
     let filter = Filter::from_query(&query)?;
     let snapshot = app.node.snapshot();

@@ -74,9 +74,9 @@ fn explained(answer: &[u8]) -> Option<Vec<u8>> {
     let status = answer.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
     let status = StatusCode::from_bytes(status).ok()?;
     let detail = match status {
-        StatusCode::BAD_REQUEST => "this is no request of HTTP/1.1; send one, or use a client",
+        StatusCode::BAD_REQUEST => "malformed request: expected HTTP/1.1 or HTTP/1.0",
         StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
-            "the request has more than 100 headers, or more than 32 KiB before its body; send less"
+            "the request has more than 100 headers or more than 32 KiB of headers"
         }
         _ => return None,
     };

@@ -329,7 +329,7 @@ async fn one_blocking_query_too_many_is_refused() {
         }
         let third = api.get("/v1/health/state/any?index=42&wait=10m").await;
         let detail = third.problem(503);
-        assert!(detail.contains("too many reads wait"), "{detail}");
+        assert!(detail.contains("too many blocking queries"), "{detail}");
         api.node.stop();
     };
     let all = async { tokio::join!(first, second, refused) };

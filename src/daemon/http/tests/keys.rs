@@ -40,17 +40,12 @@ async fn a_change_is_accepted_and_a_refusal_says_who_stands_in_the_way() {
         ("install", id.as_str(), 400, "holds 12 bytes"),
         ("install", "?", 400, "is not base64"),
         ("use", "?", 400, "is not base64"),
-        (
-            "rotate",
-            id.as_str(),
-            400,
-            "none of install, use and remove",
-        ),
+        ("rotate", id.as_str(), 400, "must be install, use or remove"),
         (
             secret.as_str(),
             "use",
             400,
-            "none of install, use and remove",
+            "must be install, use or remove",
         ),
     ] {
         let answer = api.post("/v1/keys", &body(op, key)).await;

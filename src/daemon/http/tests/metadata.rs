@@ -60,7 +60,7 @@ async fn bad_tags_say_why_and_change_nothing() {
         (r#"{"a": null}"#, 400, "omit a tag to remove it"),
         (r#"{"a": [1]}"#, 400, "string, number or boolean"),
         (r#"{"a": "1", "a": "1"}"#, 400, "\"a\" is given twice"),
-        (r#"["a"]"#, 400, "no JSON object"),
+        (r#"["a"]"#, 400, "expected a JSON object"),
         ("", 400, "is empty"),
         ("{", 400, "EOF"),
         (large.as_str(), 413, "70006 bytes, at most 65536"),

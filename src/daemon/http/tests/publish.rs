@@ -56,7 +56,7 @@ async fn what_is_no_event_says_why() {
         ("{", 400, "EOF"),
         ("{}", 400, "missing field `name`"),
         (r#"{"name": ""}"#, 400, "cannot be empty"),
-        (r#"{"name": "a\nb"}"#, 400, "control characters"),
+        (r#"{"name": "a\nb"}"#, 400, "control character"),
         (r#"{"name": "a", "paylod": "v1"}"#, 400, "paylod"),
         (
             r#"{"name": "a", "name": "b"}"#,
@@ -73,7 +73,11 @@ async fn what_is_no_event_says_why() {
             400,
             "keep one",
         ),
-        (r#"{"name": "a", "payload_base64": "?"}"#, 400, "no base64"),
+        (
+            r#"{"name": "a", "payload_base64": "?"}"#,
+            400,
+            "not valid base64",
+        ),
         (long.as_str(), 400, "at most 128"),
         (large.as_str(), 413, "at most 65536"),
         (huge.as_str(), 413, "524288"),

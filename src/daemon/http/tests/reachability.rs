@@ -44,7 +44,7 @@ async fn a_node_that_reaches_nobody_does_not_say_that_all_is_well() {
     assert_eq!(body, json!({"pairs": [], "isolated": true}));
     let text = api.get("/readyz?verbose").await.body;
     assert!(
-        text.contains("[-]reachability this node reaches nobody"),
+        text.contains("[-]reachability this node cannot reach any member"),
         "{text}"
     );
 }
@@ -82,13 +82,13 @@ async fn pairs_have_the_promised_shape_and_are_counted() {
         json!({"observer": "n1", "subject": "n2", "datagram": "unreachable",
             "stream": "reachable", "heard": false, "since": "1970-01-01T00:00:01.500Z",
             "cause": "udp-blocked",
-            "detail": "UDP blocked: datagrams between n1 and n2 are lost, streams pass; look for \
-                       a filter on UDP"})
+            "detail": "UDP blocked: TCP works between n1 and n2 but UDP does not; check the \
+                       firewall rules for UDP"})
     );
     let this = api.get("/v1/self").await.json();
     assert_eq!(this["unreached_pairs"], json!({"datagram": 2, "stream": 0}));
     let text = api.get("/readyz?verbose").await.body;
-    let line = "[-]reachability 2 pairs of members do not reach each other in every way";
+    let line = "[-]reachability member pairs with connectivity problems: 2;";
     assert!(text.contains(line), "{text}");
     assert_eq!(api.get("/v1/reachability?x=1").await.status, 400);
 }

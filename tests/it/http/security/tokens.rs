@@ -33,7 +33,7 @@ fn commands_change_something_with_a_token_only() {
     let wrong = dir.secret("wrong", "alice:guessed-0123456789abcdef");
     let said = failed(&with(&wrong), 1);
     assert!(
-        said.contains("no token of this node") && !said.contains("guessed"),
+        said.contains("invalid token") && !said.contains("guessed"),
         "{said}"
     );
     for (name, text) in [

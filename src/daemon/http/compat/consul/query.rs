@@ -55,7 +55,8 @@ impl ConsulQuery {
         let cluster = &snapshot.cluster;
         match query.one("dc")? {
             Some(dc) if !dc.is_empty() && !dc.eq_ignore_ascii_case(cluster) => {
-                let detail = format!("No path to datacenter {dc:?}; here is {cluster:?} alone");
+                let detail =
+                    format!("No path to datacenter {dc:?}; the only datacenter is {cluster:?}");
                 Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail))
             }
             _ => Self::read(query),
@@ -67,7 +68,7 @@ impl ConsulQuery {
         for (name, harmless) in UNSUPPORTED {
             let given = query.one(name)?.unwrap_or_default();
             if !given.is_empty() && given != harmless {
-                let remedy = "is not supported here; leave it out and filter the answer";
+                let remedy = "not supported; omit it and filter the response in the client";
                 return Err(Problem::parameter(name, remedy));
             }
         }
@@ -131,7 +132,7 @@ fn flag(query: &Parameters, name: &'static str) -> Result<bool, Problem> {
         None => Ok(false),
         Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
         Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-        Some(_) => Err(Problem::parameter(name, "must be true or false")),
+        Some(_) => Err(Problem::parameter(name, "expected true or false")),
     }
 }
 

@@ -120,13 +120,13 @@ pub(crate) fn payload(text: Option<String>, base64: Option<String>) -> Result<Ve
         (Some(text), None) => Ok(text.into()),
         (None, Some(base64)) => BASE64
             .decode(base64.split_ascii_whitespace().collect::<String>())
-            .map_err(|error| refuse(format!("payload_base64 is no base64 ({error})"))),
+            .map_err(|error| refuse(format!("payload_base64 is not valid base64: {error}"))),
         (None, None) => Ok(Vec::new()),
     }
 }
 
 fn unknown_delivery(word: &str) -> Problem {
-    let detail = format!("\"delivery\" is {word:?}; give at-least-once or at-most-once");
+    let detail = format!("invalid delivery {word:?}: expected at-least-once or at-most-once");
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }
 
@@ -141,13 +141,13 @@ fn place(app: &App, bytes: usize) -> Result<Place, Problem> {
 }
 
 fn busy() -> Problem {
-    let detail = "too many events wait to be told or acknowledged; send this one again in a second";
+    let detail = "too many events are waiting to be sent or acknowledged; retry in a second";
     let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, detail);
     problem.with_retry_after(FULL_RETRY_SECONDS)
 }
 
 fn not_ready() -> Problem {
-    let detail = "this node is not part of the cluster; /readyz?verbose says why";
+    let detail = "this node is not part of the cluster; see /readyz?verbose";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 

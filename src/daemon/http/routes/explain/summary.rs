@@ -24,7 +24,7 @@ pub(super) fn of(snapshot: &Snapshot, member: &MemberView, known: Option<&Explai
         let until = timestamp(until);
         let _ = write!(
             text,
-            " It has announced maintenance until {until}, and is not declared dead before."
+            " It is in maintenance until {until} and will not be declared dead before then."
         );
     }
     let Some(Explained { at, what }) = known else {
@@ -35,7 +35,7 @@ pub(super) fn of(snapshot: &Snapshot, member: &MemberView, known: Option<&Explai
         if member.status == Status::Alive && last.ago <= REFUTED_WITHIN && after {
             let (status, at) = (last.lifted.as_str(), timestamp(before(*at, last.ago)));
             let how = refuted(last.how, last.by.as_ref().map(|name| name.as_str()));
-            let _ = write!(text, " That it was {status} was refuted at {at}: {how}.");
+            let _ = write!(text, " Its {status} status was refuted at {at}: {how}.");
         }
     }
     text.push_str(&own_fault(what, *at));
@@ -46,27 +46,27 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
     let (name, since) = (member.name.as_str(), timestamp(member.since));
     if member.local {
         let alone = match snapshot.node.isolated {
-            true => " It gets no answer from anybody: its network fails, or all others are gone.",
+            true => " It is isolated: either its network has failed or all other members are down.",
             false => "",
         };
         if known.is_some_and(|it| it.what.rule == "degraded") {
             return format!(
-                "{name} is the node that was asked. The others have evicted it because most \
-                 packets to or from it are lost; it comes back when it is answered again."
+                "{name} is the local node. It was evicted because most packets to or from it are \
+                 lost, and will rejoin once its probes succeed."
             );
         }
-        return format!("{name} is the node that was asked.{alone}");
+        return format!("{name} is the local node.{alone}");
     }
     if member.stored {
         return format!(
-            "{name} was known to an earlier run of this node, last at {since}; nothing has been \
-             heard of it in this run."
+            "{name} was last seen at {since}, before this node restarted, and has not been heard \
+             from since."
         );
     }
     let Some(Explained { at, what }) = known else {
         return format!(
-            "{name} is {} because others said so at {since}; this node does not ask it itself, \
-             and who said so is not kept any more.",
+            "{name} is {} according to gossip received at {since}. This node has no probe \
+             history for it.",
             member.status.as_str()
         );
     };
@@ -80,7 +80,7 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
         }
         (rule, None) => {
             let status = member.status.as_str();
-            format!("{name} is {status} by the rule {rule:?}.")
+            format!("{name} is {status} (rule {rule:?}).")
         }
     }
 }
@@ -88,38 +88,33 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
 /// "I am the sick one."
 fn cut_off(name: &str, what: &Explanation, at: SystemTime) -> String {
     let contact = match what.own.contact {
-        Some(ago) => format!("since {}", timestamp(before(at, ago))),
-        None => "ever".to_owned(),
+        Some(ago) => timestamp(before(at, ago)),
+        None => "it started".to_owned(),
     };
     format!(
-        "{name} is unreachable, not known to be dead: this node has had no answer from anybody \
-         {contact}, so its own network fails, or all others are gone. It tells nobody, and takes \
-         it back at the first answer."
+        "{name} is unreachable, not known to be dead: no member has answered this node since \
+         {contact}, so either its own network has failed or all other members are down. This \
+         status is not gossiped and is cleared by the first ack."
     )
 }
 
 fn told(name: &str, member: &MemberView, what: &Explanation, at: SystemTime) -> String {
-    // Who joins through this node says itself that it is alive.
-    let unnamed = match member.status {
-        Status::Alive => "it or others",
-        _ => "others",
-    };
-    let who = what.told_by.as_ref().map_or(unnamed, |by| by.as_str());
+    let who = what.told_by.as_ref().map_or("gossip", |by| by.as_str());
     let time = match what.rule_ago {
         Some(ago) => timestamp(before(at, ago)),
         None => timestamp(member.since),
     };
     let own = match (&what.case, member.status) {
-        (Some(case), _) => format!(" This node's own case: {}.", weighed(case)),
+        (Some(case), _) => format!(" This node's probes are failing; {}.", weighed(case)),
         (None, Status::Left) => String::new(),
-        (None, _) if what.probes.is_empty() => " This node has not asked it itself.".to_owned(),
+        (None, _) if what.probes.is_empty() => " This node has not probed it.".to_owned(),
         (None, Status::Dead) => found(what),
         (None, _) => String::new(),
     };
     match member.status {
-        Status::Left => format!("{name} has left on its own, as {who} said at {time}."),
+        Status::Left => format!("{name} has left gracefully, as reported by {who} at {time}."),
         status => format!(
-            "{name} is {} because {who} said so at {time}.{own}",
+            "{name} is {}, as reported by {who} at {time}.{own}",
             status.as_str()
         ),
     }
@@ -134,11 +129,11 @@ fn found(what: &Explanation) -> String {
     };
     let others = match last.witnesses {
         0 => String::new(),
-        1 => ", nor had 1 other that it asked".to_owned(),
-        count => format!(", nor had {count} others that it asked"),
+        1 => ", as did those of 1 peer".to_owned(),
+        count => format!(", as did those of {count} peers"),
     };
     format!(
-        " This node had got no answer either{others} (phi {:.1}, dead from {:.1}).",
+        " This node's probes also failed{others} (phi {:.1}; dead at {:.1}).",
         last.phi, what.thresholds.phi_dead
     )
 }
@@ -148,15 +143,15 @@ fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
     let mut probes = what.probes.iter().rev().filter(itself);
     let trip = probes.find_map(|probe| probe.round_trip);
     let trip = trip.map_or_else(String::new, |trip| {
-        format!(" after {:.1} ms", trip.as_secs_f64() * 1000.0)
+        format!(" (round trip {:.1} ms)", trip.as_secs_f64() * 1000.0)
     });
     let time = timestamp(before(at, what.rule_ago.unwrap_or_default()));
     let since = match (reached_by(what), &what.case) {
         (Some((relay, ago)), _) => format!(
-            " Since then it answers {relay}, whom this node asks, the last time at {}.",
+            " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
             timestamp(before(at, ago))
         ),
-        (None, Some(case)) => format!(" Since then it is silent: {}.", weighed(case)),
+        (None, Some(case)) => format!(" Later probes have failed; {}.", weighed(case)),
         (None, None) => String::new(),
     };
     format!("{name} is alive: it last answered this node at {time}{trip}.{since}")
@@ -184,8 +179,8 @@ fn decided(
     let (name, status) = (&member.name, member.status);
     if evidence.rule == "degraded" {
         return format!(
-            "{name} is {}: this node evicted it at {} because most packets to or from it are lost, \
-             as {} relays found (phi {:.1}). It comes back when it is answered again.",
+            "{name} is {}: this node evicted it at {} because most packets to or from it are \
+             lost, as confirmed by {} peers (phi {:.1}). It will rejoin once its probes succeed.",
             status.as_str(),
             timestamp(time),
             evidence.witnesses,
@@ -194,12 +189,13 @@ fn decided(
     }
     let silence = evidence.silence.as_secs_f64();
     let mut text = format!(
-        "{name} is {}: this node decided so at {} by the rule {:?}, after {silence:.1} s without \
-         an answer",
+        "{name} is {}: this node decided this at {} after {silence:.1} s without an ack",
         status.as_str(),
-        timestamp(time),
-        evidence.rule
+        timestamp(time)
     );
+    if evidence.rule != "own" {
+        let _ = write!(text, " (rule {:?})", evidence.rule);
+    }
     if let Some(report) = &evidence.report {
         let _ = write!(text, "; {}", weighed(report));
     }
@@ -208,7 +204,7 @@ fn decided(
         let tolerance = what.thresholds.pause_tolerance.as_secs_f64();
         let _ = write!(
             text,
-            " Unless it answers it is declared dead {tolerance:.1} s after that."
+            " It will be declared dead if it does not answer within {tolerance:.1} s of that time."
         );
     }
     text
@@ -216,12 +212,12 @@ fn decided(
 
 fn weighed(report: &CaseReport) -> String {
     let witnesses = match report.witness_count {
-        0 => "nobody else could be asked".to_owned(),
-        1 => "1 other that this node reaches gets no answer either".to_owned(),
-        count => format!("{count} others that this node reaches get no answer either"),
+        0 => "no peer has confirmed the failure".to_owned(),
+        1 => "1 peer confirmed the failure".to_owned(),
+        count => format!("{count} peers confirmed the failure"),
     };
     format!(
-        "{witnesses} (phi {:.1}; suspect from {:.1}, dead from {:.1})",
+        "{witnesses} (phi {:.1}; suspect at {:.1}, dead at {:.1})",
         report.phi, report.thresholds.phi_suspect, report.thresholds.phi_dead
     )
 }
@@ -229,13 +225,13 @@ fn weighed(report: &CaseReport) -> String {
 fn refuted(how: Refutation, by: Option<&str>) -> String {
     let other = by.unwrap_or("another member");
     match how {
-        Refutation::Answered => "it answered this node".to_owned(),
-        Refutation::Relayed => format!("it answered {other}, whom this node had asked"),
-        Refutation::Witnessed => format!("it had answered {other} meanwhile"),
-        Refutation::Relaying => "it answered this node when asked about another".to_owned(),
+        Refutation::Answered => "it answered a direct probe".to_owned(),
+        Refutation::Relayed => format!("it answered an indirect probe through {other}"),
+        Refutation::Witnessed => format!("it had recently answered {other}"),
+        Refutation::Relaying => "it answered a request to probe another member".to_owned(),
         Refutation::Incarnation => match by {
-            Some(by) => format!("it said so itself, as {by} told"),
-            None => "it said so itself".to_owned(),
+            Some(by) => format!("it raised its incarnation number, as reported by {by}"),
+            None => "it raised its incarnation number".to_owned(),
         },
     }
 }
@@ -248,8 +244,8 @@ fn own_fault(what: &Explanation, at: SystemTime) -> String {
         return String::new();
     };
     format!(
-        " Mind that this node itself stood still for {:.1} s at {}; what it misses then accuses \
-         nobody.",
+        " This node itself stalled for {:.1} s at {}; acks missed during a stall are not counted \
+         as failures.",
         by.as_secs_f64(),
         timestamp(before(at, ago))
     )
@@ -305,12 +301,12 @@ mod tests {
         };
         let now = SystemTime::UNIX_EPOCH + 60 * second;
         let said = answered("n2", &what, now);
-        let expected = "n2 is alive: it last answered this node at 1970-01-01T00:00:50.000Z after \
-                        2.0 ms. Since then it answers n3, whom this node asks, the last time at \
-                        1970-01-01T00:00:56.000Z.";
+        let expected = "n2 is alive: it last answered this node at 1970-01-01T00:00:50.000Z \
+                        (round trip 2.0 ms). Since then only indirect probes have succeeded, most \
+                        recently through n3 at 1970-01-01T00:00:56.000Z.";
         assert_eq!(said, expected);
         let nack = probe(ProbeWay::Relayed, "n4", 1, ProbeOutcome::Nacked, trip(9));
         what.probes.push(nack);
-        assert!(!answered("n2", &what, now).contains("answers n3"));
+        assert!(!answered("n2", &what, now).contains("through n3"));
     }
 }
