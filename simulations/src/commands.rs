@@ -1,5 +1,4 @@
-//! The commands of `rumord-sim`. Each writes its table to `out`, the same bytes for the same
-//! arguments, on any number of threads.
+//! The `rumord-sim` commands. Their output depends only on the arguments, not on the thread count.
 
 mod arguments;
 mod check;
@@ -28,12 +27,12 @@ use clap::{Parser, Subcommand};
 pub use arguments::Span;
 use measurement::perform;
 
-/// rumord's protocol in virtual time.
+/// The `rumord-sim` command line.
 #[derive(Debug, Parser)]
 #[command(
     name = "rumord-sim",
     version,
-    about = "rumord's protocol core in virtual time"
+    about = "Simulate rumord clusters deterministically in virtual time"
 )]
 pub struct CommandLine {
     #[command(subcommand)]
@@ -42,46 +41,44 @@ pub struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Random faults against random clusters; fails when an invariant does not hold
+    /// Inject random faults into random clusters and check invariants
     Swarm(swarm::SwarmArguments),
-    /// One run of a swarm again, with its trace
+    /// Replay one swarm run and print its trace
     Replay(swarm::ReplayArguments),
-    /// Time until all know one change, against the size of the cluster
+    /// Measure how fast a change reaches all members, by cluster size
     Converge(converge::ConvergeArguments),
-    /// How long one event takes until its sender knows that all have it, and what that costs
+    /// Measure the latency and cost of acknowledged event delivery
     Events(events::EventsArguments),
-    /// How long a crash takes to be found, and mistakes
+    /// Measure crash detection time and false positives
     Detect(detect::DetectArguments),
-    /// Lifeguard's experiment: some members are slow again and again, and one that is not crashes
+    /// Run Lifeguard's experiment: detect a crash while other members stall repeatedly
     Interval(interval::IntervalArguments),
-    /// One part of swarm, converge, detect, interval or compare, for several machines
+    /// Run one shard of swarm, converge, detect, interval or compare
     ///
-    /// `sweep --shard 0/4 detect --nodes 128 --out DIR` makes every fourth run of that command and
-    /// leaves what they showed in DIR/detect-0-of-4.jsonl; `merge DIR` reports on all parts. The
-    /// exit code says whether the runs of this part have kept all promises; the file is written
-    /// either way.
+    /// `sweep --shard 0/4 detect --nodes 128 --out DIR` executes every fourth run and writes the
+    /// results to DIR/detect-0-of-4.jsonl. `merge DIR` combines the shards. The exit code shows
+    /// whether this shard met its bounds; the file is written either way.
     Sweep(sweep::SweepArguments),
-    /// The report on all parts of a sweep, the same bytes as from one process
+    /// Combine the shards of a sweep into the report that one process would print
     Merge(sweep::MergeArguments),
-    /// The same measures on foca 2.0, Lifeguard and SWIM in the same world, and SWIM's formulas
+    /// Compare rumord with foca 2.0, Lifeguard and SWIM on the same simulated network
     Compare(compare::CompareArguments),
-    /// The memory and time that a large cluster with full tables takes
+    /// Measure the memory and time needed to simulate a large cluster
     Scale(scale::ScaleArguments),
-    /// What an exchange of two tables that differ costs, beside both tables in full
+    /// Measure the cost of an anti-entropy sync against a full table transfer
     Exchange(exchange::ExchangeArguments),
-    /// A story with figures and bounds; lists them without a name
+    /// Run a named scenario and check its bounds, or list the scenarios
     Scenario(scenario::ScenarioArguments),
-    /// Every order of everything that a few nodes can do, to a depth; fails with the steps to
-    /// where an invariant does not hold
+    /// Model-check a small cluster and print the steps to any invariant violation
     Check(check::CheckArguments),
 }
 
-/// Why a command did not end well.
+/// A command's error.
 #[derive(Debug)]
 pub enum Trouble {
-    /// The protocol did not do what it promises.
+    /// An invariant or bound was violated.
     Broken(String),
-    /// The operator asked for something impossible; says what and the remedy.
+    /// The arguments are invalid. The message gives the cause and remedy.
     Usage(String),
     /// A file could not be read or written.
     File(PathBuf, std::io::Error),
@@ -94,7 +91,7 @@ impl fmt::Display for Trouble {
         match self {
             Trouble::Broken(text) | Trouble::Usage(text) => f.write_str(text),
             Trouble::File(path, error) => write!(f, "{}: {error}", path.display()),
-            Trouble::Output(error) => write!(f, "the output cannot be written: {error}"),
+            Trouble::Output(error) => write!(f, "cannot write the output: {error}"),
         }
     }
 }
@@ -107,11 +104,10 @@ impl From<std::io::Error> for Trouble {
     }
 }
 
-/// Does what the command line says.
+/// Runs the command.
 ///
 /// # Errors
-/// A promise of the protocol that does not hold, or arguments, files and outputs that are of no
-/// use.
+/// A bound or invariant was violated, the arguments are invalid, or IO failed.
 pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Trouble> {
     match &command_line.command {
         Command::Swarm(arguments) => perform(arguments, out),

@@ -1,4 +1,4 @@
-//! `rumord-sim`: what the protocol does in virtual time, from the command line.
+//! The `rumord-sim` binary.
 
 use std::io::Write;
 use std::process::ExitCode;

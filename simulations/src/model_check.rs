@@ -1,24 +1,19 @@
-//! Every order of everything: an exhaustive search through what a few nodes can do.
+//! A bounded model checker for small clusters.
 //!
-//! The simulator's swarm draws faults; here all of them happen. The nodes are real cores, and real
-//! encoded bytes go between them. In every state the search goes on with each message under way
-//! delivered, in any order, lost, or delivered while a copy stays; with the next deadline reached;
-//! with a node crashed, started again, told to leave, to forget another or to change a tag, as
-//! often as the [`Budget`] allows. It does so to a depth, from each of several [`openings`]:
-//! moments at which it matters what happens next, such as when an accusation is under way.
+//! The nodes are real cores that exchange encoded messages. From each state the search tries every
+//! step that the [`Budget`] allows: deliver, drop or duplicate any message; fire the next deadline;
+//! crash, restart, leave, forget a member or change a tag. It runs to a fixed depth from several
+//! initial states ([`openings`]), such as one with a suspicion in flight.
 //!
-//! After every step the [`invariants`] are looked at, all about one transition of one node or about
-//! what all hold at one time, and from the states it [heals](cluster::Cluster::heal): everything is
-//! delivered from then on, and within a bound all live nodes have to hold the same table, which
-//! says the truth.
+//! The [`invariants`] are checked after every step. Liveness is checked by
+//! [healing](cluster::Cluster::heal) states: once all messages are delivered, the live nodes must
+//! converge on a correct table within a time limit.
 //!
-//! Two orders of steps that do not touch lead to the same state: messages under way are a set
-//! without an order, every node is compared by all that decides what it does, and who is at a state
-//! that was seen with as many steps and faults left goes no further. What is not explored: nodes
-//! whose clocks differ, and faults between two deadlines at which nothing is sent.
+//! In-flight messages form an unordered set, so independent steps commute. A state is pruned if it
+//! was already visited with at least as many steps and faults left. The search does not cover clock
+//! skew, or faults between deadlines at which nothing is sent.
 //!
-//! [`merge`] is the same for the one function that decides between two claims, over all claims of
-//! a small world.
+//! [`merge`] exhaustively checks the merge function over a small set of claims.
 
 pub mod cluster;
 mod delivery;

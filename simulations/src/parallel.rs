@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-/// Most threads.
+/// Maximum number of threads.
 pub const THREADS_MAX: usize = 256;
 
-/// Does `work` for each of `jobs` on `threads` threads, and hands every result to `take` in the
-/// order of the jobs, as soon as it and all before it are there. When `take` wants no more, no
-/// further job is begun.
+/// Runs `work` on `jobs` in parallel and passes the results to `take` in job order. No further job
+/// starts once `take` asks to stop.
 pub fn in_order<J: Sync, R: Send>(
     jobs: &[J],
     threads: usize,

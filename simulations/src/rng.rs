@@ -1,12 +1,12 @@
-//! One generator per consumer, all from one seed.
+//! Independent random streams derived from one seed.
 //!
-//! With a single generator, one more draw anywhere would change everything after it: a run with a
-//! node more, or with loss, could not be compared with the run without.
+//! With a single generator, one extra draw would change everything after it, so runs that differ by
+//! a node or by packet loss could not be compared.
 
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-/// Who draws.
+/// The purpose of a random stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Consumer {
     /// Delays of datagrams.
@@ -21,19 +21,19 @@ pub enum Consumer {
     Streams = 5,
     /// Seeds, identities and clocks of nodes.
     Nodes = 6,
-    /// What a scenario draws for itself.
+    /// A scenario's own choices.
     Scenario = 7,
     /// When starved processes run, and how late slow timers are.
     Hosts = 8,
-    /// What the nodes of a swarm say of themselves.
+    /// Metadata changes in a swarm.
     Sayings = 9,
-    /// What clients send through the nodes of a swarm.
+    /// User events in a swarm.
     Sendings = 10,
-    /// What operators do with the keys of a swarm.
+    /// Key changes in a swarm.
     Rekeyings = 11,
-    /// Nonces of sealed frames.
+    /// Nonces of encrypted frames.
     Nonces = 12,
-    /// What programs around the nodes of a swarm report.
+    /// Application failure reports in a swarm.
     Reportings = 13,
 }
 
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forks_are_repeatable_and_apart() {
+    fn streams_are_repeatable_and_independent() {
         let first = |seed, consumer| fork(seed, consumer).next_u64();
         assert_eq!(first(1, Consumer::Loss), first(1, Consumer::Loss));
         assert_ne!(first(1, Consumer::Loss), first(1, Consumer::Latency));

@@ -1,4 +1,4 @@
-//! Values of arguments that several commands take.
+//! Argument types and parsers shared by the commands.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,13 +16,13 @@ use crate::experiments::compare::measure::Protocol;
 use crate::experiments::compare::measures;
 use crate::experiments::interval::Anomaly;
 
-/// How many runs go on at once, and where their results go.
+/// Parallelism and output options.
 #[derive(Debug, Default, Args)]
 pub struct Running {
-    /// Threads, at most 256; the output is the same for every number of them
+    /// Number of threads, at most 256; does not affect the results
     #[arg(long, default_value_t = 2)]
     pub threads: usize,
-    /// Directory for what is written: JSON lines and pictures, named like the command
+    /// Directory for JSON Lines results and SVG charts
     #[arg(long)]
     pub out: Option<PathBuf>,
 }
@@ -30,7 +30,7 @@ pub struct Running {
 /// Flags of commands whose runs are numbered from a first seed.
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct Seeded {
-    /// The seed of the first run; the next run has the next seed
+    /// Seed of the first run; later runs count up from it
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     #[command(flatten)]
@@ -39,29 +39,32 @@ pub struct Seeded {
 }
 
 impl Seeded {
-    /// The seeds of so many runs, at least one; each is run `times` times.
+    /// The seeds for `runs` runs (at least one), each used `times` times.
     ///
     /// # Errors
-    /// There are more of them than one command should hold, or than there are seeds.
+    /// The total exceeds the run limit, or the seeds overflow.
     pub fn seeds(&self, runs: u64, times: usize) -> Result<Vec<u64>, Trouble> {
         let first = self.seed;
         if runs.saturating_mul(times as u64) > RUNS_MAX {
-            let text =
-                format!("{runs} runs of {times} kinds are too many; at most {RUNS_MAX} in all");
+            let text = format!(
+                "{runs} runs of {times} configurations exceed the limit of {RUNS_MAX} runs"
+            );
             return Err(Trouble::Usage(text));
         }
         let Some(last) = first.checked_add(runs.max(1) - 1) else {
-            let text = format!("{runs} runs from seed {first} are too many; give a smaller --seed");
+            let text = format!(
+                "{runs} runs from seed {first} overflow the seed range; give a smaller --seed"
+            );
             return Err(Trouble::Usage(text));
         };
         Span { first, last }.seeds()
     }
 }
 
-/// Runs of one command, at most: their findings are held until the report.
+/// Maximum runs per command. All results are held in memory until the report.
 const RUNS_MAX: u64 = 1_000_000;
 
-/// The longest time that a run may be asked for.
+/// Maximum duration of a run.
 const YEAR_SECONDS: f64 = 365.0 * 24.0 * 3600.0;
 
 /// A range of numbers, both ends included: `1..200`, or one number.
@@ -75,19 +78,19 @@ pub struct Span {
 }
 
 impl Span {
-    /// All of them, as seeds.
+    /// The range as a list of seeds.
     ///
     /// # Errors
-    /// There are more of them than one command should hold.
+    /// The range exceeds the run limit.
     pub fn seeds(&self) -> Result<Vec<u64>, Trouble> {
         if self.last - self.first >= RUNS_MAX {
-            let text = format!("{self} is too much for one command; give at most {RUNS_MAX} runs");
+            let text = format!("the range {self} is too large; give at most {RUNS_MAX} runs");
             return Err(Trouble::Usage(text));
         }
         Ok((self.first..=self.last).collect())
     }
 
-    /// The first, and its doubles up to the last.
+    /// The first value, doubled repeatedly up to the last.
     #[must_use]
     pub fn doubles(&self) -> Vec<usize> {
         let double = |&number: &u64| number.checked_mul(2);
@@ -139,7 +142,7 @@ impl TryFrom<String> for Span {
     }
 }
 
-/// Sizes of clusters: `2,3,20`, or `16..4096` for the first and its doubles.
+/// Cluster sizes: `2,3,20`, or `16..4096` to double from 16 up to 4096.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sizes(pub Vec<usize>);
 
@@ -159,9 +162,9 @@ impl FromStr for Sizes {
 pub fn positive_seconds(text: &str) -> Result<f64, String> {
     let length = text.parse().ok();
     let fits = |length: &f64| (0.001..=YEAR_SECONDS).contains(length);
-    length
-        .filter(fits)
-        .ok_or_else(|| format!("{text:?} is no length of time; give seconds, 0.001 to a year"))
+    length.filter(fits).ok_or_else(|| {
+        format!("invalid duration {text:?}: expected seconds, from 0.001 up to one year")
+    })
 }
 
 /// Numbers of faults, as `3,7,9`; `none` for no fault.
@@ -170,28 +173,31 @@ pub fn fault_numbers(text: &str) -> Result<BTreeSet<usize>, String> {
         return Ok(BTreeSet::new());
     }
     let number = |part: &str| {
-        part.parse()
-            .map_err(|_| format!("{part:?} is not a fault's number; give 3,7,9 or none"))
+        part.parse().map_err(|_| {
+            format!("invalid fault number {part:?}: expected a list such as 3,7,9, or none")
+        })
     };
     text.split(',').map(number).collect()
 }
 
-/// The way of breaking nodes with this word.
+/// Parses the name of an injected bug.
 pub fn tampering(word: &str) -> Result<Tampering, String> {
     Tampering::from_word(word)
-        .ok_or_else(|| format!("{word:?} is no way to break it; take one of {TAMPERING_WORDS:?}"))
+        .ok_or_else(|| format!("unknown bug {word:?}: expected one of {TAMPERING_WORDS:?}"))
 }
 
-/// Who detects, by the word for it.
+/// Validates a detector name.
 pub fn detector(word: &str) -> Result<String, String> {
     let words = Protocol::DETECTORS.map(|(word, _)| word);
     match words.contains(&word) {
         true => Ok(word.to_owned()),
-        false => Err(format!("{word:?} is no detector; take some of {words:?}")),
+        false => Err(format!(
+            "unknown detector {word:?}: expected one of {words:?}"
+        )),
     }
 }
 
-/// Those who detect, of words that [`detector`] has passed.
+/// The protocols for names validated by [`detector`].
 pub fn detectors(words: &[String]) -> impl Iterator<Item = Protocol> {
     let named = |word: &String| {
         let found = Protocol::DETECTORS.iter().find(|(named, _)| named == word);
@@ -200,23 +206,23 @@ pub fn detectors(words: &[String]) -> impl Iterator<Item = Protocol> {
     words.iter().filter_map(named)
 }
 
-/// An anomaly by its word.
+/// Validates an anomaly name.
 pub fn anomaly(word: &str) -> Result<String, String> {
     match Anomaly::from_word(word) {
         Some(_) => Ok(word.to_owned()),
         None => Err(format!(
-            "{word:?} is no anomaly; take some of {:?}",
+            "unknown anomaly {word:?}: expected one of {:?}",
             Anomaly::WORDS
         )),
     }
 }
 
-/// A profile by its word.
+/// Validates a profile name.
 pub fn profile(word: &str) -> Result<String, String> {
     match Profile::from_word(word) {
         Some(_) => Ok(word.to_owned()),
         None => Err(format!(
-            "{word:?} is no profile; take one of {:?}",
+            "unknown profile {word:?}: expected one of {:?}",
             Profile::WORDS
         )),
     }
@@ -234,7 +240,7 @@ pub fn loss(text: &str) -> Result<f64, String> {
     }
 }
 
-/// A number of members that can be taken apart into halves and quarters.
+/// Parses a cluster size that is large enough to split into quarters.
 pub fn members(text: &str) -> Result<usize, String> {
     let count: usize = text
         .parse()
@@ -246,7 +252,7 @@ pub fn members(text: &str) -> Result<usize, String> {
     }
 }
 
-/// How many members one cluster may have, as a command line says it.
+/// Parses a cluster size.
 pub fn cluster(text: &str) -> Result<usize, String> {
     let count: usize = text
         .parse()
@@ -260,7 +266,7 @@ pub fn cluster(text: &str) -> Result<usize, String> {
 /// An amount of memory.
 pub fn gibibytes(text: &str) -> Result<f64, String> {
     let amount = text.parse().ok().filter(|amount| *amount > 0.0);
-    amount.ok_or_else(|| format!("{text:?} is no amount of memory; give GiB, as 18"))
+    amount.ok_or_else(|| format!("invalid memory size {text:?}: expected GiB, such as 18"))
 }
 
 /// A range of sizes of clusters.
@@ -273,16 +279,18 @@ pub fn clusters(text: &str) -> Result<Span, String> {
 }
 
 fn too_many(count: impl fmt::Display) -> String {
-    format!("{count} members are too many; a node knows at most {MEMBERS_MAX}")
+    format!("{count} members are too many; the limit is {MEMBERS_MAX}")
 }
 
-/// The word of a measure.
+/// Validates a measure name.
 pub fn measure(word: &str) -> Result<String, String> {
     let words = measures::ALL.map(|measure| measure.word);
     if words.contains(&word) {
         Ok(word.to_owned())
     } else {
-        Err(format!("{word:?} is no measure; take some of {words:?}"))
+        Err(format!(
+            "unknown measure {word:?}: expected one of {words:?}"
+        ))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `check`.
+//! The `check` command.
 
 use std::io::Write;
 
@@ -13,34 +13,33 @@ use crate::model_check::{Budget, Found, INVARIANTS, OPENINGS, Opening, Search, s
 
 #[derive(Debug, Args)]
 pub struct CheckArguments {
-    /// Nodes, 2 to 5
+    /// Number of nodes, 2 to 5
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(2..=5))]
     nodes: u64,
-    /// Steps from each opening, at most
+    /// Maximum steps from each initial state
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u64).range(1..=64))]
     depth: u64,
-    /// What may happen, and how often on one path: lose, duplicate, crash, restart, command
+    /// Faults allowed per path, as KIND=COUNT: lose, duplicate, crash, restart, command
     #[arg(long, default_value_t = Budget::ONE_OF_EACH)]
     faults: Budget,
-    /// The openings, separated by commas; all where absent, and `list` lists them
+    /// Comma-separated initial states, or `list` to list them [default: all]
     #[arg(long, value_delimiter = ',')]
     openings: Vec<String>,
-    /// Let all messages of one state in so many arrive, until the tables are equal and true
+    /// Check that the cluster converges from one in this many states
     #[arg(long, default_value_t = 1)]
     heal_one_in: u64,
-    /// Updates told in every order in the check of the merge; 0 leaves that out
+    /// Length of the update sequences in the merge check; 0 skips it
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=4))]
     merge_length: u32,
-    /// Go along this path, as a failed check names it, and show each step
+    /// Replay the path that a failed check printed, step by step
     #[arg(long)]
     trace: Option<Path>,
-    /// How to break the nodes on purpose: the check must notice
+    /// Inject a known bug, to verify that it is caught
     #[arg(long, value_parser = tampering, default_value = "none")]
     broken: Tampering,
 }
 
-/// Searches through all that a few nodes can do, and prints what was seen. The seconds are the
-/// machine's; everything else is the same each time.
+/// Runs the model checker. Only the reported seconds vary between runs.
 pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Trouble> {
     if let Some(path) = &arguments.trace {
         return trace(arguments, path, out);
@@ -54,7 +53,7 @@ pub fn check(arguments: &CheckArguments, out: &mut impl Write) -> Result<(), Tro
     let (nodes, faults) = (arguments.nodes, arguments.faults);
     writeln!(
         out,
-        "{nodes} nodes, {faults}; one state in {} is healed",
+        "{nodes} nodes, {faults}; convergence checked from one state in {}",
         arguments.heal_one_in
     )?;
     writeln!(out)?;
@@ -79,7 +78,7 @@ fn openings(arguments: &CheckArguments) -> Result<Vec<Opening>, Trouble> {
         return Ok(OPENINGS.to_vec());
     }
     let named = |name: &String| {
-        let text = format!("there is no opening {name:?}; --openings list lists them");
+        let text = format!("unknown initial state {name:?}; see --openings list");
         Opening::named(name).ok_or(Trouble::Usage(text))
     };
     arguments.openings.iter().map(named).collect()
@@ -136,7 +135,7 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), Trouble> {
     } = merge::replicas(&merge::bare()).map_err(Trouble::Broken)?;
     writeln!(
         out,
-        "merge: {states} states of three replicas over {records} claims end alike in every order"
+        "merge: {states} states of three replicas over {records} claims converge in every order"
     )?;
     let described = merge::sequences(&merge::described(), length).map_err(Trouble::Broken)?;
     let Merged {
@@ -147,7 +146,7 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), Trouble> {
     } = described;
     writeln!(
         out,
-        "merge: {sequences} sequences of {length} of {updates} updates, {merges} merges, end alike"
+        "merge: {sequences} sequences of {length} of {updates} updates converge ({merges} merges)"
     )?;
     writeln!(out)?;
     Ok(())
@@ -157,7 +156,7 @@ fn check_merge(length: u32, out: &mut impl Write) -> Result<(), Trouble> {
 fn trace(arguments: &CheckArguments, path: &Path, out: &mut impl Write) -> Result<(), Trouble> {
     let Some(opening) = Opening::named(&path.opening) else {
         return Err(Trouble::Usage(format!(
-            "there is no opening {:?}",
+            "unknown initial state {:?}",
             path.opening
         )));
     };

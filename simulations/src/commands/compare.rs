@@ -1,4 +1,4 @@
-//! `compare`.
+//! The `compare` command.
 
 mod chart;
 mod outcome;
@@ -18,28 +18,27 @@ use crate::experiments::compare::measure::{Measure, Protocol, Trial, Values};
 use crate::experiments::compare::measures;
 use outcome::Outcome;
 
-/// What a reader of the figures must know.
+/// The method, printed with the results.
 const NOTES: &str = "\
-All are simulated in the same world: rumord as Config::lan; foca 2.0 as Config::new_lan(members),
-identities that renew themselves, the postcard codec; Lifeguard with memberlist's settings, and SWIM
-as its paper has it, both without pings over streams, their bytes estimated. The last column is
-computed from the formulas of SWIM's paper, with Lifeguard's time-out.
-A change is a refutation, in foca a change of identity. Bytes include 28 for the IP and UDP headers
-of each datagram; those of streams come without TCP headers. Never means not within 2 minutes, 3
-after the crash of a quarter, 5 after a partition. T_MR, T_M and P_A are those of Chen, Toueg and
-Aguilera: time from one mistake to the next, how long it lasts, how often a query is answered right.
-foca does not tell of suspicions.
+All protocols run on the same simulated LAN. rumord uses Config::lan. foca 2.0 uses
+Config::new_lan(members), auto-renewing identities and the postcard codec. Lifeguard uses
+memberlist's settings and SWIM follows its paper; both omit TCP pings, and their bytes are estimated.
+The last column is computed from the SWIM paper's formulas, with Lifeguard's timeout.
+A change is a refutation (in foca, a new identity). Bytes include IP and UDP headers, but not TCP
+headers. Never means not within 2 minutes (3 after a mass crash, 5 after a partition).
+T_D is detection time, T_MR the time between mistakes, T_M their duration and P_A query accuracy
+(Chen, Toueg and Aguilera). foca does not report suspicions.
 ";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct CompareArguments {
-    /// Members, 4 or more; several as 10,100,1000
+    /// Cluster sizes of 4 or more, such as 10,100,1000
     #[arg(long, value_parser = members, value_delimiter = ',', default_value = "10,100")]
     nodes: Vec<usize>,
-    /// Share of datagrams lost, 0 to 0.9; several as 0,0.1
+    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
     #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0,0.1")]
     loss: Vec<f64>,
-    /// Only these measures, as change,crash; all where absent
+    /// Measures to take, such as change,crash [default: all]
     #[arg(long, value_parser = measure, value_delimiter = ',')]
     measures: Vec<String>,
     /// Runs of each measure
@@ -48,14 +47,13 @@ pub struct CompareArguments {
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
-    /// Instead, how fast idle clusters are simulated, in turns on one thread: the one table that
-    /// differs from run to run and from machine to machine
+    /// Measure single-threaded simulation speed instead; the result depends on the machine
     #[arg(long)]
     #[serde(skip)]
     speed: bool,
 }
 
-/// Takes every measure of every protocol, and tells the figures side by side.
+/// Measures every protocol and prints the results side by side.
 pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(), Trouble> {
     if arguments.speed {
         return speed::tell(&arguments.nodes, arguments.runs, arguments.seeded.seed, out);
@@ -63,7 +61,7 @@ pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(),
     perform(arguments, out)
 }
 
-/// One measure, to be taken once of one protocol.
+/// One run of one measure on one protocol.
 #[derive(Clone, Copy)]
 pub struct Job {
     measure: Measure,
@@ -127,17 +125,17 @@ impl Measurement for CompareArguments {
         files::write(output.directory, "compare.svg", &picture)
     }
 
-    /// The figures are the result, whatever they are.
+    /// Comparisons have no bounds.
     fn broken(&self, _: &[(Job, Values)]) -> Vec<String> {
         Vec::new()
     }
 }
 
 impl CompareArguments {
-    /// A sweep is of what is the same on every machine.
+    /// Rejects `--speed`, because sweep results must not depend on the machine.
     ///
     /// # Errors
-    /// Speed is asked for.
+    /// `--speed` was given.
     pub fn refuse_speed(&self) -> Result<(), Trouble> {
         if self.speed {
             let text = "--speed measures one machine and cannot be swept; leave it out".to_owned();

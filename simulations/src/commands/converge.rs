@@ -1,4 +1,4 @@
-//! `converge`.
+//! The `converge` command.
 
 use std::io::Write;
 
@@ -15,28 +15,28 @@ use crate::report::svg::{Chart, Series, Shape};
 
 /// Points of a curve between the smallest and the largest size.
 const CURVE_POINTS: usize = 40;
-/// Above so many members the product's first round is wider.
+/// Above this size, the first push round has a larger fanout.
 const NARROW_MAX: usize = 2000;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct ConvergeArguments {
-    /// Sizes, as A..B: A and its doubles up to B
+    /// Cluster sizes as A..B, doubling from A up to B
     #[arg(long, value_parser = clusters, default_value = "16..4096")]
     nodes: Span,
-    /// Share of datagrams lost, 0 to 0.9; several as 0,0.1,0.3
+    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
     #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0,0.1,0.3")]
     loss: Vec<f64>,
-    /// Changes of each run
+    /// Changes per run
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=1_000_000))]
     changes: u32,
-    /// How many of them start at a time, but never more than half of the members have one
+    /// Concurrent changes, limited to half the cluster size
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=1_000_000))]
     together: u32,
-    /// Measure the infection of SWIM alone (no push, no comparing of tables, no failure detection;
-    /// round-robin probes whose pings and acks carry everything), in probe periods
+    /// Measure SWIM-style piggybacking alone, in probe periods (round-robin probes without push,
+    /// anti-entropy or failure detection)
     #[arg(long)]
     infection: bool,
-    /// Runs, each in a cluster of its own
+    /// Number of runs, each with a new cluster
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
     #[command(flatten)]
@@ -53,7 +53,7 @@ impl Measurement for ConvergeArguments {
         &self.seeded.running
     }
 
-    /// The largest first, so that no thread waits for it in the end.
+    /// Largest first, so that no long run is left for the end.
     fn runs(&self) -> Result<Vec<Trial>, Trouble> {
         let sizes = self.nodes.doubles();
         if self.nodes.first < 2 {
@@ -99,14 +99,14 @@ impl Measurement for ConvergeArguments {
             lost => {
                 let latest = KNOWN_LATEST.as_secs();
                 vec![format!(
-                    "{lost} changes were not known everywhere in {latest} s"
+                    "{lost} changes did not reach all members within {latest} s"
                 )]
             }
         }
     }
 }
 
-/// What times are told in.
+/// The unit of reported times.
 struct Unit {
     word: &'static str,
     milliseconds: f64,
@@ -122,9 +122,9 @@ const PERIODS: Unit = Unit {
     milliseconds: 1000.0,
 };
 
-/// Loss, and by how many periods a doubling of the cluster lengthens the infection: mean times from
-/// 16 to 4096 members, each of 10,000 or more simulated infections with round-robin targets at
-/// fixed random phases, pushing in the ping and pulling in the ack.
+/// Loss rates and the extra periods per doubling of the cluster. Fitted from 16 to 4096 members,
+/// with at least 10,000 simulated infections each: round-robin targets at fixed random phases,
+/// pushing in the ping and pulling in the ack.
 const REFERENCE: [(f64, f64); 3] = [(0.0, 0.582), (0.1, 0.787), (0.3, 1.212)];
 
 /// All runs of one size and loss.
@@ -177,7 +177,7 @@ impl ConvergeArguments {
         let percent = loss * 100.0;
         writeln!(
             out,
-            "time until all know one change, in {unit}, loss {percent} %"
+            "time for a change to reach all members, in {unit}, loss {percent} %"
         )?;
         write_rows(rows, out)?;
         let fits = fits(rows);
@@ -290,9 +290,8 @@ struct Fit {
     line: Line,
 }
 
-/// The mean over all sizes first. Above some size the product sends more copies at once, which is
-/// a step down: the sizes below it are fitted by themselves too. Under loss a few changes wait for
-/// their second round and rule the mean; the median shows the first.
+/// Fits the mean over all sizes, and separately below the size where fanout increases. Also fits
+/// the median, because under loss the few changes that need a second round dominate the mean.
 fn fits(rows: &[&Row]) -> Vec<Fit> {
     let narrow: Vec<&Row> = rows
         .iter()

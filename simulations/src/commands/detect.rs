@@ -1,4 +1,4 @@
-//! `detect`.
+//! The `detect` command.
 
 mod bounds;
 mod cell;
@@ -23,35 +23,35 @@ use crate::net::link::LOSS_GOOD;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct DetectArguments {
-    /// Members; several as 2,20,128, or as 16..4096 for 16 and its doubles
+    /// Cluster sizes, such as 2,20,128, or 16..4096 to double from 16
     #[arg(long, default_value = "128")]
     nodes: Sizes,
-    /// Share of datagrams lost, 0 to 0.9; several as 0,0.1,0.3
+    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
     #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0")]
     loss: Vec<f64>,
-    /// Loss comes in bursts with this mean, in seconds, for each direction of each link: 90 % are
-    /// lost in a burst and 1 % else; it is independent without
+    /// Mean length of loss bursts in seconds; each link direction loses 90 % of packets during a
+    /// burst and 1 % otherwise [default: independent loss]
     #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
     burst: Option<f64>,
-    /// Parameters and latency: local, lan or wan
+    /// Protocol settings and link latency: local, lan or wan
     #[arg(long, value_parser = profile, default_value = "lan")]
     profile: String,
-    /// Clusters, each with seeds of its own
+    /// Number of runs, each with a new cluster
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
-    /// Crashes in each cluster, one after the other; who crashed is back, as a new life, before the
-    /// next. It learns the loss around it only in a minute: give 1 to clusters of a few
+    /// Consecutive crashes per run, each followed by a restart. Use 1 for small clusters, because a
+    /// restarted node needs a minute to estimate packet loss
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     crashes: u32,
-    /// Members that crash each time, within a second: many crashes of a large cluster in one run
+    /// Members that crash each time, all within one second
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     together: u32,
-    /// Instead nobody crashes in any cluster for so long, and mistakes are counted
+    /// Run for this many seconds without crashes and count false positives
     #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
     #[arg(conflicts_with_all = ["crashes", "together"])]
     healthy: Option<f64>,
-    /// Who detects: rumord with its slots, or with SWIM's shuffled round-robin; lifeguard; swim; or
-    /// foca, which tells of deaths only; several as slots,lifeguard
+    /// Comma-separated detectors: slots (rumord), round-robin (rumord with SWIM's probe order),
+    /// lifeguard, swim, or foca (reports no suspicions)
     #[arg(long, visible_alias = "schedule", value_parser = detector, value_delimiter = ',')]
     #[arg(default_value = "slots")]
     detector: Vec<String>,
@@ -118,7 +118,7 @@ impl Measurement for DetectArguments {
     }
 }
 
-/// One run, and what it has shown.
+/// A run and its result.
 pub type Run = (Watchfulness, Finding);
 
 impl DetectArguments {
@@ -126,14 +126,16 @@ impl DetectArguments {
         let together = self.together as usize;
         if self.nodes.0.iter().any(|&nodes| nodes <= together) {
             let least = together + 1;
-            let text = format!("nobody is left to find the crash; give --nodes {least} or more");
+            let text = format!(
+                "no member would survive to detect the crash; give --nodes {least} or more"
+            );
             return Err(Trouble::Usage(text));
         }
         let mild = |&&loss: &&f64| loss > 0.0 && loss <= LOSS_GOOD;
         if let (Some(_), Some(loss)) = (self.burst, self.loss.iter().find(mild)) {
             let text = format!(
-                "loss {loss} cannot come in bursts: {LOSS_GOOD} are lost between them; give a \
-                 higher --loss, or no --burst"
+                "loss {loss} is too low for bursts, which lose {LOSS_GOOD} in between; give \
+                 a higher --loss, or no --burst"
             );
             return Err(Trouble::Usage(text));
         }
@@ -154,7 +156,7 @@ impl DetectArguments {
         }
     }
 
-    /// The runs that differ in their seeds only, together. A part of a sweep may have none of some.
+    /// Groups runs that differ only in seed. A shard may lack some groups.
     fn cells<'a>(&self, found: &'a [Run]) -> Vec<Cell<'a>> {
         found.chunk_by(same_cell).filter_map(Cell::of).collect()
     }

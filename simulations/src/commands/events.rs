@@ -1,4 +1,4 @@
-//! `events`.
+//! The `events` command.
 
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
@@ -10,23 +10,22 @@ use super::{Trouble, files};
 use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread};
 use crate::report::fit::Sample;
 
-/// What is promised of a thousand members, up to a share of lost datagrams: a median in
-/// milliseconds.
+/// Bounds on the median latency in milliseconds, by maximum loss rate.
 const MEDIANS: [(f64, f64); 2] = [(0.0, 100.0), (0.1, 500.0)];
-/// Most bytes of one event for a member, in the mean.
+/// Bound on the mean bytes per member and event.
 const BYTES_MEAN_MAX: f64 = 10_000.0;
-/// Members up to which the promises are given.
+/// The largest cluster to which the bounds apply.
 const PROMISED_NODES: usize = 1000;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct EventsArguments {
-    /// Members of the cluster, 2 to 100000
+    /// Cluster size, 2 to 100000
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(2..=100_000))]
     nodes: u32,
-    /// Share of datagrams lost, 0 to 0.9; several as 0,0.1,0.3
+    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
     #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0,0.1,0.3")]
     loss: Vec<f64>,
-    /// Runs for each loss, each in a cluster of its own
+    /// Runs per loss rate, each with a new cluster
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
     #[command(flatten)]
@@ -61,7 +60,7 @@ impl Measurement for EventsArguments {
         let cells = self.cells(found);
         writeln!(
             output.text,
-            "until the sender knows that all {} members have one event\n\
+            "time until all {} members acknowledge one event\n\
              {:>6} {:>5} {:>9} {:>9} {:>7} {:>7} {:>10} {:>10} {:>6}",
             self.nodes,
             "loss",
@@ -142,7 +141,8 @@ impl EventsArguments {
         }
         if promised.is_some() && cell.bytes_mean > BYTES_MEAN_MAX {
             broken.push(format!(
-                "at {percent} % loss an event takes {:.0} bytes of each, above {BYTES_MEAN_MAX}",
+                "at {percent} % loss an event costs {:.0} bytes per member, above \
+                 {BYTES_MEAN_MAX}",
                 cell.bytes_mean
             ));
         }

@@ -1,4 +1,4 @@
-//! `exchange`.
+//! The `exchange` command.
 
 use std::io::Write;
 
@@ -11,8 +11,7 @@ use crate::experiments::sync_cost::{Spent, WINDOW, exchange};
 const QUIET_BYTES_MAX: u64 = 64;
 /// Bytes of the fingerprint and the flags in a ping or an ack.
 const FINGERPRINT_BYTES: u64 = 9;
-/// Records that an exchange may tell for each that differs, and some more besides: both sides tell
-/// theirs.
+/// Bound on records sent per differing record. Both sides send their version.
 const RECORDS_FACTOR: usize = 3;
 const RECORDS_MORE: usize = 8;
 
@@ -26,7 +25,7 @@ pub struct ExchangeArguments {
     differing: Vec<u32>,
 }
 
-/// Plays two members whose tables differ, and tells what they say to each other.
+/// Syncs two differing tables and prints the traffic.
 pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> Result<(), Trouble> {
     let members = arguments.members as usize;
     writeln!(out, "two members with {members} records each")?;
@@ -69,7 +68,7 @@ fn tell(differing: usize, spent: &Spent, out: &mut impl Write) -> Result<(), Tro
     Ok(())
 }
 
-/// What two members with equal tables say about them in a probe period.
+/// The bytes per probe period spent on comparing equal tables.
 fn quiet_bytes(spent: &Spent) -> u64 {
     let of = |kind: &str| spent.messages.get(kind).copied().unwrap_or_default();
     let carried = (of("ping") + of("ack")) * FINGERPRINT_BYTES + spent.exchange_bytes();
@@ -82,7 +81,7 @@ fn judge(differing: usize, spent: &Spent) -> Result<(), Trouble> {
     } else if spent.equal_after.is_none() {
         format!("{differing} differing: the tables stay different")
     } else if spent.records > RECORDS_FACTOR * differing + RECORDS_MORE {
-        format!("{differing} differing: {} records were told", spent.records)
+        format!("{differing} differing: {} records were sent", spent.records)
     } else {
         return Ok(());
     };

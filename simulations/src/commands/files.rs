@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use super::Trouble;
 
-/// Makes `directory` where it is missing: who cannot write there should not learn it after hours.
+/// Creates `directory` up front, so that a permission error does not waste a long run.
 pub fn prepare(directory: Option<&Path>) -> Result<(), Trouble> {
     directory.map_or(Ok(()), |path| fs::create_dir_all(path).map_err(told(path)))
 }
 
-/// Writes `text` to the file `name` in `directory`, which is made where it is missing; nothing
-/// without a directory. The file is there whole or not at all, also when the process is killed.
+/// Atomically writes the file `name` in `directory`. Does nothing without a directory.
 pub fn write(directory: Option<&Path>, name: &str, text: &str) -> Result<(), Trouble> {
     let Some(directory) = directory else {
         return Ok(());
@@ -23,7 +22,7 @@ pub fn write(directory: Option<&Path>, name: &str, text: &str) -> Result<(), Tro
     fs::rename(&part, &path).map_err(told(&path))
 }
 
-/// Returns when the disk has it, so that a rename cannot come before it.
+/// Writes and syncs a file, so that a later rename cannot overtake the data.
 fn write_through(path: &Path, text: &str) -> std::io::Result<()> {
     let mut file = fs::File::create(path)?;
     file.write_all(text.as_bytes())?;
@@ -45,7 +44,7 @@ pub fn read(path: &Path) -> Result<String, Trouble> {
     fs::read_to_string(path).map_err(told(path))
 }
 
-/// What a directory holds, sorted.
+/// The sorted entries of a directory.
 pub fn list(directory: &Path) -> Result<Vec<PathBuf>, Trouble> {
     let entries = fs::read_dir(directory).map_err(told(directory))?;
     let paths = entries.map(|entry| Ok(entry?.path()));

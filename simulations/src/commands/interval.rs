@@ -1,4 +1,4 @@
-//! `interval`.
+//! The `interval` command.
 
 use std::io::Write;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use crate::report::svg::{Chart, Series, Shape};
 
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
-/// How long after the tolerance a crash is declared in the mean, in probe periods, when one in so
-/// many members is slow at most: each of those is as good as no observer.
+/// Bound on the mean verdict delay beyond the pause tolerance, in probe periods. It applies only if
+/// few members are slow, since those cannot act as observers.
 const VERDICT: f64 = 0.75;
 const SLOW_ONE_IN: usize = 8;
-/// Crashes from which on the mean must keep its bound.
+/// Minimum sample size for checking the mean.
 const MEAN_FROM: usize = 40;
-/// What the authors have found over their whole grid.
+/// The published results over the paper's whole parameter grid.
 const PAPER: &str = "\
 paper, 128 agents of Consul, its whole grid, alpha 5: SWIM 339,002 FP, 1,326 FP-; Lifeguard 5,193
 and 25, with 110.6 % of SWIM's messages and 98.0 % of its bytes
@@ -32,34 +32,34 @@ and 25, with 110.6 % of SWIM's messages and 98.0 % of its bytes
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct IntervalArguments {
-    /// Members
+    /// Cluster size
     #[arg(long, value_parser = cluster, default_value_t = 128)]
     nodes: usize,
-    /// How many of them are slow: C; several as 1,4
+    /// Numbers of slow members (C in the paper), such as 1,4
     #[arg(long, value_delimiter = ',', default_value = "1,4,8,16,32")]
     slow: Vec<usize>,
-    /// In what way: pause, and then handle what has come; or blocked, where timers run and nothing
-    /// goes in or out; both as pause,blocked
+    /// Comma-separated stall types: pause (the process is suspended) or blocked (timers run but IO
+    /// waits)
     #[arg(long, value_parser = anomaly, value_delimiter = ',', default_value = "pause,blocked")]
     anomaly: Vec<String>,
-    /// How long each time, in milliseconds: D
+    /// Length of each stall in milliseconds (D in the paper)
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u64).range(1..=3_600_000))]
     #[arg(default_value = "128,512,2048,8192,16384,32768")]
     length: Vec<u64>,
-    /// How long they run in between, in milliseconds: I
+    /// Interval between stalls in milliseconds (I in the paper)
     #[arg(long, value_delimiter = ',', value_parser = value_parser!(u64).range(1..=3_600_000))]
     #[arg(default_value = "1,4,16,64,1024,4096,16384")]
     between: Vec<u64>,
-    /// How long it goes on, in seconds
+    /// Duration of the experiment in seconds
     #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..=86_400))]
     lasting: u64,
-    /// Each slow member begins at a moment of its own; all begin together without
+    /// Stall members at independent times instead of simultaneously
     #[arg(long)]
     apart: bool,
     /// Runs of each combination of C, D and I
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
-    /// Who detects, as in detect; several as slots,lifeguard,swim
+    /// Detectors as in the detect command, such as slots,lifeguard,swim
     #[arg(long, value_parser = detector, value_delimiter = ',', default_value = "slots")]
     detector: Vec<String>,
     #[command(flatten)]
@@ -128,20 +128,20 @@ impl Measurement for IntervalArguments {
 
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
         let together = if self.apart {
-            "each for itself"
+            "independently"
         } else {
             "together"
         };
         writeln!(
             output.text,
-            "some of {} members slow {together} for {} s; verdicts about members that ran: FP, \
-             about those that were never slow: FP-",
+            "some of {} members stall {together} for {} s; FP: false deaths, FP-: false \
+             deaths of members that never stalled",
             self.nodes, self.lasting
         )?;
         writeln!(
             output.text,
             "{:<8} {:<11} {:>3} {:>5} {:>8} {:>7} {:>9} {:>9} {:>7} {:>7} {:>7} {:>6} {:>9} {:>6}",
-            "slow by",
+            "anomaly",
             "detector",
             "C",
             "runs",
@@ -186,7 +186,7 @@ impl IntervalArguments {
     }
 }
 
-/// Runs of one detector with the same anomaly at as many members.
+/// Runs with the same detector, anomaly and number of slow members.
 struct Cell<'a> {
     what: Experiment,
     runs: &'a [Run],
@@ -248,7 +248,7 @@ impl Cell<'_> {
         Ok(())
     }
 
-    /// What no run of our own core may show.
+    /// Describes every violated bound.
     fn broken(&self) -> Vec<String> {
         if self.what.protocol != Protocol::Rumord {
             return Vec::new();
@@ -257,7 +257,7 @@ impl Cell<'_> {
         let held = self.sum(|finding| finding.held_healthy);
         if held > 0 {
             broken.push(format!(
-                "members that were never slow were held for dead {held} times"
+                "members that never stalled were marked dead {held} times"
             ));
         }
         if self.missed() > 0 {
@@ -273,14 +273,14 @@ impl Cell<'_> {
 }
 
 impl Cell<'_> {
-    /// Whether crashes are declared later than promised.
+    /// Checks the time to the first verdict.
     fn late(&self) -> Option<String> {
         let (declared, config) = (self.declared(), Profile::Lan.config());
         let bound = config.pause_tolerance + config.probe_period.mul_f64(VERDICT);
         let few = self.what.slow * SLOW_ONE_IN <= self.what.nodes;
         let late = declared.mean() > bound.as_secs_f64() && declared.len() >= MEAN_FROM;
         let mean = declared.mean();
-        (few && late).then(|| format!("crashes were declared after {mean:.3} s in the mean"))
+        (few && late).then(|| format!("the mean detection time was {mean:.3} s"))
     }
 }
 
@@ -330,7 +330,7 @@ fn chart(nodes: usize, slow: &[usize], cells: &[Cell]) -> Chart {
         shape: Shape::Line(points),
     });
     Chart {
-        title: format!("Verdicts about members of {nodes} that were never slow"),
+        title: format!("False deaths of healthy members, cluster of {nodes}"),
         across: "slow members".to_owned(),
         up: "per run".to_owned(),
         marks: slow.iter().map(mark).collect(),

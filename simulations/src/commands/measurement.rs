@@ -1,6 +1,5 @@
-//! What commands that measure have in common: many runs that know nothing of each other, and a
-//! report on all of them. Runs of one command can be made anywhere, as `sweep` does, and be
-//! reported together.
+//! The framework for measuring commands: independent runs and a combined report. `sweep` uses it to
+//! distribute runs over machines.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -22,29 +21,29 @@ pub struct Output<'a> {
     pub directory: Option<&'a Path>,
 }
 
-/// A command that measures. Its arguments alone say what all runs are, and all that is reported
-/// follows from them and from the findings, so that a report can be made elsewhere and later.
+/// A measuring command. Its arguments determine all runs, and the report depends only on the
+/// arguments and results, so it can be produced later on another machine.
 pub trait Measurement: Serialize + DeserializeOwned + Sync {
-    /// The command's word.
+    /// The command's name.
     const NAME: &'static str;
     /// Everything that one run depends on.
     type Run: Sync;
-    /// What one run has shown.
+    /// The result of one run.
     type Finding: Serialize + DeserializeOwned + Send;
 
-    /// How it is to be run here. No finding depends on it.
+    /// Execution options, which never affect results.
     fn running(&self) -> &Running;
 
     /// All runs, in the order of the report.
     ///
     /// # Errors
-    /// The arguments ask for something impossible.
+    /// The arguments are invalid.
     fn runs(&self) -> Result<Vec<Self::Run>, Trouble>;
 
-    /// Makes one run.
+    /// Executes one run.
     fn measure(&self, run: &Self::Run) -> Self::Finding;
 
-    /// Shows one run as soon as it and all before it are over.
+    /// Prints a run once it and all earlier runs have finished.
     ///
     /// # Errors
     /// The output cannot be written.
@@ -58,17 +57,17 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// The output cannot be written.
     fn report(&self, found: &[Found<Self>], output: &mut Output) -> Result<(), Trouble>;
 
-    /// The promises that these runs, all of them or a part, have broken.
+    /// Describes every violated bound.
     fn broken(&self, found: &[Found<Self>]) -> Vec<String>;
 }
 
-/// A run and what it has shown.
+/// A run and its result.
 pub type Found<M> = (<M as Measurement>::Run, <M as Measurement>::Finding);
 
-/// Makes all runs and reports on them.
+/// Executes all runs and prints the report.
 ///
 /// # Errors
-/// A broken promise, or arguments and outputs that are of no use.
+/// A bound or invariant was violated, the arguments are invalid, or IO failed.
 pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<(), Trouble> {
     let directory = measurement.running().out.as_deref();
     files::prepare(directory)?;
@@ -80,10 +79,10 @@ pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<
     judge(measurement, &found)
 }
 
-/// Makes `runs`, and hands each to `show` in their order.
+/// Executes `runs` and passes each result to `show` in order.
 ///
 /// # Errors
-/// The first of `show`.
+/// The first error from `show`.
 pub fn measure<M: Measurement>(
     measurement: &M,
     runs: Vec<M::Run>,
@@ -110,10 +109,10 @@ pub fn measure<M: Measurement>(
     Ok(runs.into_iter().zip(findings).collect())
 }
 
-/// Whether these runs have kept all promises.
+/// Checks the results against their bounds.
 ///
 /// # Errors
-/// The promises that they have broken.
+/// A bound was violated.
 pub fn judge<M: Measurement>(measurement: &M, found: &[Found<M>]) -> Result<(), Trouble> {
     let broken = measurement.broken(found);
     match broken.is_empty() {

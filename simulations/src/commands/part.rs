@@ -9,21 +9,21 @@ use super::measurement::{Found, Measurement};
 use super::shard::Shard;
 use super::{Trouble, files};
 
-/// This program's. Another one may draw other runs from the same seeds.
+/// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Ends the name of every such file.
+/// The extension of shard files.
 const EXTENSION: &str = ".jsonl";
 
-/// The first line: all that must be equal in the parts of one sweep, and which part it is.
+/// The first line, which identifies the sweep and the shard.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Header {
-    /// The command's word.
+    /// The command's name.
     pub sweep: String,
     version: String,
-    /// Which part.
+    /// The shard.
     pub shard: Shard,
-    /// The command's arguments, those left out of findings excepted.
+    /// The arguments that affect results.
     pub arguments: Value,
 }
 
@@ -50,7 +50,7 @@ pub fn name(sweep: &str, shard: Shard) -> String {
     format!("{sweep}-{}-of-{}{EXTENSION}", shard.index, shard.count)
 }
 
-/// Whether a file of this name is one of [`name`].
+/// Whether a file name has the form produced by [`name`].
 pub fn is_name(name: &str) -> bool {
     let shard = || {
         let (rest, count) = name.strip_suffix(EXTENSION)?.rsplit_once("-of-")?;
@@ -60,7 +60,7 @@ pub fn is_name(name: &str) -> bool {
     shard().is_some()
 }
 
-/// Writes the part, all of it or nothing, into `directory`.
+/// Atomically writes a shard file into `directory`.
 ///
 /// # Errors
 /// It cannot be written.
@@ -88,7 +88,7 @@ pub fn write<M: Measurement>(
 }
 
 impl Part {
-    /// Reads a part. Its findings are looked at later.
+    /// Reads a shard file without parsing its results.
     ///
     /// # Errors
     /// It cannot be read, or was not written by `sweep`, or by another version of it.
@@ -101,7 +101,7 @@ impl Part {
             at(
                 path,
                 1,
-                &format!("no header of a sweep ({what}); give files that sweep wrote"),
+                &format!("invalid sweep header ({what}); give files written by sweep"),
             )
         })?;
         if header.version != VERSION {
@@ -118,11 +118,10 @@ impl Part {
         })
     }
 
-    /// The findings with the numbers of their runs, of which the whole sweep has `runs`.
+    /// The results with their run numbers. `runs` is the size of the whole sweep.
     ///
     /// # Errors
-    /// The first line that is no finding of the run that belongs there, or none where one should
-    /// be.
+    /// A line is invalid, out of place or missing.
     pub fn findings<M: Measurement>(&self, runs: usize) -> Result<Vec<M::Finding>, Trouble> {
         let shard = self.header.shard;
         let remedy = format!("make it again with sweep --shard {shard}");
@@ -154,12 +153,12 @@ impl Part {
     }
 }
 
-/// What is wrong with a line of a file.
+/// An error at a line of a file.
 pub fn at(path: &Path, line: usize, what: &str) -> Trouble {
     Trouble::Usage(format!("{}:{line}: {what}", path.display()))
 }
 
-/// Every value is one line, so that the place in it would only confuse.
+/// Strips the position from a JSON error, since each value is a single line.
 fn without_place(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let end = text.find(" at line ").unwrap_or(text.len());

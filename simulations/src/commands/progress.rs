@@ -1,5 +1,4 @@
-//! A bar on the terminal while runs are made; it goes when they are over. Files and pipes see
-//! nothing of it, and no output depends on it: it shows the time of the wall.
+//! A temporary progress bar, shown only on terminals.
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 /// Share, count, elapsed time, and the time that the rest will take at the present speed.
 const TEMPLATE: &str = "{prefix} [{bar:30}] {percent} %, {pos} of {len}, {elapsed}, {eta} left";
-/// How often the elapsed time moves on while no run ends.
+/// The refresh interval.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The bar.
@@ -16,8 +15,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// A bar for so many runs, with a word before it. It is drawn on stderr, and not at all where
-    /// that is no terminal.
+    /// Creates a labelled bar for `runs` runs, drawn on stderr if that is a terminal.
     pub fn of(what: &'static str, runs: usize) -> Self {
         let style = ProgressStyle::with_template(TEMPLATE).expect("a test reads the template");
         let bar = ProgressBar::new(runs as u64)
@@ -30,7 +28,7 @@ impl Progress {
         Progress { bar }
     }
 
-    /// One more run is over.
+    /// Counts a finished run.
     pub fn advance(&self) {
         self.bar.inc(1);
     }

@@ -1,4 +1,4 @@
-//! `scale`.
+//! The `scale` command.
 
 use std::io::Write;
 use std::time::Duration;
@@ -13,26 +13,25 @@ const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 
 #[derive(Debug, Args)]
 pub struct ScaleArguments {
-    /// Members; each knows all others from the start
+    /// Cluster size; all members start with a full table
     #[arg(long, value_parser = cluster, default_value_t = 16_384)]
     nodes: usize,
     /// Virtual seconds; a member crashes 15 seconds before the end
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(16..=1_000_000))]
     seconds: u64,
-    /// The seed
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Fail above so many GiB of memory
+    /// Fail if peak memory exceeds this many GiB
     #[arg(long, value_parser = gibibytes)]
     memory_max: Option<f64>,
 }
 
-/// Runs one large cluster, and tells what it takes. Alone among the commands it prints other
-/// figures each time: seconds and bytes are the machine's.
+/// Runs one large cluster and prints its machine-dependent time and memory use.
 pub fn scale_one(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Trouble> {
     let ScaleArguments { nodes, seconds, .. } = *arguments;
     if nodes < 3 {
-        let text = "one crashes and two must agree; give --nodes 3 or more".to_owned();
+        let text = "two members must survive the crash; give --nodes 3 or more".to_owned();
         return Err(Trouble::Usage(text));
     }
     let found = scale(nodes, Duration::from_secs(seconds), arguments.seed);
@@ -44,8 +43,8 @@ fn tell(arguments: &ScaleArguments, found: &Scale, out: &mut impl Write) -> Resu
     let ScaleArguments { nodes, seconds, .. } = *arguments;
     writeln!(out, "{nodes} members, {seconds} virtual seconds, one crash")?;
     let mut line = |what: &str, figure: String| writeln!(out, "  {what:<34} {figure}");
-    line("set up in", format!("{:.1} s", found.setup))?;
-    line("run in", format!("{:.1} s", found.wall))?;
+    line("setup time", format!("{:.1} s", found.setup))?;
+    line("run time", format!("{:.1} s", found.wall))?;
     let rate = found.events as f64 / found.wall.max(f64::MIN_POSITIVE);
     line("events", found.events.to_string())?;
     line("events per second", format!("{rate:.0}"))?;
@@ -54,16 +53,13 @@ fn tell(arguments: &ScaleArguments, found: &Scale, out: &mut impl Write) -> Resu
     if let (Some(empty), Some(peak)) = (found.empty, found.peak) {
         let pairs = nodes as f64 * nodes as f64;
         let each = peak.saturating_sub(empty) as f64 / pairs;
-        line(
-            "memory at most",
-            format!("{:.2} GiB", peak as f64 / GIBIBYTE),
-        )?;
-        line("bytes per member known by a node", format!("{each:.1}"))?;
+        line("peak memory", format!("{:.2} GiB", peak as f64 / GIBIBYTE))?;
+        line("bytes per table entry", format!("{each:.1}"))?;
     }
     let buried = found
         .buried
         .map_or("never".to_owned(), |s| format!("{s:.2} s"));
-    line("crash known everywhere after", buried)?;
+    line("crash detected by all after", buried)?;
     line(
         "all tables equal",
         if found.agreed { "yes" } else { "no" }.to_owned(),
@@ -74,8 +70,10 @@ fn tell(arguments: &ScaleArguments, found: &Scale, out: &mut impl Write) -> Resu
 fn judge(arguments: &ScaleArguments, found: &Scale) -> Result<(), Trouble> {
     let peak = found.peak.map(|peak| peak as f64 / GIBIBYTE);
     let broken = match (peak, arguments.memory_max) {
-        (Some(peak), Some(most)) if peak > most => format!("{peak:.2} GiB are above {most} GiB"),
-        _ if found.buried.is_none() => "the crash was not known everywhere".to_owned(),
+        (Some(peak), Some(most)) if peak > most => {
+            format!("peak memory of {peak:.2} GiB exceeds {most} GiB")
+        }
+        _ if found.buried.is_none() => "the crash was not detected by all members".to_owned(),
         _ if !found.agreed => "the tables differ".to_owned(),
         _ => return Ok(()),
     };

@@ -1,4 +1,4 @@
-//! `scenario`.
+//! The `scenario` command.
 
 use std::io::Write;
 
@@ -11,17 +11,17 @@ use crate::scenarios::{SCENARIOS, Scenario, Stage};
 
 #[derive(Debug, Args)]
 pub struct ScenarioArguments {
-    /// Which; `all` for all of them, nothing for the list
+    /// Scenario name, or `all`; omit it to list the scenarios
     name: Option<String>,
-    /// The seed
+    /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Where to write scenario.jsonl
+    /// Directory for scenario.jsonl
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
-/// Plays one scenario, or all.
+/// Runs one scenario, or all.
 pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(), Trouble> {
     let Some(name) = &arguments.name else {
         for Scenario { name, story, .. } in &SCENARIOS {

@@ -38,7 +38,7 @@ impl FromStr for Shard {
         let numbers = parts.and_then(|(index, count)| number(index).zip(number(count)));
         let Some((index, count)) = numbers else {
             return Err(format!(
-                "{text:?} is no shard; give i/n, as 0/4 for the first of four"
+                "invalid shard {text:?}: expected i/n, such as 0/4 for the first of four"
             ));
         };
         if index >= count {

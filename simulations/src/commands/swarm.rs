@@ -17,43 +17,42 @@ use crate::swarm::{COVERING_SEEDS, Coverage, Manner, Plan, Report, attempt, try_
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 pub struct SwarmArguments {
-    /// Seeds, as A..B with both included; everything about a run is drawn from its seed
+    /// Inclusive range of seeds, A..B; each seed determines one run
     #[arg(long, default_value = "1..200")]
     seeds: Span,
     #[command(flatten)]
     #[serde(skip)]
     running: Running,
-    /// How to break the nodes on purpose: the swarm must notice
+    /// Inject a known bug, to verify that it is caught
     #[arg(long, value_parser = tampering, default_value = "none")]
     broken: Tampering,
 }
 
 #[derive(Debug, Args)]
 pub struct ReplayArguments {
-    /// A file that a swarm wrote about a failing seed; this or --seed
+    /// Failure file written by swarm; alternative to --seed
     #[arg(required_unless_present = "seed", conflicts_with_all = ["seed", "faults"])]
     file: Option<PathBuf>,
-    /// The seed of a run; instead of a file
+    /// Seed of the run to replay
     #[arg(long)]
     seed: Option<u64>,
-    /// Only these faults, by number: 3,7,9 or none; all where absent
+    /// Inject only these faults, such as 3,7,9 or none [default: all]
     #[arg(long, value_parser = clap::builder::ValueParser::new(fault_numbers))]
     faults: Option<BTreeSet<usize>>,
-    /// How to break the nodes on purpose: none, heartbeats-revive-the-dead, or another that a wrong
-    /// word brings up
+    /// Inject a known bug, such as heartbeats-revive-the-dead; an unknown name lists the choices
     #[arg(long, value_parser = tampering, default_value = "none")]
     broken: Tampering,
 }
 
-/// What came of one seed. Its plan is drawn from the seed whenever it is needed.
+/// The result for one seed. The plan is regenerated from the seed when needed.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
-    /// What did not hold.
+    /// The failure, if any.
     failure: Option<String>,
-    /// The faults that are enough to fail.
+    /// A minimal set of faults that reproduces the failure.
     enough: Option<BTreeSet<usize>>,
-    /// From the end of all faults until the core agreed, where that was demanded.
+    /// Time to converge after the faults ended, if convergence was required.
     agreed_seconds: Option<f64>,
     coverage: Coverage,
 }
@@ -94,8 +93,11 @@ impl Measurement for SwarmArguments {
             return tell_failure(&plan, failure, finding, self.broken, output);
         }
         match finding.agreed_seconds {
-            Some(agreed) => writeln!(output.text, "  agreed after {agreed:.1} s")?,
-            None => writeln!(output.text, "  sound; damaged, so no agreement is demanded")?,
+            Some(agreed) => writeln!(output.text, "  converged after {agreed:.1} s")?,
+            None => writeln!(
+                output.text,
+                "  invariants held; convergence is not required with corrupted packets"
+            )?,
         }
         Ok(())
     }
@@ -109,7 +111,7 @@ impl Measurement for SwarmArguments {
         writeln!(output.text, "{}", coverage(found))?;
         writeln!(
             output.text,
-            "{runs} runs, {failed} failed; slowest agreement {slowest:.1} s"
+            "{runs} runs, {failed} failed; slowest convergence {slowest:.1} s"
         )?;
         let records: Vec<Value> = found.iter().map(record).collect();
         files::write(output.directory, "swarm.jsonl", &files::lines(&records))
@@ -128,8 +130,7 @@ impl Measurement for SwarmArguments {
         let missing = missing.collect::<Vec<_>>().join(", ");
         let runs = found.len();
         vec![format!(
-            "{runs} runs should have shown everything once, and never happened: {missing}; \
-             take more seeds"
+            "{runs} runs did not cover: {missing}; use more seeds"
         )]
     }
 }
@@ -174,7 +175,7 @@ fn tell_failure(
     writeln!(out, "  FAILED {failure}")?;
     let all = || (0..plan.faults.len()).collect();
     let kept: BTreeSet<usize> = finding.enough.clone().unwrap_or_else(all);
-    writeln!(out, "  these faults are enough:")?;
+    writeln!(out, "  minimal faults:")?;
     for &number in &kept {
         if let Some(planned) = plan.faults.get(number) {
             writeln!(out, "  #{number} at {:?}: {}", planned.at, planned.fault)?;
@@ -234,7 +235,11 @@ pub fn replay(arguments: &ReplayArguments, out: &mut impl Write) -> Result<(), T
     out.write_all(outcome.trace.as_bytes())?;
     match (outcome.failure, outcome.agreed) {
         (Some(failure), _) => Err(Trouble::Broken(format!("seed {seed}: {failure}"))),
-        (None, Some(agreed)) => Ok(writeln!(out, "agreed after {:.1} s", agreed.as_secs_f64())?),
+        (None, Some(agreed)) => Ok(writeln!(
+            out,
+            "converged after {:.1} s",
+            agreed.as_secs_f64()
+        )?),
         (None, None) => Ok(writeln!(out, "sound")?),
     }
 }

@@ -16,50 +16,50 @@ use super::shard::Shard;
 use super::swarm::SwarmArguments;
 use super::{Trouble, files};
 
-/// Parts that an error lists; the others it counts.
+/// Maximum missing shards named in an error.
 const LISTED_MAX: usize = 5;
 
 #[derive(Debug, Args)]
 pub struct SweepArguments {
-    /// Which part, as i/n: i counts from 0 to n-1, as JOB_COMPLETION_INDEX of Kubernetes
+    /// Shard as i/n, with i from 0 to n-1 (JOB_COMPLETION_INDEX in Kubernetes)
     #[arg(long, value_name = "I/N", global = true)]
     shard: Option<Shard>,
     #[command(subcommand)]
     command: Swept,
 }
 
-/// Commands that can be made in parts.
+/// Commands that can be sharded.
 #[derive(Debug, Subcommand)]
 enum Swept {
-    /// Random faults against random clusters
+    /// Inject random faults into random clusters and check invariants
     Swarm(SwarmArguments),
-    /// Time until all know one change
+    /// Measure how fast a change reaches all members, by cluster size
     Converge(ConvergeArguments),
-    /// How long a crash takes to be found, and mistakes
+    /// Measure crash detection time and false positives
     Detect(DetectArguments),
-    /// Lifeguard's experiment with slow members
+    /// Run Lifeguard's experiment: detect a crash while other members stall repeatedly
     Interval(IntervalArguments),
-    /// Changes, crashes, pauses and partitions of several protocols
+    /// Compare rumord with foca 2.0, Lifeguard and SWIM on the same simulated network
     Compare(CompareArguments),
 }
 
 #[derive(Debug, Args)]
 pub struct MergeArguments {
-    /// Directories with files that `sweep` wrote, or such files
+    /// Files written by `sweep`, or directories that contain them
     #[arg(required = true, value_name = "DIR")]
     parts: Vec<PathBuf>,
-    /// Directory for what is written: JSON lines and pictures, named like the command
+    /// Directory for JSON Lines results and SVG charts
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
-/// Makes the runs of one shard, and leaves them in a file.
+/// Executes one shard and writes its results to a file.
 ///
 /// # Errors
-/// A promise that these runs have broken, or arguments and files that are of no use.
+/// A bound or invariant was violated, the arguments are invalid, or IO failed.
 pub fn sweep(arguments: &SweepArguments, text: &mut impl Write) -> Result<(), Trouble> {
     let Some(shard) = arguments.shard else {
-        let text = "which part is to be made? give --shard i/n, as 0/4 for the first of four";
+        let text = "no shard selected; give --shard i/n, such as 0/4 for the first of four";
         return Err(Trouble::Usage(text.to_owned()));
     };
     match &arguments.command {
@@ -80,7 +80,7 @@ fn sweep_part<M: Measurement>(
     text: &mut impl Write,
 ) -> Result<(), Trouble> {
     let Some(directory) = measurement.running().out.as_deref() else {
-        let text = "a shard must leave its findings somewhere; give --out DIR".to_owned();
+        let text = "sweep needs an output directory; give --out DIR".to_owned();
         return Err(Trouble::Usage(text));
     };
     files::prepare(Some(directory))?;
@@ -106,7 +106,7 @@ fn sweep_part<M: Measurement>(
 /// Reports on all parts of a sweep as the command itself would have.
 ///
 /// # Errors
-/// A promise that the runs have broken, or parts that do not make up one sweep.
+/// A bound was violated, or the files do not form one complete sweep.
 pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Trouble> {
     let paths = paths(&arguments.parts)?;
     let parts: Result<Vec<Part>, Trouble> = paths.iter().map(|path| Part::read(path)).collect();
@@ -132,13 +132,13 @@ pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Tr
         IntervalArguments::NAME => merge_parts::<IntervalArguments>(&parts, &mut output),
         CompareArguments::NAME => merge_parts::<CompareArguments>(&parts, &mut output),
         other => {
-            let text = format!("{other:?} is no command that can be swept; see sweep --help");
+            let text = format!("the command {other:?} cannot be sharded; see sweep --help");
             Err(part::at(&first.path, 1, &text))
         }
     }
 }
 
-/// The files that these paths are or hold.
+/// Expands directories to their shard files.
 fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, Trouble> {
     let mut paths = Vec::new();
     for path in given {
@@ -155,7 +155,8 @@ fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, Trouble> {
         paths.extend(found.iter().filter(part).cloned());
         if paths.len() == before {
             let path = path.display();
-            let text = format!("{path} holds no file of a sweep; give a directory of sweep --out");
+            let text =
+                format!("{path} contains no sweep files; give the directory passed to sweep --out");
             return Err(Trouble::Usage(text));
         }
     }
@@ -226,16 +227,15 @@ fn merge_parts<M: Measurement>(parts: &[Part], output: &mut Output) -> Result<()
     judge(&measurement, &found)
 }
 
-/// The command that the part is of.
+/// Reconstructs the command from a shard's header.
 fn measurement<M: Measurement>(part: &Part) -> Result<M, Trouble> {
     let arguments = &part.header.arguments;
     let measurement = serde_json::from_value(arguments.clone()).ok();
-    // An argument that is not known here would be left out of what is written again.
+    // Unknown arguments show up as a difference after a round trip.
     let known = measurement.filter(|measurement| json!(measurement) == *arguments);
     known.ok_or_else(|| {
         let text = format!(
-            "{arguments} are no arguments of {}; merge with the program that \
-                            wrote them",
+            "{arguments} are not valid arguments of {}; merge with the version that wrote them",
             M::NAME
         );
         part::at(&part.path, 1, &text)

@@ -1,15 +1,15 @@
-//! The same measures on several protocols in the same world.
+//! Compares several protocols on the same simulated network.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`contender`] | what a measure asks of a protocol |
+//! | [`contender`] | the interface that each protocol implements |
 //! | `rumord` | our own core, [`RumordWorld`] |
 //! | `foca` | foca 2.0, [`FocaWorld`] |
-//! | `host` | what foca, SWIM and Lifeguard have in common: addresses, what waits at a host, cuts |
+//! | `host` | addresses, stalls and partitions for foca, SWIM and Lifeguard |
 //! | [`lifeguard`] | SWIM and Lifeguard, [`LifeguardWorld`] |
 //! | [`swim`] | SWIM by its formulas, not simulated |
-//! | [`measure`] | what measures have in common |
-//! | [`measures`] | what is measured, one file each |
+//! | [`measure`] | the measurement framework |
+//! | [`measures`] | the measurements, one per file |
 //! | [`speed`] | how fast the simulation is |
 
 pub mod contender;

@@ -1,4 +1,4 @@
-//! How long one change takes until all know it, against the size of the cluster.
+//! Dissemination latency by cluster size.
 
 use std::time::Duration;
 
@@ -15,18 +15,17 @@ use crate::experiments::settled::Settled;
 const GAP: Duration = Duration::from_millis(500);
 /// A change that is not known after this has been lost.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
-/// It is first looked after so long whether all know, and then after ever longer times up to
-/// [`LOOK_MAX`]. What is measured is exact.
+/// The initial polling interval, which grows to [`LOOK_MAX`]. It does not affect precision.
 const LOOK_MIN: Duration = Duration::from_millis(10);
 /// See [`LOOK_MIN`].
 const LOOK_MAX: Duration = Duration::from_millis(640);
 
-/// What spreads the changes.
+/// The dissemination mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Spreader {
-    /// The product with its defaults.
+    /// rumord with its default settings.
     Product,
-    /// The same core, but only pings and acks in SWIM's order carry news, and each carries all.
+    /// Piggybacking only, with SWIM's probe order and all updates on every message.
     Infection,
 }
 
@@ -43,37 +42,36 @@ impl Spreader {
     }
 }
 
-/// One run: a cluster of its own, and changes in it.
+/// The parameters of one run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Trial {
-    /// Members.
+    /// The cluster size.
     pub nodes: usize,
     /// Share of datagrams that is lost, 0 to 1.
     pub loss: f64,
-    /// How many changes it measures.
+    /// The number of changes.
     pub changes: usize,
-    /// How many of them start at a time; at most half of the members have one.
+    /// The number of concurrent changes, limited to half the cluster size.
     pub together: usize,
-    /// What spreads them.
+    /// The dissemination mechanism.
     pub spreader: Spreader,
     /// The seed of this run.
     pub seed: u64,
 }
 
-/// What one trial has shown.
+/// The result of one run.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Times {
-    /// Until all knew, in milliseconds, for each change.
+    /// Milliseconds until each change reached all members.
     pub milliseconds: Vec<f64>,
-    /// Changes that somebody had not heard of in time.
+    /// Changes that did not reach all members in time.
     pub lost: usize,
-    /// Datagrams that all members sent in the time of all changes, their pings included.
+    /// Total datagrams sent during the changes, including probes.
     pub datagrams: u64,
 }
 
-/// Runs one trial: members that know each other from the start, and changes, each a refutation by
-/// a random member.
+/// Runs one trial. Members start with full tables, and each change is a random member's refutation.
 #[must_use]
 pub fn converge(trial: &Trial) -> Times {
     let config = trial.spreader.config();
@@ -115,7 +113,7 @@ fn change(
 }
 
 impl Times {
-    /// Waits until all know of all, and notes how long each took.
+    /// Waits for all changes to spread and records their latencies.
     fn take(&mut self, world: &mut World, watches: &[WatchId]) {
         let end = world.now() + KNOWN_LATEST;
         let missing = |world: &World| watches.iter().any(|&id| world.known_after(id).is_none());

@@ -1,4 +1,4 @@
-//! How long a crash takes to be found, and how often somebody is accused wrongly.
+//! Crash detection time and false positives.
 
 use std::time::Duration;
 
@@ -21,49 +21,49 @@ const WARM_UP: Duration = Duration::from_secs(30);
 const TOGETHER: Duration = Duration::from_secs(1);
 /// How long a restarted member runs before the next crash, and a random second more.
 const SETTLE: Duration = Duration::from_secs(5);
-/// How long it may take until all know that it is back.
+/// Timeout for a restart to reach all members.
 const RETURN_MAX: Duration = Duration::from_secs(60);
 /// How long a cluster is watched after the last crash is known, beyond the pause tolerance.
 const REST: Duration = Duration::from_secs(10);
-/// A crash that is not known everywhere after so many tolerances was missed.
+/// A crash not detected by all within this many pause tolerances counts as missed.
 const MISSED_TOLERANCES: u32 = 24;
-/// How often it is looked whether all know.
+/// The polling interval for detection.
 const LOOK: Duration = Duration::from_millis(1);
-/// How often it is looked whether all know that somebody is back.
+/// The polling interval for restarts.
 const LOOK_RETURN: Duration = Duration::from_millis(100);
 /// How often accusations are gathered while nobody crashes.
 const GATHER: Duration = Duration::from_secs(60);
-/// Above so many members invariants are not looked at.
+/// Invariants are not checked in larger clusters.
 const CHECKED_MAX: usize = 64;
 
-/// What happens in a run.
+/// The workload of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Course {
     /// Members crash, and are back long before the next ones.
     Crashes {
-        /// How often.
+        /// The number of rounds.
         times: usize,
-        /// How many each time.
+        /// Crashes per round.
         together: usize,
     },
-    /// Nobody crashes for so long.
+    /// No crashes for this duration.
     Healthy(Duration),
 }
 
-/// What is measured.
+/// The parameters of one run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Watchfulness {
-    /// Who detects.
+    /// The protocol under test.
     pub protocol: Protocol,
     /// Its parameters, and the latency.
     pub profile: Profile,
-    /// Members.
+    /// The cluster size.
     pub nodes: usize,
     /// Share of datagrams that is lost, 0 to 1.
     pub loss: f64,
     /// Mean length of a burst of loss; independent loss where absent.
     pub burst: Option<Duration>,
-    /// What happens.
+    /// The workload of a run.
     pub course: Course,
     /// The seed of this run.
     pub seed: u64,
@@ -96,35 +96,35 @@ impl Watchfulness {
     }
 }
 
-/// How one crash was found, in seconds from the crash.
+/// Detection times in seconds after a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Crash {
-    /// Until somebody suspected it.
+    /// The first suspicion.
     pub suspected: Option<f64>,
-    /// Until somebody declared it dead: Chen's T_D of the first.
+    /// The first dead verdict (Chen's T_D for the first observer).
     pub declared: Option<f64>,
-    /// Until all had it for dead: T_D of the last.
+    /// The time until all members marked it dead.
     pub known: Option<f64>,
 }
 
-/// What one run has shown.
+/// The result of one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
     /// Every crash.
     pub crashes: Vec<Crash>,
-    /// Members that ran and were suspected or declared dead, over the whole run.
+    /// Live members that were suspected or declared dead.
     pub suspicions: Mistakes,
-    /// Members that ran and were declared dead.
+    /// Live members that were declared dead.
     pub deaths: Mistakes,
-    /// Wrong accusations one by one, some of them where there are many.
+    /// Examples of false positives.
     pub told: Vec<Wrong>,
-    /// Members times the seconds they ran.
+    /// Total running time of all members, in seconds.
     pub member_seconds: f64,
-    /// Datagrams that all sent.
+    /// Total datagrams sent.
     pub datagrams: u64,
-    /// Payload bytes that all sent.
+    /// Total payload bytes sent.
     pub bytes: u64,
 }
 
@@ -143,7 +143,7 @@ pub fn detect(what: &Watchfulness) -> Finding {
 struct Down {
     member: Member,
     since: Instant,
-    /// Seconds until all had it for dead.
+    /// The time until all members marked it dead.
     known: Option<f64>,
 }
 
@@ -173,7 +173,7 @@ impl Watch {
         }
     }
 
-    /// Hands what was said meanwhile to the ledger; returns it.
+    /// Passes new status changes to the ledger and returns them.
     fn gather(&mut self) -> Vec<Change> {
         let changes = self.contender.take_changes();
         for change in &changes {
@@ -182,7 +182,7 @@ impl Watch {
         changes
     }
 
-    /// Time passes, and nothing that is said in it is kept.
+    /// Runs for `length`, keeping only the ledger's totals.
     fn gather_for(&mut self, length: Duration) {
         let end = self.contender.now() + length;
         while self.contender.now() < end {
@@ -212,7 +212,7 @@ impl Watch {
         self.down += rest.as_secs_f64() * together as f64;
     }
 
-    /// So many members end, and it is waited until all know.
+    /// Crashes `together` members and waits until all detect it.
     fn crash(&mut self, together: usize) -> Vec<Member> {
         self.gather();
         let mut changes = Vec::new();
@@ -258,7 +258,7 @@ impl Watch {
             return;
         };
         let (since, latest) = (first.since, last.since + MISSED_TOLERANCES * self.tolerance);
-        // Nobody can be sure earlier; looking costs time.
+        // No verdict can come earlier, so skip polling until then.
         let sure = since + self.tolerance.mul_f64(0.8);
         self.contender.run_for(sure.since(self.contender.now()));
         loop {
@@ -274,7 +274,7 @@ impl Watch {
         }
     }
 
-    /// The members begin new lives, and it is waited until all know that.
+    /// Restarts the members and waits until all list them.
     fn bring_back(&mut self, victims: &[Member]) {
         for &victim in victims {
             self.contender.restart(victim);
@@ -309,7 +309,7 @@ impl Watch {
     }
 }
 
-/// How the crash of this member was found, by what was said since.
+/// Extracts a crash's detection times from `changes`.
 fn found(victim: &Down, changes: &[Change]) -> Crash {
     let first = |view: View| {
         let about = |change: &&Change| {

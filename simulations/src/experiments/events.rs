@@ -1,4 +1,4 @@
-//! How long one event takes until its sender knows that all have it, and what that costs.
+//! The latency and cost of acknowledged event delivery.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 use crate::experiments::settled::Settled;
 
-/// Bytes are counted for so long after the sender knows: additions may still be under way.
+/// Extra time for counting traffic that is still in flight.
 const AFTER: Duration = Duration::from_millis(500);
 /// An event that not all have acknowledged after this has failed.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
 /// Bytes of the event's payload.
 const PAYLOAD: usize = 200;
-/// Bytes of a datagram beside its payload: IP and UDP headers, and sealing.
+/// Overhead per datagram: IP and UDP headers, and encryption.
 const DATAGRAM_BYTES: u64 = 28 + 40;
 
-/// One run: a cluster of its own, and an event in it.
+/// The parameters of one run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Trial {
-    /// Members.
+    /// The cluster size.
     pub nodes: usize,
     /// Share of datagrams that is lost, 0 to 1.
     pub loss: f64,
@@ -31,24 +31,23 @@ pub struct Trial {
     pub seed: u64,
 }
 
-/// What one trial has shown.
+/// The result of one run.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spread {
-    /// Until the sender knew that all have it, in milliseconds; `None` if it did not in time.
+    /// Milliseconds until the sender had all acks; `None` on timeout.
     pub milliseconds: Option<f64>,
-    /// Questions to members that had not acknowledged.
+    /// Retries sent to members that had not acknowledged.
     pub asked: u64,
     /// Messages with acknowledgements that the sender received.
     pub acks: u64,
-    /// Bytes sent by a member, in the mean: everything, its pings included.
+    /// Mean bytes sent per member, including probes.
     pub bytes_mean: f64,
     /// Bytes sent by the member that sent most.
     pub bytes_busiest: u64,
 }
 
-/// Runs one trial: members that know each other from the start, and an event of one of them that is
-/// sent at least once.
+/// Runs one trial: an at-least-once event in a cluster with full tables.
 #[must_use]
 pub fn spread(trial: &Trial) -> Spread {
     let settled = Settled::new(Config::lan(), trial.nodes, trial.loss, trial.seed);

@@ -20,26 +20,26 @@ const AFTERWARDS: Duration = Duration::from_secs(20);
 /// The crash comes in this part of the experiment.
 const CRASH_WITHIN: f64 = 0.5;
 
-/// In what way a member is slow.
+/// The type of stall.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Anomaly {
-    /// It stands still; then it handles what has come, then its timers.
+    /// The process is suspended. It then handles queued packets, followed by its timers.
     Pause,
-    /// Its timers run, but nothing goes in or out; then all at once: as the authors did it.
+    /// Timers run while IO is blocked, as in the paper.
     Blocked,
 }
 
 impl Anomaly {
-    /// All, as written on a command line.
+    /// All names accepted on the command line.
     pub const WORDS: [&'static str; 2] = ["pause", "blocked"];
 
-    /// The word of this anomaly.
+    /// The name used on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::WORDS[self as usize]
     }
 
-    /// The anomaly of a word.
+    /// Parses a name.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         let all = [Anomaly::Pause, Anomaly::Blocked];
@@ -47,52 +47,52 @@ impl Anomaly {
     }
 }
 
-/// One run.
+/// The parameters of one run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Experiment {
-    /// Who detects.
+    /// The protocol under test.
     pub protocol: Protocol,
-    /// In what way members are slow.
+    /// The type of stall.
     pub anomaly: Anomaly,
-    /// Members.
+    /// The cluster size.
     pub nodes: usize,
-    /// Those that are slow; fewer than all but two.
+    /// The number of slow members. At least two must stay healthy.
     pub slow: usize,
-    /// How long each time: D.
+    /// The length of each stall (D).
     pub length: Duration,
-    /// How long they run in between: I.
+    /// The interval between stalls (I).
     pub between: Duration,
-    /// How long it goes on.
+    /// The duration of the experiment.
     pub lasting: Duration,
-    /// Whether each begins at a moment of its own, or all together.
+    /// Whether members stall at independent times.
     pub apart: bool,
     /// The seed of this run.
     pub seed: u64,
 }
 
-/// What one run has shown.
+/// The result of one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Finding {
-    /// Verdicts of death about members that ran, by their deciders' own evidence: FP.
+    /// Dead verdicts about live members, from the observer's own evidence (FP).
     pub wrong: u64,
     /// Those about members that were never slow: FP-.
     pub wrong_healthy: u64,
-    /// How often any member held one for dead that was never slow, also where others had told it.
+    /// Times that a never-slow member was marked dead, including through gossip.
     pub held_healthy: u64,
     /// Suspicions of members that were never slow, by their deciders' own evidence.
     pub suspected_healthy: u64,
     /// From the crash until somebody declared it dead, in seconds.
     pub declared: Option<f64>,
-    /// Members times the seconds of the experiment.
+    /// Total running time of all members, in seconds.
     pub member_seconds: f64,
-    /// Datagrams that all sent during it.
+    /// Total datagrams sent.
     pub datagrams: u64,
-    /// Payload bytes of all during it.
+    /// Total payload bytes sent.
     pub bytes: u64,
 }
 
-/// Makes one run.
+/// Executes one run.
 ///
 /// # Panics
 /// Fewer than two members are left that are not slow.
@@ -155,7 +155,7 @@ fn crash(contender: &mut dyn Contender, victim: Member, at: Instant) -> Instant 
     contender.now()
 }
 
-/// Counts what was said; the first `slow` members were slow.
+/// Counts the verdicts. The first `slow` members were the slow ones.
 fn judge(changes: &[Change], slow: usize, victim: Member, crashed: Instant) -> Finding {
     let mut found = Finding::default();
     for change in changes {

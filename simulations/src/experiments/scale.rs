@@ -1,28 +1,26 @@
-//! How much memory and time a cluster takes whose members all know each other.
+//! The memory and time needed to simulate a cluster with full tables.
 
 use std::time::{Duration, Instant as WallInstant};
 
 use crate::engine::world::{Checking, Keeping, Options, World};
 
-/// A member crashes when so much of the time is left: enough for everybody to find out.
+/// A member crashes this long before the end, leaving time for detection.
 const CRASH_BEFORE_END: Duration = Duration::from_secs(15);
 
-/// What one run of one large cluster has shown. Times of the wall and memory depend on the machine.
+/// The result of a run. Wall-clock times and memory depend on the machine.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Scale {
-    /// How long it took to set the cluster up, in seconds of the wall.
+    /// Setup time in wall-clock seconds.
     pub setup: f64,
-    /// How long the virtual time took, in seconds of the wall.
+    /// Run time in wall-clock seconds.
     pub wall: f64,
     /// Deliveries and deadlines that were handled.
     pub events: u64,
-    /// Memory of the process before there were any members, in bytes; `None` where the system does
-    /// not say.
+    /// Process memory before setup, in bytes, if available.
     pub empty: Option<u64>,
-    /// The most it has ever been.
+    /// Peak process memory in bytes, if available.
     pub peak: Option<u64>,
-    /// From the crash of one member until all others held it for dead, in virtual seconds; `None`
-    /// when that did not come about.
+    /// Virtual seconds until all members detected the crash; `None` if they did not.
     pub buried: Option<f64>,
     /// Whether all tables are equal in the end.
     pub agreed: bool,
@@ -62,7 +60,7 @@ pub fn scale(nodes: usize, length: Duration, seed: u64) -> Scale {
     }
 }
 
-/// A figure of Linux about this process's memory, in bytes.
+/// Reads a memory statistic of this process from `/proc`, in bytes.
 fn memory(figure: &str) -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(figure))?;

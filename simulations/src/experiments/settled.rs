@@ -1,4 +1,4 @@
-//! Clusters in which something is measured once they have settled.
+//! Warmed-up clusters for experiments.
 
 use std::time::Duration;
 
@@ -10,20 +10,19 @@ use crate::engine::world::{Checking, Keeping, Options, World};
 use crate::net::link::Link;
 use crate::rng::{Consumer, fork};
 
-/// How long a cluster runs before anything is measured: all have been probed.
+/// Warm-up time, long enough for every member to be probed.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// A cluster whose members have known each other from the start.
 pub(crate) struct Settled {
     pub(crate) world: World,
     pub(crate) nodes: Vec<ProcessId>,
-    /// Draws what happens in it.
+    /// The generator for the experiment's choices.
     pub(crate) rng: Xoshiro256PlusPlus,
 }
 
 impl Settled {
-    /// So many members, between whom a share `loss` of datagrams is lost; another cluster for each
-    /// seed, size and loss.
+    /// Creates a cluster. Each combination of seed, size and loss gives a different one.
     pub(crate) fn new(config: Config, nodes: usize, loss: f64, seed: u64) -> Self {
         let seed = seed ^ (nodes as u64).rotate_left(32) ^ loss.to_bits();
         let mut world = World::new(Options {

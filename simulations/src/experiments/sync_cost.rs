@@ -1,4 +1,4 @@
-//! Two cores and a flawless wire: what an exchange of tables costs, to the byte.
+//! The exact cost of an anti-entropy sync between two cores on a lossless link.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,25 +16,25 @@ use rumord::wire::{
     self, Age, Carrier, ClusterTag, Message, MessageKind, RecordUpdate, Sender, Table,
 };
 
-/// One trip over the wire.
+/// One-way latency.
 const TRIP: Duration = Duration::from_micros(250);
 const CLUSTER: &str = "default";
 const GENERATION: Generation = Generation(1_764_000_000);
 /// Records in one frame.
 const FRAME_RECORDS: usize = 2000;
-/// After this long the two have told each other all that rides on pings.
+/// Time for piggybacked gossip to drain.
 const SETTLED: Duration = Duration::from_secs(20);
-/// How long it is looked at what they say to each other.
+/// The measurement window.
 pub const WINDOW: Duration = Duration::from_secs(20);
 
-/// What the two said to each other after a difference had come up.
+/// The traffic caused by a difference between the tables.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Spent {
     /// Bytes by kind of message, without IP, UDP and TCP headers.
     pub bytes: BTreeMap<&'static str, u64>,
     /// Messages by kind.
     pub messages: BTreeMap<&'static str, u64>,
-    /// Records that were told in an exchange.
+    /// Records sent during the sync.
     pub records: usize,
     /// How long until the tables were equal.
     pub equal_after: Option<Duration>,
@@ -69,16 +69,15 @@ enum Arriving {
 struct Pair {
     now: Instant,
     sides: [Node; 2],
-    /// What is under way: when it arrives, and at which side.
+    /// Messages in flight, with arrival time and destination.
     wire: Vec<(Instant, usize, Arriving)>,
-    /// Streams by their number: who opened them, and what it calls them.
+    /// The caller and exchange id of each stream.
     streams: Vec<(usize, ExchangeId)>,
     tellers: u16,
     spent: Spent,
 }
 
-/// Two members whose tables hold `count` records each; `differing` of them are newer at one side,
-/// every second of those at the first.
+/// Syncs two tables of `count` records, of which `differing` are newer on alternating sides.
 #[must_use]
 pub fn exchange(count: usize, differing: usize) -> Spent {
     let mut pair = Pair::new();
@@ -147,8 +146,7 @@ impl Pair {
         pair
     }
 
-    /// A side joins through somebody who tells it these records: what is learnt in that way is
-    /// passed on to nobody, and only an exchange finds it.
+    /// Loads `records` through a join. They are not gossiped, so only a sync can find them.
     fn tell(&mut self, side: usize, records: &[RecordUpdate]) {
         self.tellers += 1;
         let teller: SocketAddr = ([10, 9, 9, 9], self.tellers).into();

@@ -1,7 +1,6 @@
-//! A few real cores, and everything under way between them: one state of the search.
+//! One search state: the cores and the messages in flight.
 //!
-//! All nodes have one clock, which moves to a deadline when that is reached. A copy of a state
-//! shares every node with it until that handles something.
+//! All nodes share one clock, which jumps from deadline to deadline. Nodes are copied on write.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -24,12 +23,12 @@ use crate::engine::world::peer_cache::known_to;
 pub const CLUSTER: &str = "default";
 /// The port of every node.
 const PORT: u16 = 7480;
-/// What the wall clock shows when time begins.
+/// The initial wall clock.
 const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
-/// How long a deadline step goes on to look for one at which something is sent.
+/// Maximum time that a deadline step skips while nothing is sent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// One node's place: its name and address, the process that runs there, and what it leaves behind.
+/// A node's name, address, current process and stored state.
 #[derive(Clone, Debug)]
 pub struct Seat {
     /// The member's name.
@@ -38,16 +37,16 @@ pub struct Seat {
     pub address: SocketAddr,
     /// The process; none after a crash.
     pub node: Option<Rc<Node>>,
-    /// What is to be compared with after the next step.
+    /// A snapshot to compare with after the next step.
     pub seen: Seen,
-    /// How many processes there were.
+    /// The number of starts.
     pub(super) life: u32,
     /// Its data directory.
     generation: Generation,
     node_id: NodeId,
     remembered: Rc<Vec<Remembered>>,
     ended_at: Instant,
-    /// Of the process: equal for two that go on alike.
+    /// A hash of the state that determines the process's behaviour.
     hash: u64,
 }
 
@@ -60,24 +59,24 @@ pub enum Again {
     Fresh,
 }
 
-/// One state: the cores and all that is under way.
+/// One search state: the cores and the messages in flight.
 #[derive(Clone)]
 pub struct Cluster {
-    /// By everybody's clock.
+    /// The shared clock.
     pub now: Instant,
     /// All nodes.
     pub seats: Vec<Seat>,
-    /// What is under way.
+    /// The messages in flight.
     pub flights: Flights,
     pub(super) connections: Vec<Connection>,
-    /// How far each life has counted for itself.
+    /// The highest counters that each instance has reached itself.
     owners: Rc<Owners>,
     config: Rc<Config>,
     pub(super) tampering: Tampering,
 }
 
 impl Cluster {
-    /// `count` names, none of which runs yet. `tampering` says how the nodes are broken on purpose.
+    /// Creates `count` stopped nodes. `tampering` selects an injected bug.
     ///
     /// # Panics
     /// There are more than 200.
@@ -116,13 +115,13 @@ impl Cluster {
         &self.config
     }
 
-    /// How far each life has counted for itself.
+    /// The highest counters that each instance has reached itself.
     #[must_use]
     pub fn owners(&self) -> &Owners {
         &self.owners
     }
 
-    /// Equal for two states from which the same can follow.
+    /// A hash that is equal for equivalent states.
     #[must_use]
     pub fn hash(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
@@ -202,7 +201,7 @@ impl Cluster {
         self.start(seat, again, &join)
     }
 
-    /// A node ends without a word. Its host resets its connections.
+    /// Crashes a node and resets its connections.
     ///
     /// # Errors
     /// An invariant does not hold.
@@ -230,13 +229,13 @@ impl Cluster {
         self.seats[seat].node.is_some()
     }
 
-    /// Whose address it is.
+    /// The index of the node at `address`.
     #[must_use]
     pub fn seat_at(&self, address: SocketAddr) -> Option<usize> {
         self.seats.iter().position(|seat| seat.address == address)
     }
 
-    /// The node at `seat` handles something.
+    /// Passes an input to the node at `seat`.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
@@ -283,7 +282,7 @@ impl Cluster {
         next.max(self.now)
     }
 
-    /// Time moves on to the next deadline, which is reached. Returns whose it was.
+    /// Advances to the next deadline and fires it. Returns the node it belonged to.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
@@ -311,7 +310,7 @@ impl Cluster {
         Ok(seat)
     }
 
-    /// Deadlines are reached until something is under way.
+    /// Fires deadlines until a message is in flight.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
@@ -344,7 +343,7 @@ impl Cluster {
         })
     }
 
-    /// What each node that runs holds of all, one line for each.
+    /// Each running node's table, one per line.
     #[must_use]
     pub fn tables(&self) -> Vec<String> {
         let line = |seat: &Seat| match seat.node.as_deref() {

@@ -1,4 +1,4 @@
-//! What nodes send each other, from one to the other: datagrams, and streams step by step.
+//! Delivery and loss of datagrams and stream frames.
 
 use std::net::SocketAddr;
 
@@ -72,7 +72,7 @@ impl Cluster {
         all.find(|connection| connection.stream == stream)
     }
 
-    /// Something arrives.
+    /// Delivers a message.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.
@@ -140,13 +140,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a broken node hears instead of `frame`.
+    /// Rewrites `frame` to simulate the injected bug.
     fn heard(&self, seat: usize, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
         let node = self.seats[seat].node.as_deref()?;
         self.tampering.rewrite(node, CLUSTER, frame, carrier)
     }
 
-    /// Something is lost; of a connection it is the end.
+    /// Drops a message. For a stream, this closes the connection.
     ///
     /// # Errors
     /// An invariant does not hold afterwards.

@@ -1,4 +1,4 @@
-//! The search: depth first, each depth anew, so that what fails first fails on a shortest path.
+//! Iterative deepening search, so that the first failure has a shortest path.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,22 +11,22 @@ use super::openings::Opening;
 use super::steps::{Budget, Step};
 use crate::engine::world::Tampering;
 
-/// What is searched.
+/// Search parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
-    /// From where.
+    /// The initial state.
     pub opening: Opening,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// What may go wrong, or be commanded.
+    /// The allowed faults and commands.
     pub budget: Budget,
-    /// One state in so many is healed, chosen by its hash; all with 1.
+    /// Liveness is checked from one in this many states, chosen by hash.
     pub heal_one_in: u64,
-    /// How the nodes are broken on purpose.
+    /// The injected bug, if any.
     pub tampering: Tampering,
 }
 
-/// What a search to one depth has seen.
+/// Statistics of a search to one depth.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Found {
     /// Steps from the opening, at most.
@@ -35,18 +35,17 @@ pub struct Found {
     pub states: u64,
     /// Steps taken.
     pub transitions: u64,
-    /// Those of them that led to where as much had been allowed before.
+    /// Transitions to states that were already explored.
     pub repeated: u64,
-    /// States from which all was let arrive, until the tables were equal and true.
+    /// States from which liveness was checked.
     pub healed: u64,
-    /// The longest that took, in virtual time.
+    /// The longest convergence, in virtual time.
     pub slowest: Duration,
-    /// What the search took.
+    /// The wall-clock duration of the search.
     pub wall: Duration,
 }
 
-/// The steps from an opening to somewhere, each by its place among those that were possible: what
-/// is needed to go there again.
+/// A replayable path: an initial state and the index of each step taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Path {
     /// The name of the opening.
@@ -75,20 +74,20 @@ impl FromStr for Path {
                 places,
             }),
             _ => Err(format!(
-                "{text:?} is no path; take one that a search printed"
+                "invalid path {text:?}: expected one printed by a failed check"
             )),
         }
     }
 }
 
-/// What does not hold, and how to get there.
+/// A counterexample.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Broken {
     /// The invariant.
     pub violation: Violation,
-    /// The way there.
+    /// The path to the violation.
     pub path: Path,
-    /// The same in words.
+    /// A description of each step.
     pub story: Vec<String>,
 }
 
@@ -104,7 +103,7 @@ impl fmt::Display for Broken {
 /// Searches to `depth`.
 ///
 /// # Errors
-/// Something does not hold.
+/// An invariant was violated.
 pub fn search(search: &Search, depth: usize) -> Result<Found, Box<Broken>> {
     let begun = Instant::now();
     let mut explorer = Explorer {
@@ -122,11 +121,10 @@ pub fn search(search: &Search, depth: usize) -> Result<Found, Box<Broken>> {
     Ok(explorer.found)
 }
 
-/// Goes along `path`, and tells each step and what `show` says of where it led.
+/// Replays `path`, passing each step and resulting state to `show`.
 ///
 /// # Errors
-/// What does not hold on the way, the path that is left having been gone; or the path leads
-/// nowhere.
+/// An invariant was violated, or the path is invalid.
 pub fn follow(
     search: &Search,
     path: &Path,
@@ -153,7 +151,7 @@ pub fn follow(
     Ok(())
 }
 
-/// What was left to do where a state was seen.
+/// The budget and depth that remained when a state was visited.
 type Left = (Budget, usize);
 
 struct Explorer<'a> {
@@ -226,7 +224,7 @@ impl Explorer<'_> {
         self.visit(next, budget, left)
     }
 
-    /// The way to where the search stopped.
+    /// Builds the counterexample for the current path.
     fn broken(&self, violation: Violation) -> Broken {
         let path = Path {
             opening: self.search.opening.name.to_owned(),
@@ -277,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_search_sees_the_same_and_shallower_ones_see_less() {
+    fn searches_are_repeatable_and_grow_with_depth() {
         let settled = from("settled", Tampering::None);
         let seen = |depth| {
             let found = search(&settled, depth).expect("holds");
@@ -292,8 +290,7 @@ mod tests {
         assert!(seen(1).0 < seen(2).0);
     }
 
-    /// A search that cannot fail proves nothing: nodes that break one rule are found out, with a
-    /// path that shows it again.
+    /// Checks that the search catches an injected bug and gives a reproducible path.
     fn is_found_out(opening: &str, tampering: Tampering, invariant: &str) {
         let searched = from(opening, tampering);
         let depths = 0..=2;
@@ -320,7 +317,7 @@ mod tests {
         is_found_out("accused", Tampering::RefutationsRaiseNothing, invariant);
     }
 
-    /// A network that says something that nobody said.
+    /// The network delivers a forged update.
     #[test]
     fn a_forged_update_is_found_out() {
         let searched = from("settled", Tampering::None);
@@ -332,7 +329,7 @@ mod tests {
         assert_eq!(invariant, Err("only-the-owner-refutes"));
     }
 
-    /// News from the first to the second, that the third has refuted something.
+    /// Gossip from the first node to the second with a forged refutation by the third.
     fn forged(cluster: &Cluster) -> Flight {
         use rumord::member::Incarnation;
         use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate};

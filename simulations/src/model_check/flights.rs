@@ -1,4 +1,4 @@
-//! What is under way between the nodes: datagrams, and streams step by step.
+//! Datagrams and stream frames in flight.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
@@ -7,12 +7,12 @@ use std::rc::Rc;
 use rumord::protocol::{ExchangeId, StreamId};
 use rumord::time::Instant;
 
-/// Something under way.
+/// The content of a message in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Content {
     /// A datagram.
     Datagram {
-        /// From where.
+        /// The source address.
         from: SocketAddr,
         /// Its payload.
         payload: Vec<u8>,
@@ -21,7 +21,7 @@ pub enum Content {
     Request {
         /// The connection.
         stream: StreamId,
-        /// From where.
+        /// The source address.
         from: SocketAddr,
         /// The request.
         frames: Vec<Vec<u8>>,
@@ -30,26 +30,26 @@ pub enum Content {
     Answer {
         /// The connection.
         stream: StreamId,
-        /// From where.
+        /// The source address.
         from: SocketAddr,
         /// The answer.
         frames: Vec<Vec<u8>>,
     },
 }
 
-/// Something under way to an address.
+/// A message in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Flight {
-    /// Where to.
+    /// The destination address.
     pub to: SocketAddr,
-    /// What.
+    /// The payload.
     pub content: Content,
-    /// Equal for equal flights: their order, and what a state remembers of them.
+    /// A hash of the message, used for ordering and state comparison.
     key: u64,
 }
 
 impl Flight {
-    /// Something on its way to `to`.
+    /// Creates a message for `to`.
     #[must_use]
     pub fn new(to: SocketAddr, content: Content) -> Self {
         let mut hasher = DefaultHasher::new();
@@ -67,7 +67,7 @@ impl Flight {
         }
     }
 
-    /// From where it comes.
+    /// The source address.
     #[must_use]
     pub fn from(&self) -> SocketAddr {
         match self.content {
@@ -89,47 +89,47 @@ impl Flight {
     }
 }
 
-/// All that is under way, without an order of sending.
+/// The unordered set of messages in flight.
 #[derive(Clone, Default, Debug)]
 pub struct Flights {
     flights: Vec<Rc<Flight>>,
 }
 
 impl Flights {
-    /// One more.
+    /// Adds a message.
     pub fn send(&mut self, flight: Flight) {
         let place = self.flights.partition_point(|other| other.key < flight.key);
         self.flights.insert(place, Rc::new(flight));
     }
 
-    /// The one at `place`.
+    /// The message at an index.
     #[must_use]
     pub fn get(&self, place: usize) -> Option<&Rc<Flight>> {
         self.flights.get(place)
     }
 
-    /// Takes the one at `place` out.
+    /// Removes the message at an index.
     pub fn take(&mut self, place: usize) -> Rc<Flight> {
         self.flights.remove(place)
     }
 
-    /// Takes all out.
+    /// Removes all messages.
     pub fn take_all(&mut self) -> Vec<Rc<Flight>> {
         std::mem::take(&mut self.flights)
     }
 
-    /// Takes out what is to be dropped.
+    /// Removes the messages that match `dropped`.
     pub fn drop_where(&mut self, dropped: impl Fn(&Flight) -> bool) {
         self.flights.retain(|flight| !dropped(flight));
     }
 
-    /// Whether nothing is under way.
+    /// Whether no message is in flight.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.flights.is_empty()
     }
 
-    /// The first of each set of equal ones, with its place.
+    /// The distinct messages with their indexes.
     pub fn different(&self) -> impl Iterator<Item = (usize, &Flight)> {
         let repeated =
             |place: usize| place > 0 && self.flights[place - 1].key == self.flights[place].key;
@@ -153,16 +153,16 @@ impl Hash for Flights {
 pub struct Connection {
     /// Its number, the same in every order of events.
     pub stream: StreamId,
-    /// The seat of who opened it, and its number there.
+    /// The calling node and its exchange id.
     pub caller: (usize, ExchangeId),
-    /// The seat of who took it, once it has.
+    /// The accepting node, once connected.
     pub callee: Option<usize>,
-    /// When it ends without an answer.
+    /// The connection's deadline.
     pub until: Instant,
 }
 
 impl Connection {
-    /// The number of a connection that the life `life` of `seat` opens as `exchange`.
+    /// A deterministic stream id for a node, start count and exchange.
     #[must_use]
     pub fn number(seat: usize, life: u32, exchange: ExchangeId) -> StreamId {
         StreamId((seat as u64) << 56 | u64::from(life) << 40 | exchange.0)
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_has_no_order_and_equal_flights_count_as_one_choice() {
+    fn messages_are_unordered_and_duplicates_count_once() {
         let (mut one, mut other) = (Flights::default(), Flights::default());
         let all = [flight(1, 7), flight(2, 7), flight(1, 7), flight(1, 8)];
         for flight in &all {

@@ -1,4 +1,4 @@
-//! What becomes of a state when nothing goes wrong any more.
+//! The liveness check: convergence after faults stop.
 
 use std::time::Duration;
 
@@ -10,21 +10,20 @@ use super::cluster::{Cluster, Seat};
 use super::flights::Flight;
 use super::invariants::Violation;
 
-/// Within this time all live nodes hold the same table, and it says the truth.
+/// The time limit for converging on a correct table.
 pub const HEALED_WITHIN: Duration = Duration::from_secs(600);
 /// How long that has to stay so.
 const STAYS_FOR: Duration = Duration::from_secs(1);
-/// After this time whoever leaves has ended: a program goes on running only to tell it.
+/// The time after which a leaving process exits.
 const LEFT_AFTER: Duration = Duration::from_secs(6);
-/// How long everything is under way.
+/// The latency of every message.
 const DELAY: Duration = Duration::from_millis(1);
 
 impl Cluster {
-    /// Everything that is sent arrives from now on, and time passes until all is well. How long
-    /// that took.
+    /// Runs without faults until the cluster converges, and returns the time taken.
     ///
     /// # Errors
-    /// An invariant does not hold, the last of them that all is well within the bound.
+    /// An invariant was violated, or the cluster did not converge in time.
     pub fn heal(&mut self) -> Result<Duration, Violation> {
         let begun = self.now;
         let mut well_since = None;
@@ -54,8 +53,7 @@ impl Cluster {
         left.into_iter().try_for_each(|seat| self.crash(seat))
     }
 
-    /// A little time passes: what is under way arrives, or the next deadline is reached. What is
-    /// `cut` is lost.
+    /// Delivers the messages in flight, except those that match `cut`, or fires the next deadline.
     ///
     /// # Errors
     /// An invariant does not hold.
@@ -80,7 +78,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The same until `holds`, for at most `bound`; whether it does.
+    /// Repeats [`pass`](Self::pass) until `holds` or for `bound`. Returns whether it holds.
     ///
     /// # Errors
     /// An invariant does not hold.
@@ -100,9 +98,8 @@ impl Cluster {
         Ok(true)
     }
 
-    /// What is not as it has to be in the end: every live node lists every live node as alive, in
-    /// its present life, and nobody else as active; all have the same table; and all are ready. One
-    /// that has nobody left to join may wait.
+    /// The reason the cluster has not converged, if any. Live nodes must be ready, hold equal
+    /// tables and list exactly the live instances as alive. A node with no peer to join may wait.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         let live: Vec<(usize, &Node)> = self.live().collect();
@@ -113,7 +110,7 @@ impl Cluster {
         for &(observer, node) in &live {
             match (node.state().ready, live.len()) {
                 (true, _) => {}
-                // It was never admitted, and what it was told meanwhile it does not serve.
+                // It never joined, so it does not serve its table.
                 (false, 1) => continue,
                 (false, _) => return Some(format!("{} is not ready", self.seats[observer].name)),
             }
@@ -127,7 +124,7 @@ impl Cluster {
         None
     }
 
-    /// What `observer` shows wrongly of the member at `seat`, whose node is `subject` if it lives.
+    /// Describes any error in `observer`'s entry for `seat`. `subject` is that node, if live.
     fn wrong(&self, observer: &Node, seat: usize, subject: Option<&Node>) -> Option<String> {
         let name = &self.seats[seat].name;
         let shown = observer.status_of(name);
@@ -141,7 +138,7 @@ impl Cluster {
         (!right).then(|| format!("{name} as {shown:?}, live: {}", subject.is_some()))
     }
 
-    /// When it is, for people.
+    /// The elapsed virtual time, for display.
     #[must_use]
     pub fn clock(&self) -> Duration {
         self.now.since(Instant::ORIGIN)

@@ -1,7 +1,6 @@
-//! What has to hold of every transition of a node, and of all nodes at one time.
+//! Invariants of node transitions and of the whole cluster.
 //!
-//! The order of claims is written down here once more, as the rules say it and not as the core
-//! computes it.
+//! Claim precedence is implemented here independently of the core, from the specification.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,43 +21,43 @@ mod accusations;
 pub const INVARIANTS: [(&str, &str); 14] = [
     (
         "claims-only-rise",
-        "what a node holds of a member never falls in the order of claims",
+        "a member's state never moves backwards in precedence",
     ),
     (
         "nobody-is-lost",
-        "what a node holds of a member it goes on holding, until it is itself removed",
+        "a node keeps every record unless it is itself removed",
     ),
     (
         "only-the-owner-refutes",
-        "nobody holds an incarnation, or a life, that its owner has not reached",
+        "no record has an incarnation or generation that its member has not reached",
     ),
     (
         "the-dead-return-by-a-larger-number",
-        "after dead, active only by a later life or a larger incarnation",
+        "a dead member returns only with a higher generation or incarnation",
     ),
     (
         "who-left-stays-left",
-        "after left, active only as a later generation or another process",
+        "a member that left returns only as a later generation or another process",
     ),
     (
         "a-removal-stands",
-        "after forgotten, only a later generation is anything else",
+        "a forgotten member returns only with a later generation",
     ),
     (
         "refutation-is-one-jump",
-        "an own incarnation rises only to just past an accusation in hand",
+        "a node raises its incarnation only just past a received suspicion",
     ),
     (
         "the-accused-refutes",
-        "a live node that hears an accusation stands above it at once",
+        "a live node refutes a suspicion immediately",
     ),
     (
         "nothing-is-adopted-about-oneself",
-        "a node keeps its own life, address and metadata whatever is said of it",
+        "gossip never changes a node's own generation, address or metadata",
     ),
     (
         "heartbeats-only-rise",
-        "no heartbeat of one life falls, or is above what its owner has counted",
+        "heartbeats never decrease or exceed the member's own counter",
     ),
     (
         "equal-fingerprints-mean-equal-tables",
@@ -70,11 +69,11 @@ pub const INVARIANTS: [(&str, &str); 14] = [
     ),
     (
         "what-is-sent-can-be-read",
-        "everything sent decodes, and fits with a seal; deadlines move on",
+        "every message decodes and fits when encrypted; deadlines advance",
     ),
     (
         "healing-ends-in-the-truth",
-        "once all arrives, live nodes hold one table, and it says the truth",
+        "without faults, live nodes converge on a correct table",
     ),
 ];
 
@@ -103,20 +102,19 @@ impl fmt::Display for Violation {
 
 type Life = (NameHash, Generation, NodeId);
 
-/// How far each life of a member has counted for itself.
+/// The highest counters that each instance has reached itself.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Owners(BTreeMap<Life, (Incarnation, Version)>);
 
 impl Owners {
-    /// Takes note of how far a node has come by its own account.
+    /// Records a node's own counters.
     pub fn note(&mut self, own: &Own) {
         let reached = self.0.entry(own.life()).or_default();
         reached.0 = reached.0.max(own.standing.incarnation);
         reached.1 = reached.1.max(own.version);
     }
 
-    /// How far heartbeats were counted in this generation. A heartbeat names no process: where two
-    /// chose one generation, it is the larger.
+    /// The highest heartbeat of a generation, over all processes that used it.
     fn counted(&self, member: NameHash, generation: Generation) -> Version {
         let lives = (member, generation, NodeId(0))..=(member, generation, NodeId(u64::MAX));
         let reached = self.0.range(lives).map(|(_, reached)| reached.1);
@@ -132,7 +130,7 @@ impl Owners {
     }
 }
 
-/// What a node holds of itself.
+/// A node's own record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Own {
     member: NameHash,
@@ -150,7 +148,7 @@ impl Own {
     }
 }
 
-/// What was seen of a node after its last step.
+/// A snapshot of a node after its last step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Seen {
     standings: Vec<(NameHash, NodeName, Standing)>,
@@ -162,7 +160,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// What is to be seen of `node`.
+    /// Takes a snapshot of `node`.
     #[must_use]
     pub fn of(node: &Node, now: Instant) -> Self {
         let standings = node
@@ -197,7 +195,7 @@ impl Seen {
         seen
     }
 
-    /// What the node holds of itself; none where it was removed.
+    /// The node's own record; `None` if it was removed.
     #[must_use]
     pub fn own(&self) -> Option<&Own> {
         self.own.as_ref()
@@ -209,8 +207,7 @@ impl Seen {
     }
 }
 
-/// The place of a claim in the order: generation, removal, evictions, process, having left,
-/// refutations, status.
+/// A claim's sort key: generation, removal, evictions, node id, left, incarnation, status.
 #[must_use]
 pub fn rank(claim: &Standing) -> [u64; 7] {
     let status = match claim.status {
@@ -230,8 +227,7 @@ pub fn rank(claim: &Standing) -> [u64; 7] {
     ]
 }
 
-/// Looks at the node at `seat`, which has just handled `input`, said `events` and is as `after`
-/// says.
+/// Checks the node at `seat` after it handled `input` and emitted `events`.
 ///
 /// # Errors
 /// The first invariant that does not hold.
@@ -273,7 +269,7 @@ fn check_claims(before: &Seen, after: &Seen) -> Result<(), Violation> {
             ))
         };
         let Some(is) = after.standing(*member) else {
-            // Who was removed itself drops what it holds of others.
+            // A removed node clears its table.
             if after.removed {
                 continue;
             }
@@ -385,7 +381,7 @@ fn check_events(name: &NodeName, events: &[Event]) -> Result<(), Violation> {
     }
 }
 
-/// Looks at bytes that are sent.
+/// Checks an outgoing frame.
 ///
 /// # Errors
 /// They cannot be read, or are too long.

@@ -1,5 +1,4 @@
-//! The merge of claims, over all claims of a small world: whatever is told, in whatever order and
-//! however often, all end with the same, and nothing falls on the way.
+//! Exhaustively checks that merging is monotonic and converges in any order, with any repetition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,18 +9,18 @@ use rumord::member::{
 
 use super::invariants::rank;
 
-/// What was looked at.
+/// Statistics of a merge check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Merged {
-    /// Different things that can be told.
+    /// Distinct updates.
     pub updates: usize,
-    /// Sequences of them, each told to three replicas in different orders.
+    /// Update sequences, each applied to three replicas in different orders.
     pub sequences: u64,
     /// Merges made.
     pub merges: u64,
     /// Different records that a replica can hold.
     pub records: usize,
-    /// Different states of three replicas that hear any of the updates and tell each other.
+    /// Distinct states of three replicas.
     pub states: u64,
 }
 
@@ -52,14 +51,13 @@ pub fn claims() -> Vec<Standing> {
     claims
 }
 
-/// Each claim, told without a self-description.
+/// Each claim as a record without metadata.
 #[must_use]
 pub fn bare() -> Vec<Record> {
     claims().into_iter().map(|it| record(it, None)).collect()
 }
 
-/// The same, and each claim with each of two self-descriptions of one version of the process that
-/// it names.
+/// Each claim without metadata, and with two different metadata values of the same version.
 #[must_use]
 pub fn described() -> Vec<Record> {
     let mut updates = bare();
@@ -98,22 +96,21 @@ fn metadata(standing: Standing, port: u16) -> Arc<Metadata> {
     })
 }
 
-/// Tells all sequences of `length` of `updates` to three replicas: in order, backwards, and turned
-/// by one with everything told twice.
+/// Applies every sequence of `length` updates to three replicas: in order, reversed, and rotated
+/// with duplicates.
 ///
 /// # Errors
-/// Two replicas that heard the same hold different records, or something fell.
+/// The replicas diverged, or a record moved backwards.
 pub fn sequences(updates: &[Record], length: u32) -> Result<Merged, String> {
     let mut merged = Merged::of(updates);
     tell_all(updates, length, &mut Vec::new(), &mut merged)?;
     Ok(merged)
 }
 
-/// Looks at all states of three replicas that can come about by any telling of `updates`, however
-/// long, and lets them tell each other in every order.
+/// Syncs three replicas in every order, from every state that `updates` can produce.
 ///
 /// # Errors
-/// They do not end with one record, the same in every order; or something fell.
+/// The replicas diverged, or a record moved backwards.
 pub fn replicas(updates: &[Record]) -> Result<Merged, String> {
     let mut merged = Merged::of(updates);
     let records = closure(updates, &mut merged)?;
@@ -166,7 +163,7 @@ fn replica<'a>(
     Ok(Some(held))
 }
 
-/// One merge. Nothing falls by it: not the claim, nor the self-description.
+/// Merges two records and checks that neither claim nor metadata moves backwards.
 fn join(held: &Record, told: &Record, merged: &mut Merged) -> Result<Record, String> {
     merged.merges += 1;
     let mut both = held.clone();
@@ -198,8 +195,7 @@ fn closure(updates: &[Record], merged: &mut Merged) -> Result<Vec<Record>, Strin
     Ok(known)
 }
 
-/// All states of three replicas that begin with any record each. Whoever tells whom in whatever
-/// order, once each has reached each they are equal, and to tell again changes nothing.
+/// Checks that three replicas converge from any records, and that further syncs change nothing.
 fn tell_each_other(records: &[Record], merged: &mut Merged) -> Result<(), String> {
     let table = joins(records, merged)?;
     let size = records.len();
@@ -227,7 +223,7 @@ fn tell_each_other(records: &[Record], merged: &mut Merged) -> Result<(), String
     Ok(())
 }
 
-/// Orders in which three replicas tell each other so that, gone through twice, each reaches each.
+/// Sync orders that connect every pair of replicas when applied twice.
 const ORDERS: [[(usize, usize); 3]; 6] = [
     [(0, 1), (1, 2), (2, 0)],
     [(1, 2), (0, 1), (2, 0)],
@@ -237,7 +233,7 @@ const ORDERS: [[(usize, usize); 3]; 6] = [
     [(1, 0), (2, 1), (0, 2)],
 ];
 
-/// The place of the join of each two of `records`.
+/// The index of the merge of each pair of `records`.
 fn joins(records: &[Record], merged: &mut Merged) -> Result<Vec<u16>, String> {
     let mut table = Vec::with_capacity(records.len().pow(2));
     for one in records {
@@ -256,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_tellings_end_alike() {
+    fn all_merge_orders_converge() {
         let merged = replicas(&bare()).expect("a join");
         assert_eq!((merged.records, merged.states), (80, 512_000));
         let merged = sequences(&described(), 2).expect("a join");

@@ -1,4 +1,4 @@
-//! Moments from which the search goes on: at each it matters what happens next.
+//! Initial states of the search, chosen where ordering matters most.
 
 use std::time::Duration;
 
@@ -15,61 +15,61 @@ const BOUND: Duration = Duration::from_secs(60);
 /// After this time a cluster that came together is quiet.
 const REST: Duration = Duration::from_secs(3);
 
-/// A moment, and how a cluster comes to it.
+/// An initial state and its setup.
 #[derive(Clone, Copy, Debug)]
 pub struct Opening {
     /// Its name.
     pub name: &'static str,
-    /// What it is.
+    /// A one-line description.
     pub story: &'static str,
     play: fn(&mut Cluster) -> Result<(), Violation>,
 }
 
-/// All of them.
+/// All initial states.
 pub const OPENINGS: [Opening; 9] = [
     Opening {
         name: "joining",
-        story: "the first runs, and all others begin to join, through all addresses",
+        story: "the first node is running and the others start to join",
         play: joining,
     },
     Opening {
         name: "settled",
-        story: "all know all, and nothing is under way",
+        story: "the cluster has converged and no message is in flight",
         play: settled,
     },
     Opening {
         name: "accused",
-        story: "the last, unheard for a while, is accused by somebody, and lives",
+        story: "the last node is alive but suspected",
         play: accused,
     },
     Opening {
         name: "buried",
-        story: "the last, cut off, is dead to all others, and is cut off no more",
+        story: "the last node was declared dead in a partition that has just healed",
         play: buried,
     },
     Opening {
         name: "crashed",
-        story: "the last has crashed, and all others know",
+        story: "the last node has crashed and all others have detected it",
         play: crashed,
     },
     Opening {
         name: "restarted",
-        story: "the last has crashed and started again before anybody saw",
+        story: "the last node has restarted before its crash was detected",
         play: restarted,
     },
     Opening {
         name: "leaving",
-        story: "the last begins to leave",
+        story: "the last node starts to leave",
         play: leaving,
     },
     Opening {
         name: "removing",
-        story: "the last has crashed, all others know, and the first is told to forget it",
+        story: "the last node is dead and the first is asked to forget it",
         play: removing,
     },
     Opening {
         name: "forgotten",
-        story: "the last, cut off, was forgotten by all others, lives, and is cut off no more",
+        story: "the last node was forgotten in a partition that has just healed",
         play: forgotten,
     },
 ];
@@ -81,7 +81,7 @@ impl Opening {
         OPENINGS.into_iter().find(|opening| opening.name == name)
     }
 
-    /// A cluster of `nodes` nodes at this moment.
+    /// Builds a cluster of `nodes` nodes in this state.
     ///
     /// # Errors
     /// An invariant does not hold on the way.
@@ -170,7 +170,7 @@ fn wait(
     if cluster.pass_until(BOUND, cut, holds)? {
         return Ok(());
     }
-    let detail = format!("it does not come about within {BOUND:?}");
+    let detail = format!("the initial state was not reached within {BOUND:?}");
     Err(Violation::new("the-opening-can-be-played", detail))
 }
 
@@ -178,7 +178,7 @@ fn nothing(_: &Cluster, _: &Flight) -> bool {
     false
 }
 
-/// To and from the last nothing passes.
+/// Matches all messages to or from the last node.
 fn the_last(cluster: &Cluster, flight: &Flight) -> bool {
     let address = cluster.seats[last(cluster)].address;
     flight.from() == address || flight.to == address

@@ -1,4 +1,4 @@
-//! What can happen next in a state, and how often each kind of it may.
+//! State transitions and the fault budget.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,40 +12,40 @@ use super::flights::Flight;
 use super::invariants::Violation;
 use crate::engine::world::datagrams::kind_of;
 
-/// How long who leaves waits for acknowledgements.
+/// How long a leaving node waits for acks.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One thing that happens.
+/// A state transition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Step {
-    /// What is under way at this place arrives.
+    /// Deliver the message at this index.
     Deliver(usize),
-    /// It is lost.
+    /// Drop the message at this index.
     Lose(usize),
-    /// It arrives, and a copy stays under way.
+    /// Deliver the message at this index and keep a copy in flight.
     Duplicate(usize),
     /// The next deadline is reached.
     Wake,
-    /// The node at this seat ends without a word.
+    /// Crash this node.
     Crash(usize),
-    /// It starts again.
+    /// Restart this node.
     Restart(usize, Again),
-    /// It is told to leave.
+    /// Make this node leave.
     Leave(usize),
-    /// The first is told to forget the second.
+    /// Make the first node forget the second.
     Forget(usize, usize),
-    /// It is told to change a tag.
+    /// Change one of this node's tags.
     Tag(usize),
 }
 
-/// How often what goes wrong, or is commanded, may still happen.
+/// The remaining number of each kind of fault and command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
     counts: [u8; WORDS.len()],
 }
 
 const WORDS: [&str; 5] = ["lose", "duplicate", "crash", "restart", "command"];
-/// The most of one kind.
+/// Maximum count per kind.
 const MOST: u8 = 15;
 
 impl Budget {
@@ -69,7 +69,7 @@ impl Budget {
         }
     }
 
-    /// What is left after `step`; `None` if that is not to happen any more.
+    /// The budget after `step`; `None` if the step is not allowed.
     #[must_use]
     pub fn after(mut self, step: Step) -> Option<Budget> {
         if let Some(kind) = Self::kind(step) {
@@ -89,7 +89,7 @@ impl Budget {
 impl FromStr for Budget {
     type Err = String;
 
-    /// `lose=1,crash=2`: what is not named is 0.
+    /// Parses `lose=1,crash=2`. Omitted kinds are 0.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut budget = Budget::NONE;
         for part in text
@@ -102,7 +102,8 @@ impl FromStr for Budget {
             let (Some(place), Some(count)) = (place, count) else {
                 let known = WORDS.join(", ");
                 return Err(format!(
-                    "{part:?} is no fault; give some of {known}, each as WORD=COUNT up to {MOST}"
+                    "invalid fault {part:?}: expected KIND=COUNT with a kind of {known} and \
+                     a count up to {MOST}"
                 ));
             };
             budget.counts[place] = count;
@@ -122,7 +123,7 @@ impl fmt::Display for Budget {
 }
 
 impl Cluster {
-    /// All that can happen next, within the budget, in an order that depends on the state only.
+    /// All steps that the budget allows, in a deterministic order.
     #[must_use]
     pub fn steps(&self, budget: Budget) -> Vec<Step> {
         let mut steps = Vec::new();
@@ -190,7 +191,7 @@ impl Cluster {
         }
     }
 
-    /// `step` in words, before it is done.
+    /// Describes `step`. Call this before taking it.
     #[must_use]
     pub fn describe(&self, step: Step) -> String {
         let name = |seat: usize| self.seats[seat].name.as_str();

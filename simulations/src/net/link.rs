@@ -1,4 +1,4 @@
-//! One direction of a link: how long a packet takes, and what may become of it on the way.
+//! The latency and loss model of one direction of a link.
 
 use std::f64::consts::TAU;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::time::Instant;
 
-/// One-way delay, lognormal: half of the packets are faster than the median.
+/// A lognormal one-way delay.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Latency {
     /// The median.
@@ -30,7 +30,7 @@ impl Latency {
 
     /// The delay of one packet.
     pub fn draw(&self, rng: &mut Xoshiro256PlusPlus) -> Duration {
-        // Box and Muller; with libm, so that every machine gets the same bits.
+        // Box-Muller transform, using libm for identical results on every platform.
         let radius = libm::sqrt(-2.0 * libm::log(1.0 - rng.random::<f64>()));
         let normal = radius * libm::cos(TAU * rng.random::<f64>());
         self.median.mul_f64(libm::exp(self.sigma * normal))
@@ -40,7 +40,7 @@ impl Latency {
 /// How packets are lost.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Loss {
-    /// Each with this probability, whatever happened to the others.
+    /// Each packet is lost independently with this probability.
     Independent(f64),
     /// In bursts.
     Bursty(Bursts),
@@ -57,18 +57,18 @@ impl Loss {
     }
 }
 
-/// Loss after Gilbert and Elliott: a link is either good or bad, for exponential times.
+/// Gilbert-Elliott loss: a link alternates between good and bad states of exponential duration.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Bursts {
-    /// Lost in the long run; between `LOSS_GOOD` and `LOSS_BAD`.
+    /// The long-run loss rate, between `LOSS_GOOD` and `LOSS_BAD`.
     pub share: f64,
-    /// Mean length of a bad time.
+    /// Mean duration of the bad state.
     pub bad_mean: Duration,
 }
 
-/// Lost while a link is good.
+/// The loss rate in the good state.
 pub const LOSS_GOOD: f64 = 0.01;
-/// Lost while a link is bad.
+/// The loss rate in the bad state.
 pub const LOSS_BAD: f64 = 0.9;
 
 impl Bursts {
@@ -157,7 +157,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// A flawless link of one data centre.
+    /// A lossless data centre link.
     pub const LAN: Link = Link {
         latency: Latency::LAN,
         loss: Loss::Independent(0.0),
@@ -167,7 +167,7 @@ impl Link {
         corrupted: 0.0,
         datagram_bytes_max: 1472,
     };
-    /// A flawless link between sites.
+    /// A lossless link between sites.
     pub const WAN: Link = Link {
         latency: Latency::WAN,
         ..Link::LAN

@@ -1,4 +1,4 @@
-//! What becomes of each datagram, and the books about it.
+//! Datagram delivery and packet accounting.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,9 +12,9 @@ use crate::net::link::{BurstState, Link, Loss};
 use crate::net::rules::{Carried, Hosts, Rule, RuleId, Rules, Ruling};
 use crate::rng::{Consumer, fork};
 
-/// How long a stream stands still when a segment is lost.
+/// The retransmission timeout of a stream.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
-/// Bytes that are under way on a stream at a time; one flight stalls as a whole.
+/// The send window of a stream. A loss stalls the whole window.
 const FLIGHT_BYTES: usize = 14_600;
 /// Segments of a full flight.
 const FLIGHT_SEGMENTS: f64 = 10.0;
@@ -23,25 +23,25 @@ const STALLS_MAX: u32 = 16;
 /// Time for one byte at 1 Gbit/s.
 const NANOS_PER_BYTE: u64 = 8;
 
-/// Whether a datagram is what was sent.
+/// Whether the datagram was corrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Content {
-    /// It is.
+    /// Unchanged.
     Intact,
     /// One of its bytes was changed.
     Damaged,
 }
 
-/// One datagram under way.
+/// A datagram in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Packet {
     /// The sender's address.
     pub from: SocketAddr,
-    /// Where it goes.
+    /// The destination address.
     pub to: SocketAddr,
-    /// What it holds.
+    /// The payload.
     pub payload: Vec<u8>,
-    /// Whether that is what was sent.
+    /// Whether the datagram was corrupted.
     pub content: Content,
 }
 
@@ -52,7 +52,7 @@ pub enum Dropped {
     Loss,
     /// A rule lost it.
     Cut,
-    /// It was longer than the link takes.
+    /// It exceeded the link's MTU.
     TooLong,
     /// No process listens there.
     NoListener,
@@ -63,7 +63,7 @@ pub enum Dropped {
 }
 
 impl Dropped {
-    /// The word for it in a trace.
+    /// The name used in traces.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -80,7 +80,7 @@ impl Dropped {
 /// What happened to a datagram when it was sent.
 #[derive(Debug)]
 pub enum Sending {
-    /// It arrives then; and so does its duplicate, if the link made one.
+    /// In flight, with its arrival time and any duplicate.
     UnderWay((Instant, Packet), Option<Box<(Instant, Packet)>>),
     /// It does not arrive.
     Dropped(Dropped),
@@ -99,7 +99,7 @@ impl Sending {
     }
 }
 
-/// The books: what was sent, and where it went.
+/// Packet counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Datagrams sent.
@@ -112,14 +112,14 @@ pub struct Tally {
     pub delivered: u64,
     /// Datagrams that did not arrive, by reason.
     pub dropped: BTreeMap<Dropped, u64>,
-    /// Damaged ones among those sent.
+    /// Datagrams that were corrupted.
     pub damaged: u64,
-    /// Overtaking ones among those sent.
+    /// Datagrams that were delayed to reorder them.
     pub delayed: u64,
 }
 
 impl Tally {
-    /// Datagrams that must be under way: sent or copied, and neither delivered nor dropped.
+    /// Datagrams in flight: sent or duplicated, and neither delivered nor dropped.
     #[must_use]
     pub fn open(&self) -> u64 {
         let dropped: u64 = self.dropped.values().sum();
@@ -167,12 +167,12 @@ impl Network {
         }
     }
 
-    /// Replaces the link from `from` to `to`, in this direction; what is said last counts.
+    /// Overrides the link from `from` to `to` in that direction. The latest override wins.
     pub fn set_link(&mut self, from: Hosts, to: Hosts, link: Link) {
         self.special.push((from, to, link));
     }
 
-    /// Replaces the link between all hosts that have no special one.
+    /// Replaces the default link.
     pub fn set_usual_link(&mut self, link: Link) {
         self.usual = link;
     }
@@ -183,13 +183,13 @@ impl Network {
         &self.rules
     }
 
-    /// Lays a rule.
+    /// Adds a rule.
     pub fn lay(&mut self, rule: Rule) -> RuleId {
         self.rules.lay(rule)
     }
 
-    /// Lifts a rule, and returns the datagrams that nothing holds any more: they are to be sent
-    /// again, with [`resend`](Network::resend).
+    /// Removes a rule and returns the released datagrams, to be passed to
+    /// [`resend`](Network::resend).
     pub fn lift(&mut self, id: RuleId) -> Vec<Packet> {
         self.rules.lift(id);
         let rules = &self.rules;
@@ -201,7 +201,7 @@ impl Network {
         released
     }
 
-    /// The books.
+    /// Packet counters.
     #[must_use]
     pub fn tally(&self) -> &Tally {
         &self.tally
@@ -220,7 +220,7 @@ impl Network {
         self.resend(now, packet)
     }
 
-    /// Decides what becomes of a datagram that counts as sent already.
+    /// Routes a datagram without counting it as sent again.
     pub fn resend(&mut self, now: Instant, packet: Packet) -> Sending {
         let link = self.link(packet.from, packet.to);
         if packet.payload.len() > link.datagram_bytes_max {
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_lost_and_what_is_held_comes_later() {
+    fn oversized_packets_are_dropped_and_held_ones_arrive_later() {
         let mut network = Network::new(1, Link::LAN);
         let long = network.send(Instant::ORIGIN, packet(1473));
         assert!(matches!(long, Sending::Dropped(Dropped::TooLong)));

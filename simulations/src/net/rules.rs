@@ -1,4 +1,4 @@
-//! Rules laid on the network while it runs: cuts, partitions, lossy hosts, held packets.
+//! Network fault rules: cuts, partitions, lossy hosts and held packets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 pub enum Hosts {
     /// Every address.
     All,
-    /// These.
+    /// Only these addresses.
     Only(BTreeSet<SocketAddr>),
     /// All but these.
     AllBut(BTreeSet<SocketAddr>),
@@ -38,7 +38,7 @@ impl FromIterator<SocketAddr> for Hosts {
     }
 }
 
-/// What a rule applies to.
+/// The transports that a rule applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Carried {
     /// Datagrams only.
@@ -55,33 +55,33 @@ impl Carried {
     }
 }
 
-/// What a rule does to what it applies to.
+/// The effect on matching packets.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Effect {
-    /// Loses this share, 0 to 1; 1 is a cut.
+    /// Drops this share of packets, 0 to 1.
     Lose(f64),
-    /// Keeps it back until the rule is lifted.
+    /// Holds packets until the rule is removed.
     Hold,
 }
 
 /// One rule, for one direction.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Rule {
-    /// Where from.
+    /// The source hosts.
     pub from: Hosts,
-    /// Where to.
+    /// The destination hosts.
     pub to: Hosts,
-    /// What it applies to.
+    /// The transports that a rule applies to.
     pub carried: Carried,
-    /// What it does.
+    /// The effect on matching packets.
     pub effect: Effect,
 }
 
-/// Names a rule that has been laid.
+/// Identifies an active rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RuleId(u64);
 
-/// What the rules say about one packet.
+/// The combined effect of all rules on one packet.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Ruling {
     /// It passes unless lost with this probability; 1 is a cut.
@@ -98,7 +98,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Lays a rule.
+    /// Adds a rule.
     pub fn lay(&mut self, rule: Rule) -> RuleId {
         let id = RuleId(self.laid);
         self.laid += 1;
@@ -106,13 +106,13 @@ impl Rules {
         id
     }
 
-    /// Lifts a rule; nothing happens when it is lifted already.
+    /// Removes a rule if it is still active.
     pub fn lift(&mut self, id: RuleId) {
         self.rules.remove(&id);
     }
 
-    /// What they say about something `carried` from one address to another. A cut beats a hold,
-    /// and losses add up as independent ones do.
+    /// The combined effect on traffic from `from` to `to`. A cut overrides a hold, and losses are
+    /// independent.
     #[must_use]
     pub fn ruling(&self, from: SocketAddr, to: SocketAddr, carried: Carried) -> Ruling {
         let (mut passes, mut held) = (1.0, false);

@@ -1,4 +1,4 @@
-//! Figures about figures: mean, quantiles, and a straight line through points.
+//! Means, quantiles and linear regression.
 
 /// Mean and quantiles of a sample.
 #[derive(Clone, Debug, PartialEq)]
@@ -7,7 +7,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Of these values; those that are no numbers are left out.
+    /// Creates a sample, ignoring values that are not numbers.
     #[must_use]
     pub fn new(mut values: Vec<f64>) -> Self {
         values.retain(|value| value.is_finite());
@@ -15,7 +15,7 @@ impl Sample {
         Sample { sorted: values }
     }
 
-    /// How many.
+    /// The number of values.
     #[must_use]
     pub fn len(&self) -> usize {
         self.sorted.len()
@@ -33,14 +33,14 @@ impl Sample {
         &self.sorted
     }
 
-    /// The mean; 0 of none.
+    /// The mean; 0 if the sample is empty.
     #[must_use]
     pub fn mean(&self) -> f64 {
         self.sorted.iter().fold(0.0, |sum, value| sum + value) / self.sorted.len().max(1) as f64
     }
 
-    /// The smallest value below or at which this share of the sample lies; 0 of none. The share
-    /// 0.999 of fewer than a thousand values is the largest.
+    /// The nearest-rank quantile; 0 if the sample is empty. With fewer than 1,000 values, the 0.999
+    /// quantile is the maximum.
     #[must_use]
     pub fn quantile(&self, share: f64) -> f64 {
         let rank = libm::ceil(share * self.sorted.len() as f64) as usize;
@@ -49,24 +49,24 @@ impl Sample {
     }
 }
 
-/// A line by least squares.
+/// A least-squares line.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Line {
-    /// Where it starts, at x = 0.
+    /// The intercept.
     pub start: f64,
-    /// How much it rises per unit of x.
+    /// The slope.
     pub slope: f64,
     /// Share of the variation that it explains, 0 to 1.
     pub r_squared: f64,
     /// With 95 % confidence the slope lies within this distance of `slope`.
     pub slope_margin: f64,
-    /// Mean of x, sum of its squared distances, standard deviation of what the line misses, the
-    /// number of points: what the band needs.
+    /// Inputs of the confidence band: mean of x, its sum of squared deviations, residual standard
+    /// deviation and number of points.
     spread: (f64, f64, f64, usize),
 }
 
 impl Line {
-    /// Through `points`; `None` for fewer than three, or all at one x.
+    /// Fits `points`. Returns `None` for fewer than three, or if all have the same x.
     #[must_use]
     pub fn through(points: &[(f64, f64)]) -> Option<Self> {
         let count = points.len();
@@ -115,7 +115,7 @@ impl Line {
     }
 }
 
-/// The 97.5th percentile of Student's distribution with so many degrees of freedom.
+/// The 97.5th percentile of Student's t-distribution.
 fn student(freedom: usize) -> f64 {
     const TABLE: [f64; 20] = [
         12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160,

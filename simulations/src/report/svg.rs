@@ -1,4 +1,4 @@
-//! Small pictures: points, lines, bands and bars on two axes.
+//! Simple SVG charts with points, lines, bands and bars.
 
 use std::fmt::Write;
 
@@ -8,12 +8,12 @@ const LEFT: f64 = 70.0;
 const RIGHT: f64 = 24.0;
 const TOP: f64 = 48.0;
 const BOTTOM: f64 = 56.0;
-/// Marks on the upright axis, about.
+/// Approximate number of ticks on the y axis.
 const MARKS: f64 = 6.0;
 /// Colours that most colour-blind readers can tell apart.
 const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#555555"];
 
-/// What is drawn.
+/// The data and its style.
 #[derive(Clone, Debug)]
 pub enum Shape {
     /// Dots.
@@ -22,33 +22,33 @@ pub enum Shape {
     Line(Vec<(f64, f64)>),
     /// The area between two heights, at each x.
     Band(Vec<(f64, f64, f64)>),
-    /// Bars from the ground up, as wide as said: x, width, height.
+    /// Bars as (x, width, height).
     Bars(Vec<(f64, f64, f64)>),
 }
 
-/// Shapes of one kind, with a name for the legend where it is not empty.
+/// A data series.
 #[derive(Clone, Debug)]
 pub struct Series {
-    /// For the legend.
+    /// The legend label; empty to omit it.
     pub name: String,
-    /// Its place among the colours.
+    /// An index into the palette.
     pub colour: usize,
-    /// What is drawn.
+    /// The data and its style.
     pub shape: Shape,
 }
 
-/// A picture.
+/// A chart with two axes.
 #[derive(Clone, Debug)]
 pub struct Chart {
-    /// Above it.
+    /// The title.
     pub title: String,
-    /// Below it.
+    /// The x axis label.
     pub across: String,
-    /// Beside it.
+    /// The y axis label.
     pub up: String,
-    /// Marks on the lower axis: where, and what is written there.
+    /// Ticks on the x axis, as position and label.
     pub marks: Vec<(f64, String)>,
-    /// What is drawn, from back to front.
+    /// The series, from back to front.
     pub series: Vec<Series>,
 }
 
@@ -69,7 +69,7 @@ impl Shape {
     }
 }
 
-/// From figures to places on the picture.
+/// Maps data to chart coordinates.
 struct Scale {
     x: (f64, f64),
     top: f64,
@@ -119,7 +119,7 @@ impl Scale {
 }
 
 impl Chart {
-    /// The picture as SVG.
+    /// Renders the chart as SVG.
     #[must_use]
     pub fn draw(&self) -> String {
         let scale = Scale::of(self);
@@ -252,7 +252,7 @@ fn escaped(content: &str) -> String {
         .replace('>', "&gt;")
 }
 
-/// A figure without needless digits, three after the point at most.
+/// Formats a number with at most three decimals and no trailing zeros.
 #[must_use]
 pub fn short(figure: f64) -> String {
     let text = format!("{figure:.3}");

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use rumord::protocol::{Config, Schedule};
 
 use super::events::{Sending, draw_sendings};
-use super::fault::{Fault, Planned, Slot, name};
+use super::fault::{Planned, Slot, name};
 use super::generate::draw_faults;
 use super::key_changes::{Rekeying, draw_rekeyings};
 use super::metadata::{Saying, draw_sayings};

@@ -1,4 +1,4 @@
-//! The picture: how long a crash takes until all know it, against the size.
+//! The chart of crash detection time by cluster size.
 
 use super::outcome::{Outcome, values_of};
 use crate::experiments::compare::measure::{Measure, Protocol};
@@ -22,7 +22,7 @@ pub fn chart(sizes: &[usize], loss: f64, outcomes: &[Outcome]) -> Chart {
     }
     Chart {
         title: format!(
-            "Crash of one, loss {} %: until all hold it dead",
+            "Time until all members detect a crash, loss {} %",
             loss * 100.0
         ),
         across: "members".to_owned(),

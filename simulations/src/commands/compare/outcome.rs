@@ -1,4 +1,4 @@
-//! What one run of one measure has shown.
+//! The result of one run of one measure.
 
 use serde_json::{Map, Value, json};
 

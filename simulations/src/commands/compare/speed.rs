@@ -1,4 +1,4 @@
-//! The table of speeds, the one that is not the same every time.
+//! The simulation speed table, which depends on the machine.
 
 use std::io::Write;
 
@@ -6,7 +6,7 @@ use crate::commands::Trouble;
 use crate::experiments::compare::speed::{Speeds, speeds};
 use crate::report::fit::Sample;
 
-/// Measures and tells how fast idle clusters of these sizes are simulated.
+/// Measures and prints the simulation speed of idle clusters.
 pub fn tell(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Result<(), Trouble> {
     writeln!(
         out,
@@ -25,7 +25,7 @@ pub fn tell(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Res
             let [half, most] = [0.5, 1.0].map(|share| speeds.quantile(share) / 1000.0);
             format!("{half:.0} ({most:.0})")
         };
-        // The machine slows some turns down and speeds none up.
+        // Noise only slows a run down, so compare the fastest ones.
         let ratio = rumord.quantile(1.0) / foca.quantile(1.0).max(f64::MIN_POSITIVE);
         let [ours, theirs] = [cell(&rumord), cell(&foca)];
         writeln!(out, "{nodes:>7} {ours:>23} {theirs:>22} {ratio:>13.2}")?;

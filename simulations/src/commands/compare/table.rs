@@ -20,7 +20,7 @@ pub fn tell(
     let percent = loss * 100.0;
     writeln!(
         out,
-        "\n{nodes} members, loss {percent} %, {runs} runs: medians (worst), of counts the sums"
+        "\n{nodes} members, loss {percent} %, {runs} runs: median (worst); counts are totals"
     )?;
     let names = Protocol::ALL.map(|protocol| protocol.as_str().to_owned());
     tell_row("", &names, "SWIM formula", out)?;
@@ -58,7 +58,7 @@ fn tell_row(
     Ok(())
 }
 
-/// What several runs have shown.
+/// Summarises several runs in one cell.
 fn cell(unit: Unit, values: &[Option<f64>]) -> String {
     let happened = Sample::new(values.iter().copied().flatten().collect());
     if unit == Unit::Count {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_never_happened_is_told_beside_what_did() {
+    fn timeouts_are_shown_beside_results() {
         let seconds = |values: &[Option<f64>]| cell(Unit::Seconds, values);
         assert_eq!(seconds(&[Some(1.0), Some(3.0), Some(2.0)]), "2.000 (3.000)");
         assert_eq!(seconds(&[Some(1.0), None, None]), "1.000 (never 2x)");

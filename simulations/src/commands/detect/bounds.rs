@@ -1,4 +1,4 @@
-//! What no run of our own core may show.
+//! Bounds that rumord's detector must meet.
 
 use std::time::Duration;
 
@@ -7,37 +7,37 @@ use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::report::fit::Sample;
 
-/// Crashes from which on their mean must keep its bound.
+/// Minimum sample size for checking the mean.
 const MEAN_FROM: usize = 100;
-/// Crashes from which on their 99.9th percentile must keep its bound.
+/// Minimum sample size for checking the 99.9th percentile.
 const TAIL_FROM: usize = 1000;
-/// Members from which on the bounds of mean and tail do not depend on their number.
+/// The cluster size above which the bounds are constant.
 const MANY: usize = 20;
-/// Highest loss, and how long after the tolerance the first verdict comes: mean and 99.9th
-/// percentile, in probe periods.
+/// For each maximum loss rate, the allowed delay of the first verdict beyond the pause tolerance:
+/// mean and 99.9th percentile, in probe periods.
 const VERDICTS: [(f64, f64, f64); 2] = [(0.1, 0.62, 1.2), (0.3, 0.75, 2.0)];
 
-/// Every promise that is not kept.
+/// Describes every violated bound.
 pub fn broken(cell: &Cell) -> Vec<String> {
     let periods = match (cell.what.protocol, cell.what.profile) {
-        // Each round of questions takes a good part of a period.
+        // Each round of probes takes a large part of a period.
         (Protocol::Rumord, Profile::Wan) => 3,
         (Protocol::Rumord, _) => 2,
         // A member may wait long for its first ping.
         (Protocol::RoundRobin, _) => 10,
-        // Their figures are the result, whatever they are.
+        // Other protocols have no bounds.
         _ => return Vec::new(),
     };
     let mut broken = Vec::new();
     let known = cell.times(|crash| crash.known);
     let missed = cell.crashes() - known.len();
     if missed > 0 {
-        broken.push(format!("{missed} crashes were not known everywhere"));
+        broken.push(format!("{missed} crashes were not detected by all members"));
     }
     let deaths = cell.quality(|finding| &finding.deaths);
     if deaths.mistakes() > 0 {
         let count = deaths.mistakes();
-        broken.push(format!("{count} times a healthy member was declared dead"));
+        broken.push(format!("{count} false deaths"));
     }
     let config = cell.what.profile.config();
     let (latest, bound) = (
@@ -45,7 +45,7 @@ pub fn broken(cell: &Cell) -> Vec<String> {
         config.pause_tolerance + periods * config.probe_period,
     );
     if cell.what.loss == 0.0 && latest > bound.as_secs_f64() {
-        broken.push(format!("a crash was known only after {latest:.3} s"));
+        broken.push(format!("a crash was detected only after {latest:.3} s"));
     }
     let fast = cell.what.profile != Profile::Wan && cell.what.burst.is_none();
     if cell.what.protocol == Protocol::Rumord && fast {
@@ -58,7 +58,7 @@ pub fn broken(cell: &Cell) -> Vec<String> {
     broken.into_iter().map(placed).collect()
 }
 
-/// Whether first verdicts come later than promised.
+/// Checks the time to the first verdict.
 fn late(cell: &Cell, declared: &Sample, tolerance: Duration, period: Duration) -> Vec<String> {
     let bound = VERDICTS.iter().find(|(loss, ..)| cell.what.loss <= *loss);
     let Some((_, mean, tail)) = bound.filter(|_| cell.what.nodes >= MANY) else {

@@ -1,4 +1,4 @@
-//! Runs that differ in their seeds only, and the figures over them.
+//! Statistics over runs that differ only in seed.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use crate::report::fit::Sample;
 const HEADER_BYTES: f64 = 28.0;
 const SECONDS_PER_HOUR: f64 = 3600.0;
 
-/// Runs of one kind.
+/// Runs with the same parameters.
 pub struct Cell<'a> {
     /// What was measured; the seed is the first run's.
     pub what: Watchfulness,
@@ -20,11 +20,11 @@ pub struct Cell<'a> {
 
 /// Mistakes of one kind over all runs of a cell, after Chen, Toueg and Aguilera.
 pub struct Quality {
-    /// Accusations by own evidence.
+    /// Verdicts that observers reached from their own evidence.
     pub accusations: u64,
     /// How long each mistake lasted, in seconds: T_M.
     pub lengths: Sample,
-    /// Seconds that observers spent in error, over seconds of all pairs: what P_A lacks to 1.
+    /// The share of observer-member time spent in error: 1 - P_A.
     pub error: f64,
     member_seconds: f64,
 }
@@ -58,7 +58,7 @@ impl Quality {
 }
 
 impl<'a> Cell<'a> {
-    /// Of these runs; `None` of none.
+    /// Groups `runs`; `None` if there are none.
     pub fn of(runs: &'a [Run]) -> Option<Self> {
         let (what, _) = runs.first()?;
         Some(Cell { what: *what, runs })
@@ -73,13 +73,13 @@ impl<'a> Cell<'a> {
         self.findings().map(|finding| finding.crashes.len()).sum()
     }
 
-    /// A time of every crash for which there is one.
+    /// A sample of one timing over all crashes that have it.
     pub fn times(&self, of: impl Fn(&Crash) -> Option<f64>) -> Sample {
         let crashes = self.findings().flat_map(|finding| &finding.crashes);
         Sample::new(crashes.filter_map(of).collect())
     }
 
-    /// Members times the seconds that they ran.
+    /// Total running time of all members, in seconds.
     pub fn member_seconds(&self) -> f64 {
         let seconds = self.findings().map(|finding| finding.member_seconds);
         seconds.fold(0.0, |sum, seconds| sum + seconds)
@@ -112,12 +112,12 @@ impl<'a> Cell<'a> {
         (datagrams / seconds, bytes / seconds)
     }
 
-    /// The word for who detects.
+    /// The detector's name.
     pub fn detector(&self) -> &'static str {
         self.what.protocol.word()
     }
 
-    /// The loss, as a reader wants it.
+    /// The loss model, formatted for display.
     pub fn loss(&self) -> String {
         let percent = self.what.loss * 100.0;
         match self.what.burst {
@@ -128,7 +128,7 @@ impl<'a> Cell<'a> {
         }
     }
 
-    /// The figures.
+    /// The statistics as JSON.
     pub fn record(&self) -> Value {
         let (datagrams, bytes) = self.load();
         let mut record = place(&self.what);

@@ -1,4 +1,4 @@
-//! Pictures: times of detection, and mistakes against loss.
+//! Charts of detection time and false positives.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use super::cell::Cell;
 use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape, short};
 
-/// Bars of a histogram, about.
+/// Approximate number of histogram bars.
 const BARS: f64 = 40.0;
-/// Marks below it, about.
+/// Approximate number of axis ticks.
 const MARKS: usize = 8;
-/// Cells that one histogram shows, at most; more cannot be told apart.
+/// Maximum series per histogram, for legibility.
 const HISTOGRAMS_MAX: usize = 5;
 
-/// The pictures that these cells are enough for, with their names.
+/// The charts that the data supports, with their file names.
 pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
     let mut charts = Vec::new();
     let mut sizes: Vec<usize> = cells.iter().map(|cell| cell.what.nodes).collect();
@@ -38,7 +38,7 @@ fn declared(cell: &Cell) -> Sample {
     cell.times(|crash| crash.declared)
 }
 
-/// How often a crash was found after so many seconds.
+/// Histograms of detection time.
 fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
     let cells = &cells[..cells.len().min(HISTOGRAMS_MAX)];
     let samples: Vec<Sample> = cells.iter().map(declared).collect();
@@ -59,7 +59,7 @@ fn histograms(nodes: usize, cells: &[Cell]) -> Chart {
         shape: Shape::Bars(histogram(&samples[place], lowest, width)),
     };
     Chart {
-        title: format!("Crash of one in {nodes}: until it is declared dead"),
+        title: format!("Time to the first verdict after a crash, {nodes} members"),
         across: "seconds".to_owned(),
         up: "crashes".to_owned(),
         marks: (0..=MARKS).map(mark).collect(),
@@ -77,7 +77,7 @@ fn histogram(sample: &Sample, lowest: f64, width: f64) -> Vec<(f64, f64, f64)> {
     counts.into_iter().map(bar).collect()
 }
 
-/// Cells that differ in size or in loss only, by what they have in common, in their order.
+/// Groups cells that differ only in size or loss, preserving order.
 fn grouped<'a>(
     cells: &'a [Cell<'a>],
     named: impl Fn(&Cell) -> String,
@@ -125,7 +125,7 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
     }
     let mark = |&nodes: &usize| (across(nodes), nodes.to_string());
     Chart {
-        title: "Crash of one: until it is declared dead".to_owned(),
+        title: "Time to the first verdict after a crash".to_owned(),
         across: "members".to_owned(),
         up: "seconds".to_owned(),
         marks: sizes.iter().map(mark).collect(),
@@ -164,7 +164,7 @@ fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
     }
     let mark = |loss: &f64| (loss * 100.0, short(loss * 100.0));
     Chart {
-        title: "Accusations of members that run".to_owned(),
+        title: "False positives".to_owned(),
         across: "% of datagrams lost".to_owned(),
         up: "per member and hour".to_owned(),
         marks: losses.iter().map(mark).collect(),

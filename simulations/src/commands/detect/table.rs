@@ -10,14 +10,14 @@ use crate::experiments::detect::Course;
 use crate::report::fit::Sample;
 use crate::report::svg::short;
 
-/// Wrong accusations that a table tells one by one; deaths come first.
+/// Maximum false positives listed individually, deaths first.
 const TOLD_MAX: usize = 20;
 
 /// Writes the table.
 pub fn tell(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     let (nodes, detector, loss) = (cell.what.nodes, cell.detector(), cell.loss());
     match cell.what.course {
-        Course::Healthy(_) => writeln!(out, "nobody crashes in {nodes}, {detector}, {loss}")?,
+        Course::Healthy(_) => writeln!(out, "no crashes in {nodes}, {detector}, {loss}")?,
         Course::Crashes { together, .. } => {
             let who = match together {
                 1 => "one".to_owned(),
@@ -35,8 +35,8 @@ pub fn tell(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     let sealed = bytes + datagrams * SEALING_BYTES as f64;
     writeln!(
         out,
-        "sent per member and second: {datagrams:.2} datagrams, {bytes:.0} bytes with headers, \
-         {sealed:.0} sealed"
+        "sent per member and second: {datagrams:.2} datagrams, {bytes:.0} bytes with \
+         headers, {sealed:.0} encrypted"
     )?;
     tell_wrong(cell, out)
 }
@@ -103,7 +103,7 @@ fn tell_quality(what: &str, quality: &Quality, out: &mut dyn Write) -> Result<()
     Ok(())
 }
 
-/// P_A: near 1 the share of wrong answers says more than its digits.
+/// Formats P_A as its distance from 1, which is easier to read.
 fn accuracy(error: f64) -> String {
     match error {
         0.0 => "1".to_owned(),
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn accuracy_is_told_by_what_it_lacks() {
+    fn accuracy_is_shown_as_distance_from_one() {
         assert_eq!(accuracy(0.0), "1");
         assert_eq!(accuracy(2.5e-7), "1 - 2.50e-7");
         assert_eq!(accuracy(0.25), "0.75000");

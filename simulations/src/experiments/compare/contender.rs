@@ -1,4 +1,4 @@
-//! What a measure asks of a protocol, whichever it is.
+//! The interface through which measures drive a protocol.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use rumord::time::Instant;
 
 use crate::net::link::Link;
 
-/// What a network the protocol's own parameters are made for.
+/// The kind of network that the protocol is tuned for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Profile {
     /// One machine.
@@ -19,23 +19,23 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// All, as written on a command line.
+    /// All names accepted on the command line.
     pub const WORDS: [&'static str; 3] = ["local", "lan", "wan"];
 
-    /// The word of this profile.
+    /// The name used on the command line.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::WORDS[self as usize]
     }
 
-    /// The profile of a word.
+    /// Parses a name.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         let all = [Profile::Local, Profile::Lan, Profile::Wan];
         all.into_iter().find(|profile| profile.as_str() == word)
     }
 
-    /// A flawless link of such a network.
+    /// A lossless link with this profile's latency.
     #[must_use]
     pub fn link(self) -> Link {
         match self {
@@ -44,7 +44,7 @@ impl Profile {
         }
     }
 
-    /// Our own core's parameters for it.
+    /// rumord's configuration for this profile.
     #[must_use]
     pub fn config(self) -> Config {
         match self {
@@ -55,29 +55,29 @@ impl Profile {
     }
 }
 
-/// Names a member: the how-manieth that was started. It keeps its number over restarts.
+/// A member's index in start order. It is kept across restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Member(pub usize);
 
-/// The world that all contenders get: the same for the same figures.
+/// The environment shared by all protocols in a comparison.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Setting {
-    /// Members for which the protocol's parameters are chosen, where it wants to know.
+    /// The cluster size, for protocols whose parameters depend on it.
     pub nodes: usize,
-    /// The network that its parameters are made for.
+    /// The kind of network that the protocol is tuned for.
     pub profile: Profile,
-    /// Every link.
+    /// The model of every link.
     pub link: Link,
-    /// Everything random follows from it.
+    /// The random seed.
     pub seed: u64,
-    /// Whether changes are kept; a measure of speed has no use for them.
+    /// Whether to record status changes.
     pub keeping: bool,
-    /// Whether our own core's invariants are looked at after every event.
+    /// Whether to check rumord's invariants after every event.
     pub checked: bool,
 }
 
 impl Setting {
-    /// Members that were started for one data centre, on its links.
+    /// A setting with the LAN profile and links.
     #[must_use]
     pub fn lan(nodes: usize, loss: f64, seed: u64) -> Self {
         Setting {
@@ -91,33 +91,33 @@ impl Setting {
     }
 }
 
-/// What an observer holds of a subject.
+/// A member's status as seen by an observer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum View {
-    /// It runs.
+    /// Considered alive.
     Alive,
-    /// It may have ended.
+    /// Suspected of having failed.
     Suspect,
-    /// It has ended.
+    /// Declared dead.
     Dead,
 }
 
 /// An observer's view of a subject has changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// When.
+    /// The time of the change.
     pub at: Instant,
-    /// Whose table says so.
+    /// The member whose table changed.
     pub observer: Member,
-    /// About whom.
+    /// The member concerned.
     pub subject: Member,
-    /// What it says now.
+    /// The new status.
     pub to: View,
-    /// For an accusation by the observer's own evidence, why; `None` when others told it so.
+    /// The evidence, if the observer reached the verdict itself.
     pub why: Option<String>,
 }
 
-/// What all members together have sent.
+/// Total traffic sent by all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Sent {
     /// Datagrams.
@@ -133,55 +133,55 @@ pub trait Contender {
     where
         Self: Sized;
 
-    /// Starts `count` members that know each other, as a cluster that came together long ago.
+    /// Starts `count` members with full tables.
     fn start_full(&mut self, count: usize) -> Vec<Member>;
 
     /// Starts a member that joins through another.
     fn start_joining(&mut self, through: Member) -> Member;
 
-    /// A member ends at once, without a word.
+    /// Crashes a member.
     fn crash(&mut self, member: Member);
 
     /// Starts a crashed member again at its address; it joins through others that run.
     fn restart(&mut self, member: Member);
 
-    /// A member handles nothing for `length`; then what has come, then its timers.
+    /// Suspends a member for `length`. It then handles queued packets, followed by its timers.
     fn pause(&mut self, member: Member, length: Duration);
 
-    /// A member's timers run, but for `length` nothing goes in or out; then it sends what waits,
-    /// and handles what has come.
+    /// Blocks a member's IO for `length` while its timers run. It then sends and receives the
+    /// backlog.
     fn block_io(&mut self, member: Member, length: Duration);
 
-    /// Nothing passes between `side` and everybody else from now on.
+    /// Partitions `side` from all other members.
     fn isolate(&mut self, side: &[Member]);
 
-    /// What [`isolate`](Contender::isolate) cut is whole again.
+    /// Heals the partition made by [`isolate`](Contender::isolate).
     fn reconnect(&mut self);
 
-    /// A member changes something about itself that all are to know.
+    /// Makes a member publish a change to its own state.
     fn tell_change(&mut self, member: Member);
 
-    /// Time passes.
+    /// Advances virtual time.
     fn run_for(&mut self, length: Duration);
 
     /// The world's time.
     fn now(&self) -> Instant;
 
-    /// Whether all know what the last [`tell_change`](Contender::tell_change) told.
+    /// Whether the last [`tell_change`](Contender::tell_change) has reached all members.
     fn is_change_known(&self) -> bool;
 
-    /// Whether all others that run show this member as alive in its present life.
+    /// Whether all running members list this member's current generation as alive.
     fn is_shown_alive(&self, member: Member) -> bool;
 
-    /// Whether no other that runs shows this member as alive.
+    /// Whether no running member lists this member as alive.
     fn is_held_dead(&self, member: Member) -> bool;
 
-    /// All changes of views since this was last asked, in the order of time.
+    /// Drains the recorded status changes, oldest first.
     fn take_changes(&mut self) -> Vec<Change>;
 
-    /// Members that were forced to take a new identity though they never ended, and how often.
+    /// Running members that were forced to take a new identity, with counts.
     fn rejoins(&self) -> Vec<(Member, u64)>;
 
-    /// What was sent so far.
+    /// Total traffic sent by all members.
     fn sent(&self) -> Sent;
 }

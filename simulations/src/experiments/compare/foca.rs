@@ -1,11 +1,10 @@
-//! foca 2.0 (<https://docs.rs/foca/2.0.0>) in the world that our own core has: the same queue, the
-//! same network, the same forks of the seed.
+//! Runs foca 2.0 (<https://docs.rs/foca/2.0.0>) with the same event queue, network and random
+//! streams as rumord.
 //!
-//! It is driven as its documentation and its example of an agent say: `Config::new_lan` for the
-//! size of the cluster, identities that renew themselves, the postcard codec, timers handed back
-//! when they run out. A member that knows nobody goes on announcing itself. A process that stood
-//! still first reads what has come, then hands over the timers that have run out, in their order:
-//! the kindest case.
+//! The driver follows foca's documentation and example agent: `Config::new_lan` for the cluster
+//! size, auto-renewing identities and the postcard codec. A member without peers keeps announcing
+//! itself. After a pause, queued packets are handled before expired timers, which is the most
+//! favourable order.
 
 mod host;
 mod identity;
@@ -27,11 +26,11 @@ use crate::net::network::{Dropped, Network, Packet};
 use crate::rng::{Consumer, fork};
 use host::{Core, Happening, Host, Surroundings, Timer};
 
-/// The first life of a member that starts with the world; foca's example takes the clock's seconds.
+/// The initial identity number. foca's example uses the Unix time.
 const EPOCH_SECONDS: u64 = rumord::protocol::RELEASE_UNIX_SECONDS;
 /// Members that a restarted one announces itself to.
 const CONTACTS: usize = 3;
-/// How long a member that knows nobody waits before it announces itself again.
+/// The retry interval of a member without peers.
 const ANNOUNCE_AGAIN: Duration = Duration::from_secs(1);
 
 /// foca members in simulated time.
@@ -71,8 +70,7 @@ impl FocaWorld {
         member
     }
 
-    /// Lets a member's foca act, and everything that it causes happen. Its timers run out `delay`
-    /// later than it asks for.
+    /// Calls a member's foca instance and applies the effects. New timers are postponed by `delay`.
     fn act(
         &mut self,
         member: Member,
@@ -130,7 +128,7 @@ impl FocaWorld {
     fn take(&mut self, member: Member, packet: &Packet) {
         self.network.note_delivered();
         self.act(member, Duration::ZERO, |foca, surroundings| {
-            // What cannot be read is dropped, as foca's example of an agent does it.
+            // Invalid packets are dropped, as in foca's example agent.
             let _ = foca.handle_data(&packet.payload, surroundings);
         });
     }
@@ -146,7 +144,7 @@ impl FocaWorld {
 
     fn fire(&mut self, member: Member, timer: Timer) {
         self.act(member, Duration::ZERO, |foca, surroundings| {
-            // Its errors tell of timers that came too late; foca goes on by itself.
+            // Errors report late timers, from which foca recovers by itself.
             let _ = foca.handle_timer(timer, surroundings);
         });
     }
@@ -176,8 +174,8 @@ impl FocaWorld {
         }
     }
 
-    /// A member that knows nobody announces itself, and looks again after a while: who handles a
-    /// member without members is left to its driver (caio/foca#17).
+    /// Announces a member without peers and schedules a retry. foca leaves this to its driver
+    /// (caio/foca#17).
     fn announce(&mut self, member: Member, run: u64, contacts: Vec<Member>) {
         let host = &self.hosts[member.0];
         if host.run != run || !host.gate.is_up() || host.foca.num_members() > 0 {
@@ -197,7 +195,7 @@ impl FocaWorld {
             .push(self.now + ANNOUNCE_AGAIN, Class::Deadline, again);
     }
 
-    /// Others that run.
+    /// The other running members.
     fn others(&self, member: Member) -> impl Iterator<Item = &Host> {
         let up = move |(place, host): &(usize, &Host)| *place != member.0 && host.gate.is_up();
         let hosts = self.hosts.iter().enumerate();
@@ -222,8 +220,7 @@ impl Contender for FocaWorld {
         }
     }
 
-    /// Everybody is told of everybody with `apply_many`, which foca offers for a table from
-    /// elsewhere. Each starts at a moment of its own within a period.
+    /// Preloads tables with `apply_many`. Members start at random offsets within a period.
     fn start_full(&mut self, count: usize) -> Vec<Member> {
         let members: Vec<Member> = (0..count).map(|_| self.start()).collect();
         let identity = |member: &Member| *self.hosts[member.0].foca.identity();

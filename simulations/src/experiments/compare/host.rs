@@ -1,5 +1,4 @@
-//! What the hosts of simulated protocols other than ours have in common: where they are, what is
-//! the matter with them and what waits there meanwhile, and cuts between them.
+//! Host simulation for the compared protocols: addresses, stalls and partitions.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{SocketAddr, SocketAddrV4};
@@ -30,13 +29,13 @@ pub fn member_at(address: SocketAddr) -> Member {
     Member((number as usize).wrapping_sub(1))
 }
 
-/// What is the matter with a host.
+/// The state of a host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Condition {
-    /// Nothing.
+    /// Running normally.
     #[default]
     Running,
-    /// It stands still: datagrams and timers wait.
+    /// Suspended: datagrams and timers are queued.
     Paused,
     /// Its timers run, and nothing goes in or out.
     Blocked,
@@ -44,15 +43,14 @@ pub enum Condition {
     Stopped,
 }
 
-/// What passes between one run of a member, with timers `T`, and the world: at once, or when the
-/// host is itself again.
+/// Passes a member's packets and timers (`T`) through, or queues them while it is stalled.
 #[derive(Debug)]
 pub struct Gate<T> {
     condition: Condition,
     waiting: Waiting<T>,
 }
 
-/// What could not pass.
+/// The backlog of a stalled host.
 #[derive(Debug)]
 pub struct Waiting<T> {
     /// Datagrams to be sent.
@@ -89,13 +87,13 @@ impl<T> Gate<T> {
         self.condition != Condition::Stopped
     }
 
-    /// Whether nothing is the matter.
+    /// Whether the host is running normally.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.condition == Condition::Running
     }
 
-    /// A datagram is sent: it, if it goes out now.
+    /// Returns the packet if it can be sent now.
     #[must_use]
     pub fn send(&mut self, packet: Packet) -> Option<Packet> {
         if self.condition != Condition::Blocked {
@@ -107,7 +105,7 @@ impl<T> Gate<T> {
         None
     }
 
-    /// A datagram reaches the host: it, if it is handled now.
+    /// Returns the packet if it can be handled now.
     #[must_use]
     pub fn receive(&mut self, packet: Packet, network: &mut Network) -> Option<Packet> {
         match self.condition {
@@ -123,7 +121,7 @@ impl<T> Gate<T> {
         None
     }
 
-    /// A timer has run out: it, if it is handled now.
+    /// Returns the expired timer if it can be handled now.
     #[must_use]
     pub fn run_out(&mut self, timer: T) -> Option<T> {
         match self.condition {
@@ -134,7 +132,7 @@ impl<T> Gate<T> {
         None
     }
 
-    /// Something is the matter from now on; whether nothing was before, else that goes on.
+    /// Stalls a running host. Returns false, changing nothing, if it was not running normally.
     #[must_use]
     pub fn impair(&mut self, condition: Condition) -> bool {
         let open = self.is_open();
@@ -144,7 +142,7 @@ impl<T> Gate<T> {
         open
     }
 
-    /// The host is itself again, unless it has ended: what has waited, to be sent and handled.
+    /// Resumes the host unless it has stopped, and returns its backlog.
     #[must_use]
     pub fn resume(&mut self) -> Waiting<T> {
         if self.is_up() {
@@ -153,7 +151,7 @@ impl<T> Gate<T> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// The host ends at once, and all that waits there is lost.
+    /// Crashes the host and drops its backlog.
     pub fn crash(&mut self, network: &mut Network) {
         self.condition = Condition::Stopped;
         for _ in std::mem::take(&mut self.waiting).inbox {
@@ -162,12 +160,12 @@ impl<T> Gate<T> {
     }
 }
 
-/// Cuts between members that are there now.
+/// The active partition rules.
 #[derive(Debug, Default)]
 pub struct Cuts(Vec<RuleId>);
 
 impl Cuts {
-    /// Nothing passes between `side` and everybody else from now on.
+    /// Partitions `side` from all other members.
     pub fn isolate(&mut self, side: &[Member], network: &mut Network) {
         let addresses = side
             .iter()
@@ -184,7 +182,7 @@ impl Cuts {
         }
     }
 
-    /// All is whole again.
+    /// Heals all partitions.
     pub fn lift(&mut self, network: &mut Network) {
         for cut in self.0.drain(..) {
             // A cut loses datagrams and holds none back.

@@ -1,11 +1,11 @@
-//! SWIM and Lifeguard in the world that our own core has: the same queue, the same network, the
-//! same forks of the seed.
+//! Models of SWIM and Lifeguard, run with the same event queue, network and random streams as
+//! rumord.
 //!
-//! SWIM with suspicion as in Das, Gupta and Motivala, DSN 2002; Lifeguard as in Dadgar, Phillips
-//! and Currey, DSN 2018, with the settings of memberlist: local health, nacks, the buddy system,
-//! confirmed suspicions, gossip beside the probes, and exchanges of tables. A member joins by such
-//! an exchange. There is no ping over a stream, and nobody seeks who was declared dead: that is
-//! left to programs above them. Bytes are estimated: 24 a message and 18 an update.
+//! SWIM with suspicion follows Das, Gupta and Motivala, DSN 2002. Lifeguard follows Dadgar,
+//! Phillips and Currey, DSN 2018, with memberlist's settings: local health, nacks, the buddy
+//! system, confirmed suspicions, dedicated gossip, and push-pull sync, which also handles joins.
+//! TCP fallback pings and reconnection to dead members are not modelled. Sizes are estimated at 24
+//! bytes per message and 18 per update.
 
 mod broadcasts;
 mod host;
@@ -31,9 +31,9 @@ use crate::net::network::{Content, Dropped, Network, Packet};
 use crate::net::rules::Carried;
 use crate::rng::{Consumer, fork};
 
-/// How long a member that knows nobody waits before it asks again.
+/// The retry interval of a member without peers.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
-/// Incarnations that one life may use up: the next life begins above them.
+/// The range of incarnations reserved for each run of a member.
 const LIFE: u32 = 1 << 16;
 
 /// Members in simulated time.
@@ -86,7 +86,7 @@ impl LifeguardWorld {
         member
     }
 
-    /// Lets a member act, and everything that it causes happen.
+    /// Calls a member and applies the effects.
     fn act(&mut self, member: Member, action: impl FnOnce(&mut Node, Instant, &mut Out)) {
         let mut out = Out::default();
         let host = &mut self.hosts[member.0];
@@ -157,7 +157,7 @@ impl LifeguardWorld {
     }
 
     fn on_table(&mut self, member: Member, table: &[Update], asker: Option<Member>) {
-        // A stream to a process that stands still times out.
+        // A stream to a stalled process times out.
         if !self.hosts[member.0].gate.is_open() {
             return;
         }
@@ -231,7 +231,7 @@ impl LifeguardWorld {
         }
     }
 
-    /// What waits goes out, then what has come is handled, then late timers in their order.
+    /// Sends queued packets, then handles received ones, then expired timers.
     fn resume(&mut self, member: Member) {
         let waiting = self.hosts[member.0].gate.resume();
         for packet in waiting.unsent {
@@ -245,7 +245,7 @@ impl LifeguardWorld {
         }
     }
 
-    /// A member that knows nobody asks `contact`, and looks again after a while.
+    /// Joins through `contact` if the member has no peers, and schedules a retry.
     fn join(&mut self, member: Member, contact: Member) {
         let host = &self.hosts[member.0];
         if !host.node.is_alone() || !host.gate.is_up() {
@@ -257,7 +257,7 @@ impl LifeguardWorld {
             .push(self.now + JOIN_AGAIN, Class::Deadline, again);
     }
 
-    /// Others that run.
+    /// The other running members.
     fn others(&self, member: Member) -> impl Iterator<Item = &Host> {
         let up = move |(place, host): &(usize, &Host)| *place != member.0 && host.gate.is_up();
         let hosts = self.hosts.iter().enumerate();
@@ -295,7 +295,7 @@ impl Contender for LifeguardWorld {
         self.hosts[member.0].gate.crash(&mut self.network);
     }
 
-    /// The new life takes an incarnation above all of the old one's, as if that were stored.
+    /// The restarted member takes a higher incarnation, as if it had been stored.
     fn restart(&mut self, member: Member) {
         let run = self.hosts[member.0].run + 1;
         self.hosts[member.0] = self.host(member, run);
@@ -365,7 +365,7 @@ impl Contender for LifeguardWorld {
         std::mem::take(&mut self.changes)
     }
 
-    /// Nobody is forced to: who is accused refutes.
+    /// Members refute suspicions, so none is forced to rejoin.
     fn rejoins(&self) -> Vec<(Member, u64)> {
         Vec::new()
     }

@@ -1,4 +1,4 @@
-//! What all measures have in common.
+//! The framework for taking a measure on any protocol.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,12 +14,11 @@ use super::{FocaWorld, LifeguardWorld, RumordWorld};
 use crate::experiments::compare::mistakes::{Ledger, Mistakes};
 use crate::rng::{Consumer, fork};
 
-/// How long a cluster runs before anything happens: all have been probed, and were heard.
+/// Warm-up time, long enough for every member to be probed.
 const WARM_UP: Duration = Duration::from_secs(15);
-/// How often it is looked whether something holds, at first.
+/// The initial polling interval.
 const LOOK: Duration = Duration::from_millis(1);
-/// Later it is looked after this part of the time that has passed: what is measured is exact to a
-/// thousandth.
+/// Later polls wait this fraction of the elapsed time, for a precision of 0.1 %.
 const LOOKS: u32 = 1000;
 
 /// A protocol that is simulated.
@@ -38,7 +37,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// Those whose measures are compared, in the order of the tables.
+    /// The protocols in the `compare` command, in column order.
     pub const ALL: [Protocol; 4] = [
         Protocol::Rumord,
         Protocol::Foca,
@@ -46,7 +45,7 @@ impl Protocol {
         Protocol::Swim,
     ];
 
-    /// Those whose detection is measured, by the words for them.
+    /// The protocols in the `detect` command, by name.
     pub const DETECTORS: [(&'static str, Protocol); 5] = [
         ("slots", Protocol::Rumord),
         ("round-robin", Protocol::RoundRobin),
@@ -67,14 +66,14 @@ impl Protocol {
         }
     }
 
-    /// The word for it where detection is measured.
+    /// The name used on the command line.
     #[must_use]
     pub fn word(self) -> &'static str {
         let found = Self::DETECTORS.iter().find(|(_, it)| *it == self);
         found.map_or("", |(word, _)| word)
     }
 
-    /// An empty world of it.
+    /// Creates an empty world for this protocol.
     #[must_use]
     pub fn empty(self, setting: &Setting) -> Box<dyn Contender> {
         match self {
@@ -90,7 +89,7 @@ impl Protocol {
     }
 }
 
-/// Where a measure is taken.
+/// The parameters of one run.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Trial {
     /// Members, 4 or more.
@@ -101,7 +100,7 @@ pub struct Trial {
     pub seed: u64,
 }
 
-/// How a figure is written, and how those of several runs are put together.
+/// How a value is formatted and aggregated over runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
     /// Seconds: the median and the longest of the runs.
@@ -117,9 +116,9 @@ pub enum Unit {
 /// One line of the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figure {
-    /// What it says.
+    /// The row label.
     pub what: &'static str,
-    /// How.
+    /// How a value is formatted and aggregated over runs.
     pub unit: Unit,
 }
 
@@ -153,8 +152,7 @@ impl Figure {
     }
 }
 
-/// Values of a measure's figures, in their order; `None` for what did not happen in time, and of a
-/// formula for what there is none for.
+/// One value per figure. `None` means a timeout, or that no formula exists.
 pub type Values = Vec<Option<f64>>;
 
 /// Something that is measured of every protocol in the same way.
@@ -162,23 +160,23 @@ pub type Values = Vec<Option<f64>>;
 pub struct Measure {
     /// Its name.
     pub word: &'static str,
-    /// What it tells.
+    /// The figures it produces.
     pub figures: &'static [Figure],
-    /// Takes it, once.
+    /// Takes one measurement.
     pub take: fn(&mut Stage) -> Values,
-    /// What the formulas of SWIM say, for so many members and this share of loss.
+    /// SWIM's predicted values for a cluster size and loss rate.
     pub formula: fn(usize, f64) -> Values,
 }
 
 impl Measure {
-    /// Takes it once of `protocol`.
+    /// Measures `protocol` once.
     #[must_use]
     pub fn of(&self, protocol: Protocol, trial: &Trial) -> Values {
         (self.take)(&mut Stage::settled(protocol, trial))
     }
 }
 
-/// A settled cluster, and what happens to it.
+/// A warmed-up cluster and its change log.
 pub struct Stage {
     /// The protocol in its world.
     pub contender: Box<dyn Contender>,
@@ -221,7 +219,7 @@ impl Stage {
         self.members[self.rng.random_range(0..self.members.len())]
     }
 
-    /// So many different members, at random.
+    /// `count` distinct random members.
     pub fn some(&mut self, count: usize) -> Vec<Member> {
         let mut chosen = BTreeSet::new();
         while chosen.len() < count.min(self.members.len()) {
@@ -230,7 +228,7 @@ impl Stage {
         chosen.into_iter().collect()
     }
 
-    /// Waits until `holds`. How long it took, in seconds; `None` if it does not within `limit`.
+    /// Runs until `holds` and returns the seconds elapsed, or `None` after `limit`.
     pub fn until(
         &mut self,
         limit: Duration,
@@ -249,7 +247,7 @@ impl Stage {
         }
     }
 
-    /// From `since` until somebody first held one of `subjects` for dead, in seconds.
+    /// Seconds from `since` until any of `subjects` was first declared dead.
     #[must_use]
     pub fn first_verdict(&mut self, since: Instant, subjects: &[Member]) -> Option<f64> {
         let about = |change: &&Change| subjects.contains(&change.subject);
@@ -257,7 +255,7 @@ impl Stage {
         Some(first.at.since(since).as_secs_f64())
     }
 
-    /// Members that somebody held for dead since `since`, those of `except` left out.
+    /// The number of members declared dead since `since`, other than `except`.
     #[must_use]
     pub fn held_dead(&mut self, since: Instant, except: &[Member]) -> f64 {
         let subjects = self.verdicts(since).map(|verdict| verdict.subject);
@@ -266,7 +264,7 @@ impl Stage {
         wrongly.count() as f64
     }
 
-    /// Mistakes since `since`, in which nobody has crashed: suspicions, and deaths.
+    /// False suspicions and false deaths since `since`, assuming no crashes.
     #[must_use]
     pub fn mistakes(&mut self, since: Instant) -> [Mistakes; 2] {
         let mut ledger = Ledger::default();

@@ -1,9 +1,9 @@
-//! Mistakes: members that are accused though they run, as Chen, Toueg and Aguilera measure them
-//! ("On the Quality of Service of Failure Detectors", IEEE Transactions on Computers 51, 2002).
+//! False positives, measured as in Chen, Toueg and Aguilera, "On the Quality of Service of Failure
+//! Detectors", IEEE Transactions on Computers 51, 2002.
 //!
-//! One mistake about a member lasts from the first observer's accusation until nobody holds it any
-//! more: its length is their T_M, and the time from one to the next their T_MR. A query asks a
-//! random observer about a random member; it is answered wrongly while that observer accuses.
+//! A mistake lasts from the first observer's verdict about a live member until the last observer
+//! clears it. Its length is T_M, and the time between mistakes is T_MR. P_A is the probability that
+//! a random observer is right about a random member.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,30 +12,30 @@ use serde::{Deserialize, Serialize};
 
 use crate::experiments::compare::contender::{Change, Member, View};
 
-/// Wrong accusations that one run tells one by one.
+/// Maximum false positives recorded individually per run.
 const TOLD_MAX: usize = 20;
 
 /// Mistakes of one kind in one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Mistakes {
-    /// Accusations by an observer's own evidence, each observer's counted.
+    /// Verdicts that observers reached from their own evidence.
     pub accusations: u64,
     /// How long each mistake about a member lasted, in seconds.
     pub lengths: Vec<f64>,
-    /// Seconds during which one observer held it, added up over all pairs.
+    /// Seconds spent in error, summed over all observer-member pairs.
     pub pair_seconds: f64,
 }
 
-/// One wrong accusation.
+/// One false positive.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wrong {
     /// When, in seconds since the run began.
     pub at: f64,
-    /// The number of the member that accused.
+    /// The observer's index.
     pub observer: usize,
-    /// The number of the member that ran.
+    /// The live member's index.
     pub subject: usize,
     /// Whether it was declared dead, not only suspected.
     pub dead: bool,
@@ -43,13 +43,13 @@ pub struct Wrong {
     pub why: String,
 }
 
-/// What is held wrongly at present.
+/// Ongoing mistakes.
 #[derive(Debug, Default)]
 struct Held {
     found: Mistakes,
-    /// By subject and observer, since when.
+    /// The start time for each subject and observer.
     pairs: BTreeMap<(Member, Member), Instant>,
-    /// By subject: since when anybody, and how many.
+    /// The start time and number of mistaken observers for each subject.
     about: BTreeMap<Member, (Instant, usize)>,
 }
 
@@ -77,7 +77,7 @@ impl Held {
         }
     }
 
-    /// Ends all that `ends`.
+    /// Ends the mistakes that match `ends`.
     fn end_all(&mut self, at: Instant, ends: impl Fn(Member, Member) -> bool) {
         let pairs = self.pairs.keys().copied();
         let ended: Vec<_> = pairs.filter(|pair| ends(pair.0, pair.1)).collect();
@@ -87,7 +87,7 @@ impl Held {
     }
 }
 
-/// Follows what all say of each other, and who really runs.
+/// Compares observers' views with the true state.
 #[derive(Debug, Default)]
 pub struct Ledger {
     suspicions: Held,
@@ -134,7 +134,7 @@ impl Ledger {
         });
     }
 
-    /// Keeps it to be told; a death takes the place of a suspicion where there are too many.
+    /// Records an example. When the list is full, a death replaces a suspicion.
     fn tell(&mut self, wrong: Wrong) {
         if self.told.len() == TOLD_MAX {
             let suspicion = self.told.iter().rposition(|told| !told.dead);
@@ -146,7 +146,7 @@ impl Ledger {
         self.told.push(wrong);
     }
 
-    /// A member has crashed: who accuses it is right from now on, and it accuses nobody any more.
+    /// Records a crash, which ends the mistakes about and by that member.
     pub fn crashed(&mut self, member: Member, at: Instant) {
         self.down.insert(member);
         for held in [&mut self.suspicions, &mut self.deaths] {
@@ -156,12 +156,12 @@ impl Ledger {
         }
     }
 
-    /// All that had crashed run again.
+    /// Records that all crashed members have restarted.
     pub fn returned(&mut self) {
         self.down.clear();
     }
 
-    /// The run is over, and with it every mistake: suspicions, deaths, and some of them one by one.
+    /// Ends the run and returns the false suspicions, false deaths and examples.
     pub fn close(mut self, at: Instant) -> (Mistakes, Mistakes, Vec<Wrong>) {
         for held in [&mut self.suspicions, &mut self.deaths] {
             held.end_all(at, |_, _| true);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_lasts_from_the_first_accusation_to_the_last_acquittal() {
+    fn a_mistake_lasts_until_the_last_observer_clears_it() {
         let mut ledger = Ledger::default();
         for (seconds, observer, to) in [
             (10, 0, View::Suspect),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_accusation_of_the_crashed_is_no_mistake() {
+    fn suspecting_a_crashed_member_is_no_mistake() {
         let mut ledger = Ledger::default();
         ledger.note(&change(1, 0, 2, View::Suspect));
         ledger.crashed(Member(2), at(3));
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn deaths_are_told_before_suspicions() {
+    fn deaths_are_listed_before_suspicions() {
         let mut ledger = Ledger::default();
         for second in 0..TOLD_MAX as u64 + 5 {
             ledger.note(&change(second, 0, 2, View::Suspect));

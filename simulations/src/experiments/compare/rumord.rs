@@ -138,8 +138,7 @@ impl Contender for RumordWorld {
         }
     }
 
-    /// A refutation: the one change that a member makes about itself while it runs. The accusation
-    /// reaches the member alone, and what spreads is its answer.
+    /// Triggers a refutation. Only the member receives the suspicion, so only its reply spreads.
     fn tell_change(&mut self, member: Member) {
         let accuser = Member((member.0 + 1) % self.runs.len());
         self.told = self.world.accuse(self.run(accuser), self.run(member));

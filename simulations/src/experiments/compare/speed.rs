@@ -1,16 +1,16 @@
 //! How fast the simulation of an idle cluster is: node-periods per second of wall time.
 //!
-//! The one figure here that depends on the machine and its mood. The contenders take turns, on one
-//! thread, so that both get the same of it.
+//! The result depends on the machine. The protocols alternate on one thread, so that load affects
+//! both equally.
 
 use std::time::{Duration, Instant as WallInstant};
 
 use super::contender::{Contender, Setting};
 use super::{FocaWorld, RumordWorld};
 
-/// Both protocols probe once in so long.
+/// The probe interval of both protocols.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Simulated before a stopwatch runs: all timers and buffers have their place.
+/// Untimed warm-up, during which timers and buffers are allocated.
 const WARM_UP: Duration = Duration::from_secs(5);
 /// Node-periods in one measurement, about.
 const NODE_PERIODS: usize = 200_000;
@@ -20,9 +20,9 @@ const PERIODS_MIN: usize = 30;
 /// Node-periods per second of wall time, each turn's.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Speeds {
-    /// Of our own core.
+    /// rumord's speeds.
     pub rumord: Vec<f64>,
-    /// Of foca.
+    /// foca's speeds.
     pub foca: Vec<f64>,
 }
 

@@ -14,8 +14,8 @@ const ALPHA: f64 = 5.0;
 /// A message without news, in bytes (section 5 of the SWIM paper: at most 15).
 pub const MESSAGE_BYTES: f64 = 15.0;
 
-/// Expected seconds from a crash until somebody has probed in vain, when this share of members
-/// runs: one period over the probability 1 - e^-share that a member is probed in it (section 3.1).
+/// Expected seconds from a crash to the first failed probe, with `share` of the members running:
+/// one period divided by 1 - e^-share (section 3.1).
 #[must_use]
 pub fn detection_seconds(share: f64) -> f64 {
     PERIOD / (1.0 - libm::exp(-share))
@@ -28,8 +28,7 @@ pub fn suspicion_seconds(nodes: usize) -> f64 {
     ALPHA * libm::log10(nodes.max(1) as f64).max(1.0) * PERIOD
 }
 
-/// Expected seconds until all of `nodes` know what one knows, carried by pings and acks only
-/// (section 4.1), each lost with this probability.
+/// Expected seconds for an update to reach all `nodes` by piggybacking alone (section 4.1).
 ///
 /// With memoryless clocks the i-th to know is followed by the next at the rate c i (N - i) / (N -
 /// 1), where c = q + q^2 is how often a ping carries a thing forth or its ack carries it back: in
@@ -43,8 +42,8 @@ pub fn infection_seconds(nodes: usize, loss: f64) -> f64 {
     2.0 * others * harmonic / (carried * nodes.max(1) as f64) * PERIOD
 }
 
-/// Probability that one probe of a member that runs fails, all members running: the ping or its
-/// ack is lost, and so is a message of each helper's way (section 3.1).
+/// The probability that a probe of a live member fails, directly and through every helper (section
+/// 3.1).
 #[must_use]
 pub fn probe_failure(loss: f64, helpers: f64) -> f64 {
     let through = 1.0 - loss;
@@ -52,7 +51,7 @@ pub fn probe_failure(loss: f64, helpers: f64) -> f64 {
     (1.0 - there_and_back) * libm::pow(1.0 - by_helper, helpers)
 }
 
-/// Suspicions of members that run, per member and hour.
+/// False suspicions per member and hour.
 #[must_use]
 pub fn suspicions_per_hour(loss: f64) -> f64 {
     probe_failure(loss, HELPERS) * 3600.0 / PERIOD

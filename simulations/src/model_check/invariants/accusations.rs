@@ -1,4 +1,4 @@
-//! Accusations: what a message says of the node that hears it, and what that must do.
+//! Invariants of refutation.
 
 use rumord::member::{NameHash, Standing, Status};
 use rumord::protocol::Input;
@@ -7,8 +7,7 @@ use rumord::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Upd
 use super::super::cluster::CLUSTER;
 use super::{Own, Seen, Violation, rank};
 
-/// A raised incarnation answers an accusation that has just come, in one jump; and what surely was
-/// heard is answered.
+/// Checks that the incarnation rises only to refute, in one step, and that no suspicion is ignored.
 pub fn check(before: &Seen, after: &Seen, input: Input<'_>) -> Result<(), Violation> {
     let (Some(was), Some(is)) = (before.own(), after.own()) else {
         return Ok(());
@@ -48,8 +47,7 @@ fn message_of(input: Input<'_>) -> Option<Message> {
     wire::decode(ClusterTag::of(CLUSTER), bytes, carrier).ok()
 }
 
-/// Whether a node that takes part believes what this message says, whatever it did before: news,
-/// and a ping that names it.
+/// Whether an active node always processes this message: gossip, or a ping addressed to it.
 fn is_heard(message: &Message, own: &Own) -> bool {
     match message {
         Message::News(_) => true,
@@ -61,7 +59,7 @@ fn is_heard(message: &Message, own: &Own) -> bool {
     }
 }
 
-/// The claims in `message` by which the node that holds `own` of itself would be in doubt or dead.
+/// The claims in `message` that call this node suspect or dead.
 fn accusing(message: &Message, own: &Own) -> Vec<Standing> {
     let mut claims = claims(message, own);
     claims.retain(|claim| {

@@ -173,7 +173,7 @@ fn missing_and_doubled_shards_are_named() {
     );
     fs::remove_dir_all(&path).expect("it was made");
     fs::create_dir_all(&path).expect("a directory");
-    assert!(refused(&[&path]).contains("holds no file of a sweep"));
+    assert!(refused(&[&path]).contains("contains no sweep files"));
     fs::remove_dir_all(path).expect("it was made");
 }
 
@@ -233,9 +233,9 @@ fn a_damaged_part_is_named_with_its_line() {
         (
             "another program's",
             whole.replace(header, "{\"a\":1}"),
-            ":1: no header of a sweep (unk",
+            ":1: invalid sweep header (unk",
         ),
-        ("empty", String::new(), ":1: no header of a sweep (EOF"),
+        ("empty", String::new(), ":1: invalid sweep header (EOF"),
         (
             "another version",
             whole.replace(header, &version),
@@ -261,7 +261,7 @@ fn an_unknown_argument_is_not_left_out() {
     let more = whole.replace("\"runs\":3", "\"runs\":3,\"walks\":3");
     assert_ne!(more, whole);
     fs::write(&file, more).expect("it was made");
-    assert!(refused(&[&path]).contains("\"walks\":3} are no arguments of detect"));
+    assert!(refused(&[&path]).contains("\"walks\":3} are not valid arguments of detect"));
     fs::remove_dir_all(path).expect("it was made");
 }
 

@@ -1,4 +1,4 @@
-//! One run of a foca member, and what it has from the world: a network, timers, an ear.
+//! A foca process and its simulated runtime.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,41 +18,41 @@ pub type Core = Foca<Identity, PostcardCodec, Xoshiro256PlusPlus, NoCustomBroadc
 /// A timer of a member.
 pub type Timer = foca::Timer<Identity>;
 
-/// Something that is due.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Happening {
     /// A datagram reaches an address.
     Datagram(Packet),
-    /// A timer of a member has run out; void in another run than this one.
+    /// A timer expires. Ignored if the member has restarted.
     Timer(Member, u64, Timer),
-    /// A member that stood still is itself again; void in another run.
+    /// A stalled member resumes. Ignored if it has restarted.
     Resume(Member, u64),
-    /// A member announces itself to these, unless it knows somebody by then; void in another run.
+    /// A member without peers announces itself. Ignored if it has restarted.
     Announce(Member, u64, Vec<Member>),
 }
 
-/// A member, and what it says about the others.
+/// A member and its view of the others.
 pub struct Host {
     /// The protocol.
     pub foca: Core,
     /// Counts its starts: timers of an earlier run are void.
     pub run: u64,
-    /// Of each member, the life that it shows as active.
+    /// The identity number of each member that it lists as active.
     pub shown: Vec<Option<u64>>,
     /// How often it was forced to take a new identity.
     pub rejoins: u64,
-    /// What goes in and out.
+    /// Buffers IO and timers during stalls.
     pub gate: Gate<Timer>,
 }
 
 impl Host {
-    /// The present life.
+    /// The current identity number.
     #[must_use]
     pub fn life(&self) -> u64 {
         self.foca.identity().bump
     }
 
-    /// The life of `member` that it shows as active.
+    /// The identity number of `member`, if it is listed as active.
     #[must_use]
     pub fn shows(&self, member: Member) -> Option<u64> {
         self.shown.get(member.0).copied().flatten()
@@ -63,13 +63,13 @@ impl Host {
 pub struct Surroundings<'a> {
     /// The world's time.
     pub now: Instant,
-    /// Who acts.
+    /// The member being driven.
     pub member: Member,
     /// Its run.
     pub run: u64,
-    /// How much later than asked for its timers run out: it started that much later.
+    /// The member's start offset, added to its timers.
     pub delay: Duration,
-    /// What happens next.
+    /// The event queue.
     pub queue: &'a mut Queue<Happening>,
     /// The network.
     pub network: &'a mut Network,
@@ -79,7 +79,7 @@ pub struct Surroundings<'a> {
     pub shown: &'a mut Vec<Option<u64>>,
     /// See [`Host::rejoins`].
     pub rejoins: &'a mut u64,
-    /// Where changes are kept, if they are.
+    /// The change log, if enabled.
     pub changes: Option<&'a mut Vec<Change>>,
 }
 
@@ -91,7 +91,7 @@ impl Surroundings<'_> {
         }
         let before = self.shown[member.0];
         self.shown[member.0] = life;
-        // foca tells nobody of its suspicions.
+        // foca does not report suspicions.
         let to = match (before, life) {
             (Some(_), None) => View::Dead,
             (None, Some(_)) => View::Alive,

@@ -1,17 +1,16 @@
-//! How a foca member is called.
+//! The identity of a foca member.
 
 use std::net::SocketAddrV4;
 
 use serde::{Deserialize, Serialize};
 
-/// An address, and which of its lives. As in foca's own example of an agent
-/// (`examples/foca_insecure_udp_agent.rs`), a member that was declared down takes the next number
-/// and is back at once.
+/// An address and a restart counter. As in foca's `examples/foca_insecure_udp_agent.rs`, a member
+/// declared down increments the counter and rejoins immediately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Identity {
     /// Where it listens.
     pub address: SocketAddrV4,
-    /// Above that of every earlier life.
+    /// Increases with every renewal.
     pub bump: u64,
 }
 

@@ -1,31 +1,31 @@
-//! Updates that a member tells, each so many times, those first that it has told least often.
+//! The broadcast queue. Each update is sent a limited number of times, least-sent first.
 
 use super::message::Update;
 
-/// What is told.
+/// Pending broadcasts.
 #[derive(Debug, Default)]
 pub struct News {
     waiting: Vec<(u32, Update)>,
 }
 
 impl News {
-    /// Tells an update from now on; it replaces what was told about that member.
+    /// Queues an update, replacing any other about the same member.
     pub fn add(&mut self, update: Update) {
         self.waiting
             .retain(|(_, told)| told.subject != update.subject);
         self.waiting.push((0, update));
     }
 
-    /// Whether nothing is to be told.
+    /// Whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// What the next message tells, at most so many updates; each is told `limit` times in all.
+    /// Takes up to `most` updates for a message. Each is sent `limit` times in total.
     pub fn next(&mut self, most: usize, limit: u32) -> Vec<Update> {
         if self.waiting.len() > most {
-            // A stable sort: of two that were told as often, the older one goes first.
+            // The sort is stable, so older updates win ties.
             self.waiting.sort_by_key(|(times, _)| *times);
         }
         let told = self.waiting.iter_mut().take(most);
@@ -45,7 +45,7 @@ mod tests {
     use crate::experiments::compare::contender::{Member, View};
 
     #[test]
-    fn each_is_told_as_often_as_it_should_and_the_least_told_first() {
+    fn updates_are_sent_least_sent_first_up_to_the_limit() {
         let update = |subject, incarnation| Update {
             subject: Member(subject),
             view: View::Alive,

@@ -1,4 +1,4 @@
-//! A member in the world, and what is due to happen to it.
+//! A simulated member and its scheduled events.
 
 use super::message::Update;
 use super::node::{Node, Timer};
@@ -6,27 +6,27 @@ use crate::experiments::compare::contender::Member;
 use crate::experiments::compare::host::Gate;
 use crate::net::network::Packet;
 
-/// Something that is due; void in another run of the member than the one it names.
+/// A scheduled event. Ignored if the member has restarted since.
 #[derive(Debug)]
 pub enum Happening {
     /// A datagram reaches an address.
     Datagram(Packet),
     /// A timer has run out.
     Timer(Member, u32, Timer),
-    /// A member is itself again.
+    /// A stalled member resumes.
     Resume(Member, u32),
-    /// A table reaches a member, over a stream; who is to get the answer, if it is to be answered.
+    /// A table arrives over a stream, with the member to reply to, if any.
     Table(Member, u32, Vec<Update>, Option<Member>),
-    /// A member that knows nobody asks this one.
+    /// A member without peers retries its join.
     Join(Member, u32, Member),
 }
 
-/// A member, and what waits there.
+/// A member and its backlog.
 pub struct Host {
     /// The protocol.
     pub node: Node,
     /// Counts its starts.
     pub run: u32,
-    /// What goes in and out.
+    /// Buffers IO and timers during stalls.
     pub gate: Gate<Timer>,
 }

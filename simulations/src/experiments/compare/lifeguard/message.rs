@@ -1,4 +1,4 @@
-//! What members tell each other, in bytes of the estimated length: 24 a message, 18 an update.
+//! Messages, encoded at their estimated size: 24 bytes plus 18 per update.
 
 use crate::experiments::compare::contender::{Member, View};
 
@@ -10,44 +10,44 @@ pub const UPDATE_BYTES: usize = 18;
 /// A claim about a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Update {
-    /// About whom.
+    /// The member concerned.
     pub subject: Member,
-    /// What it is.
+    /// The new status.
     pub view: View,
-    /// In which of its incarnations.
+    /// The member's incarnation.
     pub incarnation: u32,
-    /// Who says so by its own probe: different ones confirm each other.
+    /// The member whose probe failed. Distinct accusers confirm a suspicion.
     pub accuser: Member,
 }
 
-/// What a message is for.
+/// The message type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Answer me.
+    /// A direct probe.
     Ping,
     /// An answer to the ping of this number.
     Ack,
-    /// Ping this one for me.
+    /// A request to probe this member.
     PingReq(Member),
-    /// The one that I was asked to ping has not answered.
+    /// An indirect probe failed.
     Nack,
-    /// News only.
+    /// Updates only.
     Gossip,
 }
 
 /// A message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
-    /// What it is for.
+    /// The message type.
     pub kind: Kind,
-    /// The probe's number at the one who asked.
+    /// The requester's sequence number.
     pub number: u32,
-    /// News.
+    /// Piggybacked updates.
     pub updates: Vec<Update>,
 }
 
 impl Message {
-    /// Its bytes.
+    /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (kind, target) = match self.kind {
@@ -76,7 +76,7 @@ impl Message {
         bytes
     }
 
-    /// Reads them again; `None` if they were damaged on the way.
+    /// Decodes a message; `None` if it is corrupt.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (header, rest) = bytes.split_at_checked(HEADER_BYTES)?;

@@ -15,12 +15,12 @@ use super::message::{Kind, Message, Update};
 use super::settings::Settings;
 use crate::experiments::compare::contender::{Member, View};
 
-/// How long news is still sent to the dead, as in memberlist.
+/// How long dead members still receive gossip, as in memberlist.
 const DEAD_ARE_TOLD: Duration = Duration::from_secs(30);
-/// When a helper says that it had no answer, as a share of the time for a direct ping.
+/// The nack timeout as a share of the direct probe timeout.
 const NACK_AFTER: f64 = 0.8;
 
-/// Something that a member wants to do later.
+/// A member's timer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Timer {
     /// A probe is over, and the next begins.
@@ -31,13 +31,13 @@ pub enum Timer {
     Relay(u32),
     /// A suspicion may be old enough for a verdict.
     Suspicion(Member),
-    /// News is sent by itself.
+    /// A gossip round is due.
     Gossip,
     /// A table is exchanged.
     Exchange,
 }
 
-/// What a member wants done.
+/// The effects of one input.
 #[derive(Debug, Default)]
 pub struct Out {
     /// Messages, and to whom.
@@ -46,20 +46,20 @@ pub struct Out {
     pub timers: Vec<(Instant, Timer)>,
     /// Members to exchange tables with.
     pub exchanges: Vec<Member>,
-    /// Views that have changed, and why where by the member's own judgement.
+    /// Status changes, with evidence for the member's own verdicts.
     pub changes: Vec<(Member, View, Option<String>)>,
 }
 
-/// What is known of another.
+/// A member table entry.
 #[derive(Clone, Debug)]
 struct Entry {
     view: View,
     incarnation: u32,
-    /// Since when.
+    /// The time of the change.
     since: Instant,
     /// Who suspects it: the first, and those that have confirmed it.
     accusers: Vec<Member>,
-    /// When the suspicion is a verdict.
+    /// The suspicion's deadline.
     ends: Instant,
 }
 
@@ -83,7 +83,7 @@ pub struct Node {
     health: u32,
     number: u32,
     probe: Option<Probe>,
-    /// Pings for others: who asked, and the number there.
+    /// Indirect probes in progress, with requester and sequence number.
     relays: BTreeMap<u32, (Member, u32)>,
     news: News,
     rng: Xoshiro256PlusPlus,
@@ -115,20 +115,20 @@ impl Node {
         self.incarnation
     }
 
-    /// What it holds of another: the view, and the incarnation.
+    /// The status and incarnation listed for `other`.
     #[must_use]
     pub fn shows(&self, other: Member) -> Option<(View, u32)> {
         let entry = self.table.get(other.0)?.as_ref()?;
         Some((entry.view, entry.incarnation))
     }
 
-    /// Whether it knows anybody.
+    /// Whether it has no peers.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.order.is_empty()
     }
 
-    /// Knows another from the start.
+    /// Preloads a peer.
     pub fn know(&mut self, other: Member, incarnation: u32, now: Instant) {
         if other == self.me {
             return;
@@ -147,7 +147,7 @@ impl Node {
         self.order.insert(place, other);
     }
 
-    /// Begins: everything recurring starts at a moment of its own.
+    /// Starts the periodic timers at random offsets.
     pub fn begin(&mut self, now: Instant, out: &mut Out) {
         let mut first = |period: Duration, timer: Timer| {
             let at = now + period.mul_f64(self.rng.random::<f64>());
@@ -372,7 +372,7 @@ impl Node {
         }
     }
 
-    /// Some others at random that are fit for something.
+    /// Picks up to `count` random peers that satisfy `fit`.
     fn some(&mut self, count: usize, fit: impl Fn(Member, &Entry) -> bool) -> Vec<Member> {
         let mut chosen = Vec::new();
         for _ in 0..3 * self.order.len() {

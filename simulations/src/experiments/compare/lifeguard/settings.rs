@@ -1,16 +1,16 @@
-//! What SWIM and Lifeguard have in common, and in what they differ: parameters and formulas.
+//! Parameters and formulas of SWIM and Lifeguard.
 
 use std::time::Duration;
 
 use crate::experiments::compare::contender::Profile;
 
-/// Bytes of a datagram for updates, as in memberlist: what fits into 1400.
+/// Maximum updates in memberlist's 1,400-byte datagram.
 const UPDATES_MAX: usize = 76;
 
 /// Parameters. Every part of Lifeguard can be switched off.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Settings {
-    /// From one probe to the next, and until a probe has failed.
+    /// The probe interval, which is also the probe deadline.
     pub period: Duration,
     /// How long a direct ping may take before helpers are asked.
     pub direct: Duration,
@@ -18,33 +18,33 @@ pub struct Settings {
     pub helpers: usize,
     /// Highest local health multiplier; 0 switches it off.
     pub health_max: u32,
-    /// Whether a helper says that it had no answer.
+    /// Whether failed indirect probes send a nack.
     pub nacks: bool,
     /// Whether a ping of a suspect carries the suspicion.
     pub buddy: bool,
     /// How long a suspicion lasts.
     pub suspicion: Suspicion,
-    /// How often news is sent by itself, and to how many; none but on pings and acks without.
+    /// The gossip interval and fanout. `None` uses piggybacking only.
     pub gossip: Option<(Duration, usize)>,
     /// Updates on one message.
     pub piggyback: usize,
-    /// How often one update is sent: this times a logarithm of the size.
+    /// The number of transmissions per update.
     pub retransmit: Logarithm,
-    /// How often tables are exchanged, at up to 32 members; never without.
+    /// The push-pull interval for up to 32 members. `None` disables it.
     pub exchange: Option<Duration>,
 }
 
 /// A factor times a logarithm of the number of members, rounded up.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Logarithm {
-    /// Of N + 1, the natural one: SWIM, section 4.1.
+    /// ln(N + 1), as in SWIM, section 4.1.
     Natural(f64),
-    /// Of N + 1, to the base of ten: memberlist.
+    /// log10(N + 1), as in memberlist.
     Decimal(f64),
 }
 
 impl Logarithm {
-    /// Its value among so many members.
+    /// The value for a cluster of `members`.
     #[must_use]
     pub fn of(self, members: usize) -> u32 {
         let more = members as f64 + 1.0;
@@ -123,8 +123,7 @@ impl Settings {
         }
     }
 
-    /// Confirmations that shorten a suspicion among so many members: none where nobody is left who
-    /// could confirm it.
+    /// The confirmations expected in a cluster of `members`; 0 if it is too small.
     #[must_use]
     pub fn confirmations(&self, members: usize) -> usize {
         match self.suspicion {
@@ -136,8 +135,8 @@ impl Settings {
         }
     }
 
-    /// How long a suspicion lasts that so many others have confirmed: Lifeguard, section IV.B,
-    /// max - (max - min) log(C + 1) / log(K + 1).
+    /// The suspicion timeout after `confirmed` confirmations (Lifeguard, section IV.B): max - (max
+    /// - min) log(C + 1) / log(K + 1).
     #[must_use]
     pub fn suspicion_length(&self, members: usize, confirmed: usize) -> Duration {
         let (alpha, beta) = match self.suspicion {
@@ -155,7 +154,7 @@ impl Settings {
         self.period.mul_f64(length.max(shortest))
     }
 
-    /// How often a table is exchanged among so many members.
+    /// The push-pull interval for a cluster of `members`.
     #[must_use]
     pub fn exchange_period(&self, members: usize) -> Option<Duration> {
         let doublings = libm::ceil(libm::log2(members.max(1) as f64) - 5.0).max(0.0);

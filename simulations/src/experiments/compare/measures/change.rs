@@ -1,18 +1,18 @@
 //! A member changes something about itself.
 //!
-//! Each protocol does it in the way that it offers: rumord's member refutes an accusation, which
-//! raises its incarnation; foca's changes its identity, which its documentation intends for
-//! metadata that changes. Both are one new claim that its owner begins to spread.
+//! A rumord member raises its incarnation by refuting a suspicion. A foca member changes its
+//! identity, which is how foca handles changing metadata. Either way, the member starts to spread
+//! one new claim.
 
 use std::time::Duration;
 
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 use crate::experiments::compare::swim;
 
-/// Later than every repair of either protocol.
+/// A timeout longer than any protocol's anti-entropy interval.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Until all know it.
+/// The time until all members have the change.
 pub const MEASURE: Measure = Measure {
     word: "change",
     figures: &[Figure::seconds("one change, known to all")],

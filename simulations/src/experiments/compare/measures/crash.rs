@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 use crate::experiments::compare::swim;
 
-/// A crash that is not known then was missed.
+/// A crash not detected by then counts as missed.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Until the first and the last hold it for dead.
+/// The time until the first and the last member mark it dead.
 pub const MEASURE: Measure = Measure {
     word: "crash",
     figures: &[

@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 use crate::experiments::compare::swim;
 
-/// Later than every repair of either protocol.
+/// A timeout longer than any protocol's anti-entropy interval.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Until all know it.
+/// The time until all members have the change.
 pub const MEASURE: Measure = Measure {
     word: "join",
     figures: &[Figure::seconds("one joins, known to all")],

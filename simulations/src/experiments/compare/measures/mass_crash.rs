@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
-/// A crash that is not known then was missed.
+/// A crash not detected by then counts as missed.
 const LIMIT: Duration = Duration::from_secs(180);
-/// One in so many crashes.
+/// One in this many members crashes.
 const ONE_IN: usize = 4;
 
-/// Until all are held for dead by all who are left, and who else was.
+/// The time until all survivors detect all crashes, and the number of false deaths.
 pub const MEASURE: Measure = Measure {
     word: "mass-crash",
     figures: &[
@@ -18,7 +18,7 @@ pub const MEASURE: Measure = Measure {
         Figure::count("25 % crash, healthy ones held dead"),
     ],
     take,
-    // Losses of helpers and of carriers of news are not in the formulas.
+    // The formulas do not model the loss of indirect probers and gossipers.
     formula: |_, _| vec![None, None, None],
 };
 

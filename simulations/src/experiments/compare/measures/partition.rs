@@ -1,4 +1,4 @@
-//! A cluster in two halves for half a minute, and one again.
+//! Recovery from a 30-second partition into halves.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
 /// How long the halves are apart.
 const APART: Duration = Duration::from_secs(30);
-/// A cluster that is not one then is taken not to come together again.
+/// A cluster still split by then counts as never recovering.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// From the healing until all show all as alive in their present lives.
+/// The time from healing until every member lists all others as alive.
 pub const MEASURE: Measure = Measure {
     word: "partition",
     figures: &[Figure::seconds("30 s in halves, one view again after")],
@@ -30,7 +30,7 @@ fn take(stage: &mut Stage) -> Values {
     })]
 }
 
-/// Whether all show all; `missing` is where somebody was missing last, who is looked for first.
+/// Whether all members list each other. `missing` caches the last failure, which is checked first.
 fn one_view(contender: &dyn Contender, members: &[Member], missing: &mut usize) -> bool {
     if !contender.is_shown_alive(members[*missing]) {
         return false;

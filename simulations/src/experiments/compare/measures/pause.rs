@@ -1,15 +1,15 @@
-//! A member stands still for five seconds, as with a long collection of garbage or a migration.
+//! A five-second pause, as in a long garbage collection or a VM migration.
 
 use std::time::Duration;
 
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
-/// How long it stands still.
+/// The length of the pause.
 const PAUSE: Duration = Duration::from_secs(5);
-/// What follows from it has followed by then.
+/// Observation time after the pause.
 const AFTERMATH: Duration = Duration::from_secs(30);
 
-/// What the pause does to it and to others.
+/// False deaths and forced rejoins caused by the pause.
 pub const MEASURE: Measure = Measure {
     word: "pause",
     figures: &[

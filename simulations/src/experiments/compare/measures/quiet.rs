@@ -1,4 +1,4 @@
-//! Three minutes in which nothing happens but what the network does: cost and mistakes.
+//! Traffic and false positives over three idle minutes.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const LENGTH: Duration = Duration::from_secs(180);
 /// IP and UDP headers of one datagram.
 pub const HEADER_BYTES: f64 = 28.0;
 
-/// What members send, and whom they hold for dead.
+/// Traffic and false positives.
 pub const MEASURE: Measure = Measure {
     word: "quiet",
     figures: &[
@@ -51,7 +51,7 @@ fn take(stage: &mut Stage) -> Values {
     values
 }
 
-/// Chen's T_MR, T_M and what P_A lacks to 1; nothing recurs or lasts that never was.
+/// Chen's T_MR, T_M and 1 - P_A. The first two are undefined without mistakes.
 fn quality(mistakes: &Mistakes, members: f64) -> [Option<f64>; 3] {
     let count = mistakes.lengths.len() as f64;
     let member_seconds = members * LENGTH.as_secs_f64();
@@ -68,7 +68,7 @@ fn quality(mistakes: &Mistakes, members: f64) -> [Option<f64>; 3] {
 fn formula(_: usize, loss: f64) -> Values {
     let datagrams = swim::datagrams_per_second(loss);
     let bytes = datagrams * (HEADER_BYTES + swim::MESSAGE_BYTES);
-    // Section 3.1: one in so many probes of a member that runs fails, and there is one per period.
+    // Section 3.1 gives the failure rate of the one probe per period.
     let recurrence = 3600.0 / swim::suspicions_per_hour(loss);
     let mut values = vec![None; 8];
     values[1] = recurrence.is_finite().then_some(recurrence);

@@ -6,10 +6,10 @@ use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
 /// How long it is away.
 const AWAY: Duration = Duration::from_secs(1);
-/// Later than every repair of either protocol.
+/// A timeout longer than any protocol's anti-entropy interval.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// From its start until all show its new life.
+/// The time from the restart until all members list the new generation.
 pub const MEASURE: Measure = Measure {
     word: "restart",
     figures: &[Figure::seconds("one restarts, new life known to all")],

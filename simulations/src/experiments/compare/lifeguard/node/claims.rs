@@ -1,4 +1,4 @@
-//! What members claim of each other, and what comes of it: suspicions, verdicts, refutations.
+//! Suspicions, verdicts and refutations.
 
 use rumord::time::Instant;
 
@@ -7,7 +7,7 @@ use crate::experiments::compare::contender::{Member, View};
 use crate::experiments::compare::lifeguard::message::Update;
 
 impl Node {
-    /// Somebody claims something: SWIM, section 4.2.
+    /// Applies an update (SWIM, section 4.2).
     pub(super) fn hear(&mut self, now: Instant, update: Update, out: &mut Out) {
         if update.subject == self.me {
             return self.hear_of_itself(&update);
@@ -47,7 +47,7 @@ impl Node {
         }
     }
 
-    /// Raises its incarnation, and tells it.
+    /// Raises and broadcasts this member's incarnation.
     pub fn tell_of_itself(&mut self) {
         self.incarnation += 1;
         self.news.add(self.own());
@@ -95,7 +95,7 @@ impl Node {
         out.timers.push((ends, Timer::Suspicion(update.subject)));
     }
 
-    /// Another suspects it too: the suspicion is over earlier.
+    /// Records a confirmation, which shortens the suspicion.
     fn confirm(&mut self, now: Instant, update: Update, out: &mut Out) {
         let members = self.members();
         let counting = self.settings.confirmations(members);
@@ -121,7 +121,7 @@ impl Node {
         self.news.add(update);
     }
 
-    /// A suspicion may be old enough.
+    /// Declares `subject` dead if its suspicion has expired.
     pub(super) fn judge(&mut self, now: Instant, subject: Member, out: &mut Out) {
         let Some(entry) = self.table.get(subject.0).and_then(Option::as_ref) else {
             return;
@@ -159,7 +159,7 @@ impl Node {
         std::iter::once(self.own()).chain(others).collect()
     }
 
-    /// Takes over another's table. Whom that holds for dead is suspected only, as in memberlist.
+    /// Merges a peer's table. As in memberlist, its dead members are only suspected.
     pub fn merge(&mut self, now: Instant, table: &[Update], out: &mut Out) {
         for update in table {
             let mut update = *update;
