@@ -155,10 +155,10 @@ pub fn listed(node: &Node) -> Vec<String> {
     names
 }
 
-/// hashicorp/serf#116, habitat-sh/habitat#5865: a probe for the former owner of an address was
-/// acknowledged, and what rode on it was believed.
+/// hashicorp/serf#116, habitat-sh/habitat#5865: a probe for an address's former owner was
+/// acknowledged and its gossip accepted.
 #[test]
-fn a_ping_for_another_is_answered_with_who_is_here_and_nothing_is_believed() {
+fn a_misdirected_ping_is_rejected_with_its_gossip() {
     let mut node = node();
     let stranger = record("n3", GENERATION, 3);
     for (target, generation) in [("n9", GENERATION), ("n1", Generation(5))] {
@@ -177,9 +177,9 @@ fn a_ping_for_another_is_answered_with_who_is_here_and_nothing_is_believed() {
     assert_eq!(listed(&node), ["n1"]);
 }
 
-/// A forged source must not turn a node into a cannon.
+/// A forged source address must not allow amplification.
 #[test]
-fn a_stranger_never_gets_more_bytes_than_it_sent() {
+fn a_non_member_never_gets_more_bytes_than_it_sent() {
     let mut node = node();
     let many = (2..60)
         .map(|n| record(&format!("m{n}"), GENERATION, n))
@@ -360,7 +360,7 @@ fn announcement(text: &str, port: u16, holder: &str) -> Update {
     })
 }
 
-/// Where streams were opened to after `updates` came as news.
+/// The destinations of the streams opened in response to `updates`.
 fn opened(node: &mut Node, updates: Vec<Update>) -> Vec<SocketAddr> {
     let gossip = Gossip {
         updates: updates.into(),
@@ -385,7 +385,7 @@ fn opened(node: &mut Node, updates: Vec<Update>) -> Vec<SocketAddr> {
 /// Whoever can forge a datagram must not make a node open streams at will: few, once, and only to
 /// members.
 #[test]
-fn announcements_open_few_streams_and_none_to_strangers() {
+fn announcements_open_few_streams_and_only_to_members() {
     let mut node = node();
     hand(&mut node, &news(vec![record("n2", GENERATION, 2)]));
     let strange = opened(&mut node, vec![announcement("n3", 3, "nobody")]);

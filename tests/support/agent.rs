@@ -13,7 +13,7 @@ use serde_json::Value;
 /// The binary under test.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_rumord");
 
-/// Far more than anything takes here; reaching it is a failure, not a measurement.
+/// A generous timeout. Reaching it fails the test.
 pub const BOUND: Duration = Duration::from_secs(60);
 
 /// A process that has been started and has not yet said that it is ready.
@@ -22,15 +22,15 @@ pub struct Starting(Child);
 /// A running agent. It is killed when dropped.
 pub struct Agent {
     child: Child,
-    /// Where it gossips.
+    /// The gossip address.
     pub gossip: String,
-    /// Where it serves HTTP.
+    /// The HTTP address.
     pub http: String,
-    /// Where it serves DNS; empty where it does not.
+    /// The DNS address; empty if DNS is off.
     pub dns: String,
 }
 
-/// An answer over HTTP.
+/// An HTTP response.
 pub struct Answer {
     /// Status code.
     pub status: u16,
@@ -38,11 +38,11 @@ pub struct Answer {
     pub body: String,
 }
 
-/// Where nobody listens.
+/// An address with no listener.
 pub const NOBODY: &str = "127.0.0.1:1";
 
-/// Any port at a loopback address that nobody else has: who starts again where it was finds its
-/// ports free, and who asks for somebody that is gone does not find another test's.
+/// Port 0 on a unique loopback address. A restarted agent finds its ports free, and probes for a
+/// stopped agent never reach another test.
 pub fn own_address() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     // A thousand for each process.
@@ -58,7 +58,7 @@ impl Starting {
         Self::spawn_by(&[], name, arguments)
     }
 
-    /// Starts an agent by the command `wrapper`, which runs the command after it; none if empty.
+    /// Starts an agent under the command `wrapper`, or directly if that is empty.
     pub fn spawn_by(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
         Self::spawn_program(&[wrapper, &[PROGRAM]].concat(), name, arguments)
     }
@@ -95,7 +95,7 @@ impl Starting {
         send(signal, &self.0);
     }
 
-    /// Waits for the line that says that it serves.
+    /// Waits for the `ready` line.
     pub fn ready(mut self) -> Agent {
         let stdout = self.0.stdout.take().expect("it is piped");
         let mut line = String::new();
@@ -137,7 +137,7 @@ impl Agent {
             .expect("the program runs")
     }
 
-    /// The process's number.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -161,7 +161,7 @@ impl Agent {
         Duration::from_millis(10 * ticks.sum::<u64>())
     }
 
-    /// What the system says of the process.
+    /// Reads a file from the process's `/proc` directory.
     fn proc(&self, file: &str) -> String {
         let path = format!("/proc/{}/{file}", self.pid());
         std::fs::read_to_string(path).expect("the agent runs")
@@ -255,13 +255,13 @@ impl Agent {
         send(signal, &self.child);
     }
 
-    /// Ends it without notice.
+    /// Kills the agent with SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill().expect("it is ours");
         self.child.wait().expect("it was killed");
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the agent to exit.
     pub fn wait_for_end(&mut self) -> ExitStatus {
         let child = &mut self.child;
         poll("the end of the process", || {
@@ -291,7 +291,7 @@ fn send(signal: Signal, child: &Child) {
     kill_process(pid.expect("a process number"), signal).expect("it is ours and runs");
 }
 
-/// Asks `question` until it has an answer.
+/// Calls `question` until it returns a value.
 pub fn poll<T>(what: &str, mut question: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     while start.elapsed() < BOUND {

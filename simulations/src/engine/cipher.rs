@@ -8,18 +8,18 @@ use rumord::member::{KeyId, Keyring};
 use rumord::protocol::StreamId;
 use rumord::wire::{Carrier, Sealer, SealingMode};
 
-/// What seals the frames of a process.
+/// Encrypts and decrypts the process's frames.
 #[derive(Debug)]
 pub(crate) struct Cipher {
     pub(super) sealer: Sealer,
-    /// The keys with which the requests on streams of peers were sealed.
+    /// The key used by the request on each incoming stream.
     pub(super) streams: BTreeMap<StreamId, KeyId>,
-    /// Frames that it could not open.
+    /// Frames that failed to decrypt.
     pub(crate) unopened: u64,
 }
 
 impl Cipher {
-    /// Cipher with the first of `ring_key`s, or with what an earlier run kept.
+    /// Creates the encryption state for a keyring.
     pub(crate) fn new(cluster: &str, ring: Arc<Keyring>, mode: SealingMode) -> Self {
         Cipher {
             sealer: Sealer::new(cluster, Some(ring), mode),
@@ -36,8 +36,8 @@ impl Cipher {
         self.sealer.set_ring(Arc::clone(ring));
     }
 
-    /// The frame in `bytes`; none where it cannot be opened. What is no frame of the cluster goes
-    /// to the core, which says what is wrong with it.
+    /// Decrypts a frame, or returns `None` on failure. Malformed and foreign frames pass through
+    /// for the core to reject.
     pub(super) fn open(
         &mut self,
         carrier: Carrier,

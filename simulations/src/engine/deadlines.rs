@@ -2,13 +2,12 @@
 
 use rumord::time::Instant;
 
-/// A tournament: the earlier of two goes on to the next match, so that the first is known by the
-/// final, and a deadline that moves, as it does with nearly everything that a core handles, costs a
-/// few comparisons and leaves nothing behind.
+/// A tournament tree. Nearly every input moves a deadline, which here costs a few comparisons and
+/// leaves no stale entry.
 #[derive(Debug, Default)]
 pub struct Deadlines {
-    /// Match 1 is the final; in match m those meet who have won 2m and 2m + 1. The processes begin
-    /// in the second half, two in each.
+    /// Node 1 is the root, and node m compares the winners of 2m and 2m + 1. The second half holds
+    /// the leaves, two processes each.
     matches: Vec<[Instant; 2]>,
 }
 
@@ -35,14 +34,14 @@ impl Deadlines {
         self.set(process, Instant::FAR_FUTURE);
     }
 
-    /// When the first is due; [`Instant::FAR_FUTURE`] where there is none.
+    /// The earliest deadline, or [`Instant::FAR_FUTURE`] if there is none.
     #[must_use]
     pub fn first_at(&self) -> Instant {
         let last = self.matches.get(1);
         last.map_or(Instant::FAR_FUTURE, |pair| pair[0].min(pair[1]))
     }
 
-    /// Whose the first is. Of equal ones it is that of the lowest number.
+    /// The process with the earliest deadline. The lowest index wins ties.
     #[must_use]
     pub fn first(&self) -> usize {
         let mut place = 1;

@@ -1,7 +1,7 @@
 //! Invariants that hold after every event, each a function with its reason.
 //!
-//! The checker looks from outside: it keeps what it saw of every process and compares. It knows
-//! nothing of how the core reaches its conclusions.
+//! The checker compares successive observations of each process. It does not depend on the core's
+//! internals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,9 +20,9 @@ use rumord::wire::{
 use crate::engine::process::{Process, ProcessId};
 use crate::net::network::Tally;
 
-/// Tables up to this size are looked through after every change.
+/// Tables up to this size are checked after every change.
 const SMALL_TABLE: usize = 128;
-/// Larger ones at most this often: looking takes time in proportion to their size.
+/// Minimum interval between checks of larger tables.
 const LARGE_TABLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// An invariant that does not hold.
@@ -34,7 +34,7 @@ pub struct Violation {
     pub at: Instant,
     /// On which process; `None` for the network.
     pub process: Option<ProcessId>,
-    /// What was found.
+    /// Details of the violation.
     pub detail: String,
 }
 
@@ -68,7 +68,7 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// Looks at a process that has just handled something.
+    /// Checks a process after it handled an input.
     ///
     /// # Errors
     /// The first invariant that does not hold.
@@ -83,7 +83,7 @@ impl Checker {
         if let Some(record) = process.node.record_of(&process.name) {
             let (generation, node_id) = record.standing.instance();
             let life = (process.name.hash(), generation.0, node_id);
-            // Copies of one identity share a life: each may have refuted.
+            // Clones of one identity share a generation, and each may have refuted.
             let own = self.owners.entry(life).or_insert(record.standing);
             *own = record.standing.max(*own);
         }
@@ -112,7 +112,7 @@ impl Checker {
         tables.insert(process.node.fingerprint());
     }
 
-    /// A node that declares two members dead at one moment says after each which table it holds.
+    /// Records the fingerprints that a node sends, including intermediate ones within one input.
     fn note_told(&mut self, process: &Process, message: &Message) {
         let gossip = match message {
             Message::Ping(Ping { gossip, .. })
@@ -126,7 +126,7 @@ impl Checker {
         tables.insert(gossip.fingerprint.0);
     }
 
-    /// Looks at something that a process says.
+    /// Checks an emitted event.
     ///
     /// # Errors
     /// The first invariant that does not hold.
@@ -144,8 +144,8 @@ impl Checker {
         self.invariant_no_verdict_within_the_tolerance(now, process, event, config)
     }
 
-    /// What was found of a user event that came out; see [`EventStore`](crate::engine::store::EventStore).
-    /// Damaged bytes may say anything.
+    /// Reports a violation found by the [`EventStore`](crate::engine::store::EventStore), unless
+    /// corrupted packets could explain it.
     ///
     /// # Errors
     /// An invariant does not hold.
@@ -163,8 +163,7 @@ impl Checker {
         }
     }
 
-    /// Damaged bytes were delivered: nothing follows any more from what others are known to have
-    /// said.
+    /// Records that a corrupted packet was delivered, which disables checks that compare nodes.
     pub fn note_damaged(&mut self) {
         self.damaged += 1;
     }
@@ -180,9 +179,8 @@ impl Checker {
         &self.violations
     }
 
-    /// What a node holds of a member only ever moves up in the order of standings, in which the
-    /// later claim wins. If it moved back, two nodes that heard the same claims in different
-    /// orders would disagree for ever.
+    /// A member's entry never moves backwards in precedence. Otherwise two nodes that received the
+    /// same claims in different orders could disagree permanently.
     fn invariant_view_never_moves_back(
         &self,
         now: Instant,
@@ -201,9 +199,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Nobody holds an incarnation of a life above the one its owner has reached: only the owner
-    /// raises it. Otherwise an accusation could not be refuted by the next one, and any node could
-    /// speak for any other.
+    /// No node holds a higher incarnation than the member itself has reached. Otherwise the
+    /// member's next refutation would be ignored.
     fn invariant_only_the_owner_refutes(
         &self,
         now: Instant,
@@ -241,8 +238,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Whoever a node counts as agreeing has held, in the life that the node lists, a table with
-    /// the node's fingerprint. An operator restarts the next member because of it.
+    /// Every member counted as converged has held the node's fingerprint in its listed generation.
+    /// Operators rely on this during rolling restarts.
     fn invariant_who_agrees_has_held_the_table(
         &mut self,
         now: Instant,
@@ -264,9 +261,8 @@ impl Checker {
         Ok(())
     }
 
-    /// No node reports itself as suspect or dead: it knows better, and a reader of its table would
-    /// take it out of service. Only an eviction for losing packets it accepts, until it has tried
-    /// itself.
+    /// No node reports itself as suspect or dead, which would take it out of service. The exception
+    /// is an eviction for packet loss, until the node passes its own loss test.
     fn invariant_nobody_accuses_itself(
         &self,
         now: Instant,
@@ -305,11 +301,11 @@ impl Checker {
         Ok(())
     }
 
-    /// Every datagram decodes, and leaves room for sealing within the largest datagram: a longer
-    /// one would be lost on some networks and never on the author's.
+    /// Every datagram decodes and still fits the size limit when encrypted. Larger ones would be
+    /// dropped on some networks.
     ///
     /// # Errors
-    /// It does not.
+    /// The invariant is violated.
     pub fn invariant_datagram_fits_and_decodes(
         &mut self,
         now: Instant,
@@ -330,11 +326,11 @@ impl Checker {
         }
     }
 
-    /// Every frame of a stream decodes and is within the largest frame: the receiver drops a
-    /// longer one, and a table that cannot be told cannot be joined.
+    /// Every stream frame decodes and fits the frame limit. Receivers drop larger ones, which would
+    /// break joins.
     ///
     /// # Errors
-    /// It does not.
+    /// The invariant is violated.
     pub fn invariant_frame_fits_and_decodes(
         &self,
         now: Instant,
@@ -352,7 +348,7 @@ impl Checker {
     /// After a deadline the next one lies in the future; otherwise a driver would spin.
     ///
     /// # Errors
-    /// It does not.
+    /// The invariant is violated.
     pub fn invariant_deadline_moves_on(
         &self,
         now: Instant,
@@ -366,11 +362,10 @@ impl Checker {
         Ok(())
     }
 
-    /// Every datagram sent was delivered, dropped for a reason, or is under way (`open` of them
-    /// were found): a simulator that loses some without a trace proves nothing.
+    /// Every datagram was delivered, dropped for a reason, or is among the `open` ones in flight.
     ///
     /// # Errors
-    /// The books do not balance.
+    /// The invariant is violated.
     pub fn invariant_packets_are_conserved(
         &self,
         now: Instant,
@@ -407,7 +402,7 @@ fn tag(process: &Process) -> ClusterTag {
     ClusterTag::of(&process.cluster)
 }
 
-/// A number for what a table says, made in another way than the core's fingerprint.
+/// A table checksum computed independently of the core's fingerprint.
 pub(crate) fn digest<'a>(records: impl Iterator<Item = &'a Record>) -> u64 {
     let mut hasher = DefaultHasher::new();
     for record in records {

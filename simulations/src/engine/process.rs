@@ -1,4 +1,4 @@
-//! One run of a node, and what may be wrong with it.
+//! A simulated process and its fault state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -17,20 +17,19 @@ use crate::engine::streams::Frames;
 use crate::net::link::exponential;
 use crate::net::network::Packet;
 
-/// Datagrams that wait in the socket of a process that stands still; further ones are dropped.
+/// The receive buffer of a paused process, in datagrams.
 pub const SOCKET_PACKETS_MAX: usize = 2000;
-/// Datagrams that wait in the socket of a process whose IO is blocked; it drops further ones. Linux
-/// accounts for 768 bytes and more of each, and lets 212,992 wait.
+/// The send buffer of a process with blocked IO: Linux's 212,992 bytes at 768 per datagram.
 pub const UNSENT_PACKETS_MAX: usize = 277;
 
-/// What is the matter with a process.
+/// The execution state of the process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Condition {
-    /// Nothing.
+    /// Running normally.
     Running,
-    /// It stands still: what arrives waits, and its timers will be late.
+    /// Suspended. Incoming packets are queued and timers fire late.
     Paused,
-    /// It stands still, and what arrives is lost.
+    /// Suspended, with incoming packets dropped.
     Outage,
     /// Its timers run, but it neither sends nor receives until the end.
     IoBlocked,
@@ -38,10 +37,10 @@ pub enum Condition {
     Stopped,
 }
 
-/// How late a process's timers are, while it handles what arrives at once.
+/// The timer delay of a process. Packets are still handled immediately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lateness {
-    /// Not at all.
+    /// Timers are on time.
     None,
     /// They fire at multiples of this only, as where the operating system's timer is coarse.
     Grid(Duration),
@@ -64,11 +63,11 @@ impl fmt::Display for Lateness {
 pub enum Arrival {
     /// A datagram.
     Datagram(Packet),
-    /// Frames of a stream that somebody opened.
+    /// Request frames on an incoming stream.
     Request {
         /// The stream.
         stream: StreamId,
-        /// Who opened it.
+        /// The caller.
         from: SocketAddr,
         /// The request.
         frames: Frames,
@@ -80,7 +79,7 @@ pub enum Arrival {
         /// The answer.
         frames: Frames,
     },
-    /// The end of a stream that somebody opened.
+    /// The end of an incoming stream.
     Closed {
         /// The stream.
         stream: StreamId,
@@ -97,14 +96,14 @@ pub enum Arrival {
 pub struct Clock {
     /// When the process started, in the world's time.
     pub started: Instant,
-    /// What its clock showed then.
+    /// The clock's reading at that time.
     pub origin: Instant,
-    /// How much too fast it runs, in millionths; above -1,000,000.
+    /// Drift in parts per million; greater than -1,000,000.
     pub drift_ppm: i32,
 }
 
 impl Clock {
-    /// What it shows at `at` in the world's time.
+    /// Converts world time to this clock.
     #[must_use]
     pub fn local(&self, at: Instant) -> Instant {
         let passed = at.since(self.started);
@@ -145,33 +144,33 @@ pub struct Process {
     pub node_id: NodeId,
     /// Where it listens.
     pub address: SocketAddr,
-    /// Where it joins since its start.
+    /// Its join addresses.
     pub(crate) joins: Vec<SocketAddr>,
-    /// What is the matter with it.
+    /// The execution state of the process.
     pub condition: Condition,
-    /// The core; of a stopped process, as it last was.
+    /// The core. A stopped process keeps its final state.
     pub node: Node,
     /// Its clock.
     pub clock: Clock,
-    /// How far its host's wall clock is ahead of the true time, in seconds; it may be behind.
+    /// The signed offset of its wall clock, in seconds.
     pub wall_ahead: i64,
     /// How late its timers are.
     pub lateness: Lateness,
-    /// What it said, in the world's time; without the noise of single probes.
+    /// Emitted events with their world time, except per-probe events.
     pub events: Vec<(Instant, Event)>,
     /// The user events in its data directory.
     pub store: EventStore,
-    /// The number of the last event that it sent, of each life and kind of delivery.
+    /// The last sequence number published, by generation and delivery guarantee.
     pub(crate) sent: BTreeMap<(Generation, Delivery), u64>,
     /// When it ended, in the world's time.
     pub(crate) ended_at: Option<Instant>,
-    /// How often its condition has changed: an end that was planned for an earlier one is void.
+    /// Counts condition changes, to invalidate outdated resume events.
     pub(crate) changes: u64,
-    /// Until when it gets too little of its host's processor.
+    /// The end of its CPU starvation.
     pub(crate) starved_until: Option<Instant>,
     /// The deadline whose lateness was drawn last, by its own clock, and when it fires.
     pub(crate) late: Option<(Instant, Instant)>,
-    /// What seals its frames.
+    /// Encrypts and decrypts the process's frames.
     pub(crate) cipher: Cipher,
     pub(crate) inbox: VecDeque<Arrival>,
     pub(crate) unsent: Vec<Transmit>,
@@ -189,8 +188,7 @@ impl Process {
         matches!(self.condition, Condition::Running | Condition::IoBlocked)
     }
 
-    /// When its next deadline fires, in the world's time. How late that is, is drawn once for each
-    /// deadline: asking again changes nothing.
+    /// The world time at which its next deadline fires. The delay is drawn once per deadline.
     pub(crate) fn fires_at(&mut self, rng: &mut Xoshiro256PlusPlus) -> Instant {
         let deadline = self.node.next_deadline();
         let reached = self.clock.reaches(deadline);

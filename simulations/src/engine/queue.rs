@@ -1,11 +1,11 @@
-//! What happens next: one queue for everything, in one order.
+//! The global event queue.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use rumord::time::Instant;
 
-/// What comes first among things due at one instant.
+/// The order of simultaneous events.
 ///
 /// Deliveries come before deadlines, because a node hands over everything received before it lets
 /// time pass; faults come between, so that a pause that ends now ends before the deadlines.
@@ -22,8 +22,7 @@ pub enum Class {
 /// A queue ordered by (instant, class, sequence): things of one class that are due at one instant
 /// come out in the order in which they went in.
 ///
-/// The heap orders keys alone; what they stand for keeps its place, because moving whole packets
-/// up and down the heap takes longer than all the comparing.
+/// The heap holds only keys, because moving whole packets would cost more than comparing them.
 #[derive(Debug)]
 pub struct Queue<T> {
     heap: BinaryHeap<Reverse<Key>>,

@@ -1,4 +1,4 @@
-//! What a process's data directory holds of user events, and what must be true of it.
+//! A simulated event store that checks delivery guarantees.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,25 +8,25 @@ use rumord::protocol::{Event, EventMark};
 
 use crate::engine::process_id::ProcessId;
 
-/// Events that are given back to a later run: as many as a node keeps.
+/// Maximum events restored after a restart.
 const RESTORED_MAX: usize = 16_384;
 
-/// The events of one kind of delivery of one life of a member.
+/// One event sequence of one generation of a member.
 pub type Sequence = (NameHash, Generation, Delivery);
 
-/// Every event that was published, by what it is.
+/// Every published event.
 pub type Published = BTreeMap<EventRef, Arc<UserEvent>>;
 
-/// What came out of a node, and of the runs before it that it goes on from.
+/// The events delivered to a node, including in earlier runs with the same data directory.
 #[derive(Clone, Debug, Default)]
 pub struct EventStore {
     /// All events, those sent by the process itself included, in the order in which they came.
     events: Vec<Arc<UserEvent>>,
-    /// What of them came when, by what it is.
+    /// The delivery position of each event.
     at: BTreeMap<EventRef, usize>,
     /// The number of the last event of each sequence.
     last: BTreeMap<Sequence, u64>,
-    /// Events that are kept nowhere any more, as it was told.
+    /// The number of events reported as missed.
     missed: u64,
     /// The processes that wrote it.
     lineage: Vec<ProcessId>,
@@ -52,10 +52,10 @@ impl EventStore {
         self.last.insert(sequence(&reference), reference.sequence);
     }
 
-    /// Takes in what the node says, and checks it against what was `published`.
+    /// Records an emitted event and checks it against `published`.
     ///
-    /// An event comes out at most once, after all of its origin before it, and it was published in
-    /// these words; of those sent at least once none is left out without a word.
+    /// Events must arrive at most once, in order per origin, and unmodified. An at-least-once event
+    /// may be skipped only with a notification.
     ///
     /// # Errors
     /// The invariant that does not hold, and what was found.
@@ -112,19 +112,19 @@ impl EventStore {
         &self.events
     }
 
-    /// How many events are kept nowhere any more, as it was told.
+    /// The number of events reported as missed.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.missed
     }
 
-    /// Whether `process` wrote it, or a later one that went on from what that had left.
+    /// Whether this store was written by `process` or inherited from it.
     #[must_use]
     pub fn continues(&self, process: ProcessId) -> bool {
         self.lineage.contains(&process)
     }
 
-    /// What a later run is given back, sorted by origin and number.
+    /// The events restored after a restart, sorted by origin and sequence number.
     pub(crate) fn restored(&self) -> Vec<Arc<UserEvent>> {
         let durable = |event: &&Arc<UserEvent>| event.delivery == Delivery::AtLeastOnce;
         let newest = self.events.iter().rev().filter(durable).take(RESTORED_MAX);
@@ -138,7 +138,7 @@ fn sequence(event: &EventRef) -> Sequence {
     (event.origin, event.generation, event.delivery)
 }
 
-/// The marks as they are given back.
+/// The high-water marks restored after a restart.
 pub(crate) fn marks(node: &rumord::protocol::Node) -> Vec<EventMark> {
     node.event_marks().collect()
 }
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_of_being_wrong_is_noticed() {
+    fn every_kind_of_violation_is_detected() {
         let durable = Delivery::AtLeastOnce;
         assert_eq!(took(&[4, 5, 6], durable), Ok(()), "after a join");
         assert_eq!(took(&[4, 5, 5], durable), Err("an-event-comes-once"));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missed_with_a_word_is_not_left_out_silently() {
+    fn reported_gaps_are_allowed() {
         let durable = Delivery::AtLeastOnce;
         let mut store = EventStore::default();
         let all = [1, 2, 5].map(|number| event(number, durable));

@@ -1,4 +1,4 @@
-//! Connections: what is open, and between whom.
+//! Simulated TCP connections.
 //!
 //! ```text
 //!  caller            callee
@@ -8,7 +8,7 @@
 //!    |<----- answer ----|   the same; then the connection ends
 //! ```
 //!
-//! What a rule cuts gets no answer, and ends with the caller's timeout.
+//! A connection that a rule cuts ends with the caller's timeout.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::engine::process_id::ProcessId;
 pub struct ConnectionId(u64);
 
 impl ConnectionId {
-    /// What the callee calls it.
+    /// The callee's stream id.
     #[must_use]
     pub fn stream(self) -> StreamId {
         StreamId(self.0)
@@ -47,24 +47,24 @@ pub enum Step {
     Request(Frames),
     /// The answer reaches the caller.
     Answer(Frames),
-    /// The caller hears that there is nobody, or nobody any more.
+    /// The connection is refused or reset.
     Refused,
-    /// The caller has waited for as long as it wanted to.
+    /// The caller times out.
     Timeout,
 }
 
 /// One open connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Connection {
-    /// Who opened it.
+    /// The caller.
     pub caller: ProcessId,
-    /// What the caller calls it.
+    /// The caller's exchange id.
     pub exchange: ExchangeId,
     /// The caller's address.
     pub from: SocketAddr,
     /// The callee's address.
     pub to: SocketAddr,
-    /// Who accepted it, once somebody has.
+    /// The callee, once it has accepted.
     pub callee: Option<ProcessId>,
 }
 

@@ -19,7 +19,7 @@
 //! | `lose` | reason, receiver's address |
 //! | `connect` `request` `answer` `refused` `timeout` | connection, frames, the other's address |
 //! | `wake` | how late the deadline was handled, in seconds |
-//! | `event` | what the node said |
+//! | `event` | an emitted event |
 //! | `violation` | the invariant that does not hold |
 
 use std::fmt::{self, Write};
@@ -31,9 +31,9 @@ use crate::engine::process::Process;
 /// Whether a run writes a trace. A long one takes much memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tracing {
-    /// It does.
+    /// Record a trace.
     On,
-    /// It does not.
+    /// Do not record a trace.
     Off,
 }
 
@@ -60,7 +60,7 @@ impl Trace {
         &self.text
     }
 
-    /// Whether lines are kept: where there are very many, they need not be made up otherwise.
+    /// Whether tracing is on, so that callers can skip formatting.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.tracing == Tracing::On

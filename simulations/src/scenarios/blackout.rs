@@ -1,4 +1,4 @@
-//! Nothing at all arrives anywhere, for a while.
+//! A temporary total network outage.
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
@@ -6,7 +6,7 @@ use crate::engine::world::World;
 use crate::net::link::Link;
 use crate::net::rules::{Carried, Effect, Hosts, Rule};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 64;
 /// How long a blackout lasts, in seconds.
 const LENGTHS: [u64; 3] = [3, 8, 30];
@@ -15,7 +15,7 @@ const LOSSES: [f64; 2] = [0.0, 0.1];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "blackout",
-    story: "nothing passes between 64 members for 3, 8 and 30 s, at 0 and 10 % loss: nobody dies",
+    story: "network outages of 3, 8 and 30 s among 64 members, at 0 and 10 % loss: no deaths",
     play,
 };
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "blocked-io",
-    story: "IO of 4 of 40 members is blocked for 4.5 s, then for a minute: no other dies",
+    story: "IO of 4 of 40 members blocks for 4.5 s, then for a minute: no healthy member dies",
     play,
 };
 

@@ -1,4 +1,4 @@
-//! Wall clocks that are set, forth and back, by seconds to years.
+//! Wall clock steps of seconds to years, in both directions.
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
@@ -20,12 +20,12 @@ const LARGE: [i64; 3] = [-YEAR, -30 * YEAR, YEAR];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "clock-step",
-    story: "nine of 30 wall clocks are set by seconds to years, their nodes restarted: all return",
+    story: "9 of 30 nodes restart after wall clock steps of seconds to years: all rejoin",
     play,
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
-    // More than a day after the release: who is years behind takes all others for years ahead.
+    // Over a day after the release, a node that is years behind rejects all other generations.
     stage.world.run_for(seconds(10));
     let nodes = stage.settled(30);
     let since = stage.world.now();

@@ -1,4 +1,4 @@
-//! Wall clocks are set while a member is accused.
+//! Wall clock steps during a suspicion.
 
 use rumord::protocol::EventKind;
 
@@ -12,7 +12,7 @@ const STEPS: [i64; 4] = [1, -1, 10 * HOUR, -10 * HOUR];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "clock-step-in-case",
-    story: "one of 40 crashes, one stands still, and half of all wall clocks are set: no effect",
+    story: "half of 40 wall clocks are stepped during a crash and a pause: no effect",
     play,
 };
 

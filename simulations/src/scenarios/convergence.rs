@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::Scenario;
 use super::stage::{Stage, seconds};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 1000;
 /// How many changes, one after another.
 const CHANGES: usize = 5;
@@ -14,7 +14,7 @@ const KNOWN_LATEST: Duration = Duration::from_millis(20);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "convergence",
-    story: "five changes, one after another, among 1000 members: all know each within 20 ms",
+    story: "five consecutive changes among 1000 members: each reaches all within 20 ms",
     play,
 };
 

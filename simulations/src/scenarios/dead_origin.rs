@@ -11,7 +11,7 @@ const EVENTS: usize = 10;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dead-origin",
-    story: "a member dies while it tells events at 40 % loss: those that have some tell the others",
+    story: "a publisher crashes at 40 % loss: members that have its events pass them on",
     play,
 };
 

@@ -1,4 +1,4 @@
-//! What scenarios about user events have in common.
+//! Helpers for user event scenarios.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use rumord::protocol::EventCount;
 use super::stage::Stage;
 use crate::engine::process::ProcessId;
 
-/// Sends so many events of so many bytes; says which the last one is.
+/// Publishes a batch of events and returns the last one.
 pub(super) fn send(
     stage: &mut Stage,
     sender: ProcessId,
@@ -21,7 +21,7 @@ pub(super) fn send(
         .ok_or_else(|| "nothing was sent".to_owned())
 }
 
-/// Waits until everybody has `event` and `sender` knows that nobody is owed it.
+/// Waits until all members have `event` and `sender` has their acks.
 pub(super) fn within(
     stage: &mut Stage,
     what: &str,

@@ -28,7 +28,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.tell("members owed an event across", owed);
     if owed != right.len() {
         return Err(format!(
-            "{owed} members are owed it, {} lack it",
+            "{owed} acks are pending, but {} members lack the event",
             right.len()
         ));
     }

@@ -16,7 +16,7 @@ const BATCHES: usize = 50;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "event-flood",
-    story: "1000 events a second for 5 s among 10 members: none is lost, and news goes on in time",
+    story: "1000 events a second among 10 members: none is lost, and tag changes stay fast",
     play,
 };
 

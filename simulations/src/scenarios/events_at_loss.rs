@@ -7,15 +7,15 @@ use crate::report::fit::Sample;
 
 /// Events at each loss.
 const RUNS: u64 = 5;
-/// Share of loss, the largest median in milliseconds, and the most members asked in the mean: with
-/// one parent only for each acknowledgement it would be hundreds at 10 %.
+/// For each loss rate, bounds on the median latency in milliseconds and on the mean retries. With a
+/// single ack path, 10 % loss would cause hundreds of retries.
 const BOUNDS: [(f64, f64, f64); 3] = [(0.0, 100.0, 0.0), (0.1, 500.0, 60.0), (0.3, 2000.0, 300.0)];
 /// Most bytes of each member, in the mean.
 const BYTES_MAX: f64 = 10_000.0;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "events-at-loss",
-    story: "the sender of an event knows soon that all of 1000 members have it, at 0 to 30 % loss",
+    story: "1000 members acknowledge an event quickly, at 0 to 30 % loss",
     play,
 };
 

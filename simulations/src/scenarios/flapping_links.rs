@@ -11,7 +11,7 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 use crate::net::rules::{Carried, RuleId};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 40;
 /// Pairs of members whose links flap.
 const PAIRS: usize = 60;
@@ -29,7 +29,7 @@ const TURN: f64 = 0.05;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "flapping-links",
-    story: "links of 60 pairs, and all of 4 members, fail and work again for 3 minutes: all live",
+    story: "60 links and the uplinks of 4 members flap for 3 minutes: no deaths",
     play,
 };
 

@@ -12,7 +12,7 @@ const SIZES: [usize; 3] = [4, 20, 1000];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "halves",
-    story: "4, 20 and 1,000 members are cut into halves: each has buried the other in 11 s",
+    story: "4, 20 and 1,000 members split in half: each side detects the other's loss in 11 s",
     play,
 };
 
@@ -24,7 +24,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.world.partition(left);
         let bound = tolerance() + seconds(6);
         let what = format!("{count}: each half has buried the other after");
-        // Who was missing last is looked at first.
+        // Check the most recently missing member first.
         let (mut from_left, mut from_right) = (0, 0);
         stage.within(&what, bound, |world| {
             bury(world, left, right, &mut from_left) && bury(world, right, left, &mut from_right)

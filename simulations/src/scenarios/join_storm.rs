@@ -9,7 +9,7 @@ const JOINERS: usize = 500;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "join-storm",
-    story: "500 nodes join through one member at one instant: all know all within seconds",
+    story: "500 nodes join through one member at once: the cluster converges within seconds",
     play,
 };
 
@@ -30,7 +30,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             break;
         }
     }
-    let all = all.ok_or("not all know all after 30 s")?;
+    let all = all.ok_or("not converged after 30 s")?;
     stage.tell("all know all after", format!("{:.2} s", all.as_secs_f64()));
     let ready = |world: &World| world.up().all(|process| process.node.state().ready);
     stage.within("all ready after another", seconds(5), ready)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "late-timers",
-    story: "all timers of all 50 members are 100 ms late in the mean: a crash is found, no other",
+    story: "timers of all 50 members are 100 ms late on average: only a real crash is reported",
     play,
 };
 

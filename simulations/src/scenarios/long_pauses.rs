@@ -1,4 +1,4 @@
-//! Every process stands still once a minute, for almost as long as it may.
+//! Every process pauses once a minute for just under the tolerance.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::stage::{Stage, milliseconds, seconds, tolerance};
 use crate::engine::world::World;
 use crate::net::link::Link;
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 128;
 /// How long it goes on, in minutes.
 const MINUTES: u32 = 5;
@@ -19,7 +19,7 @@ const LOSSES: [f64; 2] = [0.0, 0.1];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "long-pauses",
-    story: "each of 128 members stands still for up to 4.95 s each minute, at 0 and 10 % loss",
+    story: "each of 128 members pauses for up to 4.95 s a minute, at 0 and 10 % loss",
     play,
 };
 

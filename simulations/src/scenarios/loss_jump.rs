@@ -5,7 +5,7 @@ use super::stage::{Stage, seconds};
 use crate::engine::world::World;
 use crate::net::link::Link;
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 128;
 /// What is lost, and how often it happens.
 const JUMPS: [(f64, u32); 2] = [(0.5, 5), (0.7, 5)];

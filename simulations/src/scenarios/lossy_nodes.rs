@@ -12,7 +12,7 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 use crate::net::rules::{Carried, Effect, Hosts, Rule};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 1000;
 /// How many of them are lossy.
 const LOSSY: usize = 10;

@@ -14,12 +14,11 @@ const ASKED_MAX: u64 = 15;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "lost-acks",
-    story: "60 of 100 members cannot reach a third of the others: the second path tells",
+    story: "60 of 100 members cannot reach a third of the others: acks take the second path",
     play,
 };
 
-/// With one path only a lost acknowledgement loses all members behind it: hundreds of a thousand
-/// had to be asked.
+/// With a single path, one lost ack hides a whole subtree and causes hundreds of retries.
 fn play(stage: &mut Stage) -> Result<(), String> {
     let nodes = stage.settled(100);
     let mut worst = 0;

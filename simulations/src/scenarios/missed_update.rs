@@ -58,7 +58,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     Ok(())
 }
 
-/// Who does not get an update.
+/// The members that miss an update.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Missing {
     /// One.

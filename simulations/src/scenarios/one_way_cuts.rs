@@ -8,7 +8,7 @@ use super::stage::{Stage, seconds};
 use crate::engine::world::World;
 use crate::net::rules::Carried;
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 128;
 /// How many links are cut in one direction.
 const CUTS: usize = 400;

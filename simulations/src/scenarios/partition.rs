@@ -6,7 +6,7 @@ use crate::engine::world::World;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "partition",
-    story: "60 members are cut into halves for a minute; each buries the other; then they reunite",
+    story: "60 members split in half for a minute: each side marks the other dead, then recovers",
     play,
 };
 

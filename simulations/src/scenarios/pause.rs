@@ -1,4 +1,4 @@
-//! Processes stand still for less than the tolerance.
+//! Processes pause for less than the tolerance.
 
 use super::Scenario;
 use super::stage::{Stage, seconds};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "pause",
-    story: "half of 40 members stand still together for 4.5 s, less than the tolerance: all live",
+    story: "half of 40 members pause together for 4.5 s, less than the tolerance: no deaths",
     play,
 };
 

@@ -5,7 +5,7 @@ use rumord::protocol::EventKind;
 use super::Scenario;
 use super::stage::{Stage, seconds, tolerance};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 1000;
 /// How many of them crash.
 const VICTIMS: usize = 250;

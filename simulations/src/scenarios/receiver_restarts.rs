@@ -1,5 +1,5 @@
-//! Members restart while others send events: with their data directory they miss nothing and get
-//! nothing twice; without it they are not told what was sent before them.
+//! Receivers restart during publishing. With a data directory they get each event exactly once;
+//! without one they do not get earlier events.
 
 use super::Scenario;
 use super::delivered::{each_has, send, within};
@@ -8,7 +8,7 @@ use crate::engine::world::{NodeIdChoice, Restart};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "receiver-restarts",
-    story: "members restart with their data and without: nothing is missed or comes again",
+    story: "receivers restart with and without their data: no event is missed or repeated",
     play,
 };
 

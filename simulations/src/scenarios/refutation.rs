@@ -7,7 +7,7 @@ use super::stage::{Stage, seconds};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "refutation",
-    story: "a member stands still for 3 s, is suspected, wakes and refutes: nobody buries it",
+    story: "a member pauses for 3 s, is suspected and refutes: it is never declared dead",
     play,
 };
 

@@ -1,4 +1,4 @@
-//! Somebody sends old datagrams again.
+//! Old datagrams are replayed.
 
 use rumord::member::Delivery;
 use rumord::wire::{self, ClusterTag, Events, List, Message, Sender, ToldEvent, ToldWhat};
@@ -11,7 +11,7 @@ use crate::engine::world::Restart;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "replayed-packets",
-    story: "old datagrams with events come again, also after a restart: nothing shows twice",
+    story: "old event datagrams are replayed, also after a restart: no duplicates",
     play,
 };
 

@@ -1,4 +1,4 @@
-//! A member comes back as a new life while its old one is accused.
+//! A member restarts while its old generation is suspected.
 
 use rumord::protocol::EventKind;
 use rumord::time::Instant;
@@ -8,13 +8,12 @@ use super::stage::{Stage, milliseconds, seconds};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Restart, World};
 
-/// How long it was gone: in the case's beginning, while it is suspected, and around the last
-/// questions; in milliseconds.
+/// Downtimes in milliseconds: before, during and at the end of the suspicion.
 const AWAY: [u64; 6] = [300, 1500, 3000, 4900, 5100, 5400];
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "restart-when-accused",
-    story: "one of 40 members restarts while its old life is accused: its new one is no suspect",
+    story: "one of 40 members restarts while suspected: its new generation is not suspected",
     play,
 };
 
@@ -37,7 +36,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     Ok(())
 }
 
-/// Demands that nobody suspected the present life of `one`, or declared it dead.
+/// Checks that the current generation of `one` was never suspected or declared dead.
 fn not_accused(world: &World, one: ProcessId, since: Instant) -> Result<(), String> {
     let generation = world.process(one).generation;
     for kind in [EventKind::MemberSuspect, EventKind::MemberDead] {

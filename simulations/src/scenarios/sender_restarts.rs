@@ -7,19 +7,19 @@ use crate::engine::world::Restart;
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "sender-restarts",
-    story: "a sender crashes before it told an event, or while some were cut off, and comes back",
+    story: "a publisher crashes before gossiping an event, or during a partition, and restarts",
     play,
 };
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     let nodes = stage.settled(20);
-    // It has promised the event to its client, and told nobody.
+    // The event was accepted but not yet gossiped.
     let untold = send(stage, nodes[0], (3, 100))?;
     stage.world.crash(nodes[0]);
     stage.world.run_for(seconds(3));
     let back = stage.world.restart(nodes[0], Restart::default());
     within(stage, "never told", (back, &untold), seconds(5))?;
-    // Some are cut off while it tells, and it crashes before they are back.
+    // Some members are cut off during gossip, and the sender crashes before they return.
     let rules = stage.world.partition(&nodes[15..]);
     let half = send(stage, nodes[1], (2, 100))?;
     stage.world.run_for(milliseconds(200));

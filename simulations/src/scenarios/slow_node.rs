@@ -7,7 +7,7 @@ use super::stage::{Stage, milliseconds, seconds, tolerance};
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::interval::{Anomaly, Experiment, interval};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 128;
 /// How many are slow, for how long, and how long they run in between; in milliseconds.
 const COMBINATIONS: [(usize, u64, u64); 3] = [(4, 512, 64), (16, 2048, 64), (32, 8192, 4096)];
@@ -16,7 +16,7 @@ const VERDICT: Duration = Duration::from_millis(1200);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "slow-node",
-    story: "Lifeguard's experiment: some of 128 members are slow on and off: no other dies",
+    story: "Lifeguard's experiment: some of 128 members stall repeatedly: no healthy one dies",
     play,
 };
 
@@ -45,7 +45,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 stage.tell(&what, figure);
                 let bound = (tolerance() + VERDICT).as_secs_f64();
                 if protocol == Protocol::Rumord && healthy > 0 {
-                    broken = Some("a member that was never slow was held for dead".to_owned());
+                    broken = Some("a member that never stalled was declared dead".to_owned());
                 } else if protocol == Protocol::Rumord && declared.is_none_or(|it| it > bound) {
                     broken = Some(format!("a crash was declared after {after}"));
                 }

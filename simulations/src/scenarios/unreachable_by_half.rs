@@ -6,7 +6,7 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 use crate::net::rules::{Carried, RuleId};
 
-/// How many members.
+/// The cluster size.
 const MEMBERS: usize = 64;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -1,4 +1,4 @@
-//! What happened how often: a swarm that never did something has not tested it.
+//! Coverage counters, which show what a swarm has exercised.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -111,7 +111,7 @@ impl Coverage {
             .unwrap_or(0)
     }
 
-    /// What a swarm must have done, and this one has not.
+    /// The required items that were never covered.
     #[must_use]
     pub fn missing(&self) -> Vec<Item> {
         let mut listed: Vec<Item> = Vec::new();

@@ -1,5 +1,4 @@
-//! What clients send through nodes while faults happen: events of both kinds, small and large; and
-//! who must have them in the end.
+//! The user event workload and its delivery check.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,30 +12,30 @@ use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 use crate::rng::{Consumer, fork};
 
-/// Most sendings of a run.
+/// Maximum batches per run.
 const SENDINGS_MAX: usize = 8;
-/// Most events of one sending.
+/// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
-/// Lives of one member whose events are told apart.
+/// The generations per member whose events are tracked.
 const LIVES_MAX: usize = 4;
 
-/// A client sends events.
+/// A batch of events to publish.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sending {
-    /// When, since the run began.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Through whom.
+    /// The node that acts.
     pub slot: Slot,
-    /// What is promised about them.
+    /// The delivery guarantee.
     pub delivery: Delivery,
-    /// How many.
+    /// The number of events.
     pub events: usize,
-    /// Bytes of each.
+    /// The payload size.
     pub bytes: usize,
 }
 
 impl Sending {
-    /// The words for all, for counting.
+    /// All coverage labels.
     pub const WORDS: [&'static str; 4] = [
         "at-most-once",
         "large-at-most-once",
@@ -44,7 +43,7 @@ impl Sending {
         "large-at-least-once",
     ];
 
-    /// The word for it.
+    /// The coverage label.
     #[must_use]
     pub fn word(&self) -> &'static str {
         let large = usize::from(self.bytes > 1200);
@@ -55,7 +54,7 @@ impl Sending {
         Self::WORDS[place + large]
     }
 
-    /// What the events say, something else for another `number`.
+    /// Payloads that are distinct for each `number`.
     #[must_use]
     pub fn bodies(&self, number: usize) -> Vec<Vec<u8>> {
         let body = |event: usize| vec![(number * EVENTS_MAX + event) as u8; self.bytes];
@@ -71,7 +70,7 @@ impl fmt::Display for Sending {
     }
 }
 
-/// Sendings through `nodes` up to `ends`, in the order of time.
+/// Generates the workload up to `ends`, in time order.
 #[must_use]
 pub fn draw_sendings(seed: u64, nodes: usize, ends: Duration) -> Vec<Sending> {
     let mut rng = fork(seed, Consumer::Sendings);
@@ -97,7 +96,7 @@ pub fn draw_sendings(seed: u64, nodes: usize, ends: Duration) -> Vec<Sending> {
     sendings
 }
 
-/// Events that were sent at least once, and who belonged to the cluster then.
+/// At-least-once events and the membership at the time of publication.
 #[derive(Clone, Debug)]
 pub struct Sent {
     sender: ProcessId,
@@ -118,12 +117,11 @@ impl Sent {
     }
 }
 
-/// Whether every node of the core that was ready when an event was sent, or that goes on from the
-/// data directory of one that was, has it, if anybody of the core has; and whether its sender, if
-/// that is of the core, knows that nobody of the core is owed it.
+/// Checks delivery within the core. If any node has an event, so must every node that was ready at
+/// publication or inherited such a node's data, and the sender must have their acks.
 ///
 /// # Errors
-/// Why not yet.
+/// Describes the unmet condition.
 pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), String> {
     for sending in sent {
         for event in &sending.events {
@@ -136,7 +134,7 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
     Ok(())
 }
 
-/// Whether the event is of one of the newest lives of its origin that sent some.
+/// Whether the event belongs to one of its origin's tracked generations.
 fn is_told_apart(sent: &[Sent], event: &EventRef) -> bool {
     let events = sent.iter().flat_map(|sending| &sending.events);
     let later = events.filter(|it| it.origin == event.origin && it.generation > event.generation);
@@ -181,7 +179,7 @@ fn sender_knows(
     let Some(sender) = core().find(|process| process.store.continues(sending.sender)) else {
         return Ok(());
     };
-    // Its clock was days ahead, and has been set: nobody takes events of a life to come.
+    // Its clock was days ahead and has been corrected. Events of future generations are rejected.
     if sender.node.state().generation < event.generation {
         return Ok(());
     }

@@ -11,7 +11,7 @@ pub struct Failure {
     pub invariant: String,
     /// When that was found.
     pub at: Instant,
-    /// What was found.
+    /// Details of the violation.
     pub detail: String,
 }
 

@@ -1,4 +1,4 @@
-//! What may go wrong in a swarm: each fault with everything it needs, drawn beforehand.
+//! The faults that a swarm can inject.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,40 +8,40 @@ use crate::engine::process::Lateness;
 use crate::engine::world::Restart;
 use crate::net::rules::Carried;
 
-/// A node's place in the cluster. Its processes come and go; its name stays.
+/// A node's index, which is stable across restarts.
 pub type Slot = usize;
 
 /// A fault and its time.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Planned {
-    /// When, since the run began.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// What.
+    /// The fault.
     pub fault: Fault,
 }
 
-/// One fault. Its slots are places, so that leaving a fault out changes no other.
+/// A fault. It refers to slots rather than processes, so removing one does not affect the others.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Fault {
-    /// The process ends without a word.
+    /// The process crashes.
     Crash(Slot),
     /// The process is started again; it ends first if it runs.
     Restart(Slot, Restart),
     /// The node announces that it leaves, and ends.
     Leave(Slot),
-    /// The process stands still.
+    /// The process is suspended.
     Pause(Slot, Duration),
-    /// The process stands still, and what comes is lost.
+    /// The process is suspended and its incoming packets are dropped.
     Outage(Slot, Duration),
     /// Timers run, but nothing goes in or out.
     BlockIo(Slot, Duration),
     /// Short outages, one a second.
     DeafSlots(Slot, u32),
-    /// The process gets too little of the processor.
+    /// The process is starved of CPU.
     Starve(Slot, Duration),
     /// The process's timers are late.
     SlowTimers(Slot, Lateness, Duration),
-    /// The wall clock of the node's host is set so many seconds forth, or back.
+    /// The host's wall clock is stepped by this many seconds.
     StepClock(Slot, i64),
     /// All nodes are restarted on their hosts, one after another, with this time between two.
     Deploy(Duration, Restart),
@@ -68,7 +68,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The words for all faults, for counting.
+    /// All coverage labels.
     pub const WORDS: [&'static str; 21] = [
         "crash",
         "restart",
@@ -93,7 +93,7 @@ impl Fault {
         "forget",
     ];
 
-    /// The word for it.
+    /// The coverage label.
     #[must_use]
     pub fn word(&self) -> &'static str {
         let place = match self {

@@ -1,4 +1,4 @@
-//! Drawing faults.
+//! Random fault generation.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::engine::process::Lateness;
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart};
 use crate::net::rules::Carried;
 
-/// Most faults of a run, the restarts after crashes not counted.
+/// Maximum faults per run, excluding restarts after crashes.
 const FAULTS_MAX: usize = 16;
 /// Longest pause between two faults.
 const GAP_MS_MAX: u64 = 12_000;
@@ -101,7 +101,7 @@ fn draw_lateness(rng: &mut Xoshiro256PlusPlus) -> Lateness {
     }
 }
 
-/// Seconds to years, forth or back.
+/// A clock step of seconds to years, in either direction.
 fn draw_step(rng: &mut Xoshiro256PlusPlus) -> i64 {
     let size = libm::exp2(rng.random_range(0.0..STEP_LOG2_MAX)) as i64;
     if rng.random_bool(0.5) { size } else { -size }
@@ -125,8 +125,7 @@ fn draw_side(nodes: usize, rng: &mut Xoshiro256PlusPlus) -> BTreeSet<Slot> {
     (first..first + size).map(|slot| slot % nodes).collect()
 }
 
-/// A deployment leaves the hosts as they are: were all to move, nobody could be found at the join
-/// addresses that they were given.
+/// A deployment keeps addresses. If all nodes moved, no join address would work.
 fn draw_deploy_way(rng: &mut Xoshiro256PlusPlus) -> Restart {
     Restart {
         address: AddressChoice::Kept,
@@ -134,7 +133,7 @@ fn draw_deploy_way(rng: &mut Xoshiro256PlusPlus) -> Restart {
     }
 }
 
-/// Who keeps a node id keeps a data directory, and with it the last generation.
+/// A kept node id implies a data directory, and so a stored generation.
 fn draw_way(rng: &mut Xoshiro256PlusPlus) -> Restart {
     let address = if rng.random_bool(0.7) {
         AddressChoice::Kept

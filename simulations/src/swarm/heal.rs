@@ -1,4 +1,4 @@
-//! All faults end.
+//! The transition to the liveness phase.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::world::{GenerationChoice, Restart};
 use crate::net::link::{Link, Loss};
 
-/// What an operator needs to restart a node.
+/// The time an operator takes to restart a node.
 const OPERATOR_TIME: Duration = Duration::from_millis(1100);
 /// Generations that are further ahead of the true time are refused by all nodes.
 const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -19,13 +19,10 @@ const AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 const CALM_LOSS: f64 = 0.05;
 
 impl Run<'_> {
-    /// All faults end. Whoever is not of the core is down from now on, and whoever is comes back.
-    /// What no protocol can settle, an operator does, who stops the node and starts it again: where
-    /// two processes used one name; where a clock that was behind gave a generation below one that
-    /// the name had before, or so often that raising it once was not enough; where a node was
-    /// forgotten; and where a clock that was far ahead gave, or let pass, a generation that all
-    /// others refuse; and where nodes know only of others that are down, he tells them of one that
-    /// is not.
+    /// Ends all faults, stops the nodes outside the core and starts those inside it. It also acts
+    /// as the operator where the protocol cannot recover alone: it restarts nodes with a duplicate
+    /// name, a forgotten generation or one spoiled by a wrong clock, and gives a live join address
+    /// to nodes that know only stopped peers.
     pub(super) fn heal(&mut self) {
         self.troubles.end(self.world.now());
         self.world.set_usual_link(calm(self.plan.link));
@@ -44,7 +41,7 @@ impl Run<'_> {
                 self.world.resume(id);
             }
         }
-        // Generations are seconds: another one begins.
+        // Wait for the clock to yield a new generation.
         self.world.run_for(OPERATOR_TIME);
         for &slot in &self.plan.core {
             if self.running(slot).is_none() {
@@ -62,8 +59,7 @@ impl Run<'_> {
         self.join_islands();
     }
 
-    /// Tells nodes of the core of another one, where over any number of steps they know of no way
-    /// to it.
+    /// Joins groups of core nodes that have no way to discover each other.
     fn join_islands(&mut self) {
         let core = self.plan.core.iter();
         let mut apart: Vec<_> = core.filter_map(|&slot| self.running(slot)).collect();
@@ -110,7 +106,7 @@ impl Run<'_> {
         })
     }
 
-    /// Whether somebody has forgotten this life: it knows, or will be told.
+    /// Whether any node has forgotten this generation.
     fn is_forgotten(&self, id: ProcessId) -> bool {
         let process = self.world.process(id);
         let generation = process.node.state().generation;

@@ -1,7 +1,7 @@
-//! What each node went through, and whether that excuses a verdict about it.
+//! Each node's fault history, used to decide whether a dead verdict was justified.
 //!
-//! This is the judge's own book, kept from the faults alone. It knows nothing of how the core
-//! reaches its verdicts, and errs on the side of the core: what it calls unexcused is a fault.
+//! The history is built from the injected faults alone. It is lenient, so an unjustified verdict is
+//! always a bug.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use rumord::time::Instant;
 
 use super::fault::Slot;
 
-/// Standing still in all for this share of the pause tolerance excuses a verdict.
+/// Stalls that add up to this share of the pause tolerance justify a verdict.
 const STILL_SHARE: f64 = 0.8;
 /// Being cut off from this share of the others excuses one.
 const CUT_SHARE: f64 = 0.2;
 
-/// Who cannot reach a node, or be reached by it.
+/// The peers that a node is cut off from.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Peers {
-    /// Nobody, or too few.
+    /// All or nearly all peers.
     All,
     /// One.
     One(Slot),
 }
 
-/// A time in which something was the matter.
+/// The duration of a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Interval {
-    /// From.
+    /// The start.
     pub since: Instant,
-    /// To.
+    /// The end.
     pub until: Instant,
 }
 
@@ -46,7 +46,7 @@ impl Interval {
     }
 }
 
-/// All troubles of a run.
+/// The fault history of a run.
 #[derive(Debug, Default)]
 pub struct Troubles {
     still: Vec<(Slot, Interval)>,
@@ -54,7 +54,7 @@ pub struct Troubles {
 }
 
 impl Troubles {
-    /// A node stands still, or is deaf and dumb.
+    /// Records a stall or a complete loss of IO.
     pub fn stands_still(&mut self, slot: Slot, interval: Interval) {
         self.still.push((slot, interval));
     }
@@ -73,9 +73,8 @@ impl Troubles {
         }
     }
 
-    /// Whether what happened to these within `window` can make somebody declare one of `nodes`
-    /// dead: they are that one and, where nobody else was asked, whoever declares it. What one
-    /// stood still adds to what the other did.
+    /// Whether faults within `window` justify a dead verdict. The slots are the subject and, for an
+    /// unconfirmed verdict, the observer; their stalls add up.
     #[must_use]
     pub fn excuse(
         &self,

@@ -1,4 +1,4 @@
-//! Faults begin.
+//! Fault injection.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const DEAF_PERIOD: Duration = Duration::from_secs(1);
 const DEPLOY_DOWN: Duration = Duration::from_millis(500);
 
 impl Run<'_> {
-    /// Does `fault`, unless there is nobody to suffer it.
+    /// Injects `fault` if it applies to its target.
     pub(super) fn begin(&mut self, fault: &Fault) {
         if self.suffer(fault).is_some() {
             self.coverage.count("fault", fault.word());
@@ -30,7 +30,7 @@ impl Run<'_> {
         }
     }
 
-    /// `None` when there is nobody to suffer it.
+    /// Returns `None` if the fault does not apply.
     fn suffer(&mut self, fault: &Fault) -> Option<()> {
         match fault {
             Fault::Crash(slot) => {
@@ -141,13 +141,13 @@ impl Run<'_> {
         self.slots[slot].filter(|&id| self.world.process(id).is_up())
     }
 
-    /// The process of a slot, if nothing is the matter with it.
+    /// The process of a slot, if it is running normally.
     pub(super) fn healthy(&self, slot: Slot) -> Option<ProcessId> {
         self.running(slot)
             .filter(|&id| self.world.process(id).condition == Condition::Running)
     }
 
-    /// The same, for one that is to stand still from now on.
+    /// Picks a healthy process to stall, and records the stall.
     fn standing(&mut self, slot: Slot, length: Duration) -> Option<ProcessId> {
         let id = self.healthy(slot)?;
         let interval = self.interval_of(length);
@@ -177,7 +177,7 @@ impl Run<'_> {
         Some(self.world.lose(one, share).to_vec())
     }
 
-    /// Rules that trouble two nodes with one another.
+    /// Records rules that affect one pair of nodes.
     fn between(&mut self, one: Slot, other: Slot, rules: Vec<RuleId>, length: Duration) {
         let interval = self.interval_of(length);
         self.troubles.is_cut(one, Peers::One(other), interval);
@@ -185,7 +185,7 @@ impl Run<'_> {
         self.plan_at(interval.until, Action::Lift(rules));
     }
 
-    /// Rules that trouble nodes with all others.
+    /// Records rules that separate nodes from all others.
     fn until_lifted(&mut self, slots: Vec<Slot>, rules: Vec<RuleId>, length: Duration) {
         let interval = self.interval_of(length);
         for slot in slots {

@@ -1,7 +1,7 @@
-//! What operators do with the keys while faults happen; and that all hold one ring in the end.
+//! The key change workload and the keyring convergence check.
 //!
-//! Frames are not sealed here: the ring is spread, merged and compared as it is in a sealed
-//! cluster, and whatever is done to it, in whatever order, must come out the same everywhere.
+//! Frames are not encrypted here, but keyrings are replicated as usual and must converge after any
+//! sequence of changes.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,23 +14,23 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::{World, ring_key};
 use crate::rng::{Consumer, fork};
 
-/// Most changes of a run.
+/// Maximum changes per run.
 const REKEYINGS_MAX: usize = 5;
-/// Keys that there are.
+/// The number of distinct keys.
 const KEYS: u8 = 4;
 
 /// An operator changes the keys, or asks who holds which.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rekeying {
-    /// When, since the run began.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Through whom.
+    /// The node that acts.
     pub slot: Slot,
-    /// What.
+    /// The keyring operation.
     pub what: Step,
 }
 
-/// What is done.
+/// The keyring operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
     /// A key is installed.
@@ -44,10 +44,10 @@ pub enum Step {
 }
 
 impl Step {
-    /// The words for all, for counting.
+    /// All coverage labels.
     pub const WORDS: [&'static str; 4] = ["install", "use", "remove", "poll"];
 
-    /// The word for it.
+    /// The coverage label.
     #[must_use]
     pub fn word(self) -> &'static str {
         let place = match self {
@@ -59,7 +59,7 @@ impl Step {
         Self::WORDS[place]
     }
 
-    /// The change of the ring; none for a question.
+    /// The keyring change; `None` for a poll.
     #[must_use]
     pub fn change(self) -> Option<KeyringChange> {
         Some(match self {
@@ -83,7 +83,7 @@ impl fmt::Display for Rekeying {
     }
 }
 
-/// Changes through `nodes` up to `ends`, in the order of time.
+/// Generates the workload up to `ends`, in time order.
 #[must_use]
 pub fn draw_rekeyings(seed: u64, nodes: usize, ends: Duration) -> Vec<Rekeying> {
     let mut rng = fork(seed, Consumer::Rekeyings);
@@ -107,10 +107,10 @@ pub fn draw_rekeyings(seed: u64, nodes: usize, ends: Duration) -> Vec<Rekeying> 
     rekeyings
 }
 
-/// Whether all of the core hold one ring.
+/// Checks that all core nodes have the same keyring.
 ///
 /// # Errors
-/// Who holds another.
+/// Names a node with a different keyring.
 pub fn pending(world: &World, core: &[ProcessId]) -> Result<(), String> {
     let ring = |id: ProcessId| world.process(id).node.keyring();
     let Some((&first, others)) = core.split_first() else {

@@ -1,4 +1,4 @@
-//! Liveness: what must hold a while after all faults have ended, and why it does not yet.
+//! Liveness conditions that must hold after all faults have ended.
 
 use std::time::Duration;
 
@@ -9,12 +9,11 @@ use rumord::time::Instant;
 use crate::engine::process::ProcessId;
 use crate::engine::world::World;
 
-/// The core agrees this soon after all faults have ended, and the quarantines that they have led
-/// to. Join addresses that were dead are tried again every 30 s at worst, and whoever is down has
-/// to be found so.
+/// The time limit for convergence after faults and quarantines end. It allows for the 30 s join
+/// backoff and for detecting stopped nodes.
 pub const WITHIN: Duration = Duration::from_secs(90);
 
-/// How far nodes may be apart in retiring one of the dead: for so long their tables may differ.
+/// How long tables may differ while nodes expire a dead member at slightly different times.
 pub const RETIRING: Duration = Duration::from_secs(5);
 
 /// How long agreement is then watched.
@@ -23,19 +22,18 @@ pub fn steady_for(config: &Config) -> Duration {
     2 * config.pause_tolerance + Duration::from_secs(5)
 }
 
-/// What is demanded.
+/// The convergence requirement.
 #[derive(Debug)]
 pub struct Demand {
-    /// Who must agree; everybody else is down.
+    /// The nodes that must converge. All others are down.
     pub core: Vec<ProcessId>,
 }
 
 impl Demand {
-    /// Whether every node of the core shows exactly the core as alive, in its present lives, and
-    /// all their tables are equal.
+    /// Checks that all core nodes have equal tables that list exactly the core as alive.
     ///
     /// # Errors
-    /// Why not yet.
+    /// Describes the unmet condition.
     pub fn pending(&self, world: &World) -> Result<(), String> {
         let first = self
             .core
@@ -75,7 +73,7 @@ impl Demand {
     /// The same, and each node of the core knows that all others hold its table.
     ///
     /// # Errors
-    /// Why not yet.
+    /// Describes the unmet condition.
     pub fn pending_knowledge(&self, world: &World) -> Result<(), String> {
         self.pending(world)?;
         let mut core = self.core.iter().map(|&id| world.process(id));
@@ -105,8 +103,7 @@ impl Demand {
         ))
     }
 
-    /// Whether `id` shows of every member what the first shows, and of the core what each member of
-    /// it says of itself.
+    /// Checks that `id` has the same metadata as the first node and as each member itself.
     fn reads_the_same(&self, world: &World, id: ProcessId) -> Result<(), String> {
         let observer = world.process(id);
         let first = self.core.first().map(|&first| world.process(first));
@@ -129,7 +126,7 @@ impl Demand {
         Ok(())
     }
 
-    /// When the last quarantine of the core ends, after which its node tries itself.
+    /// The end of the core's last quarantine.
     #[must_use]
     pub fn last_quarantine(&self, world: &World) -> Instant {
         let core = self.core.iter().map(|&id| world.process(id));
@@ -156,7 +153,7 @@ impl Demand {
     /// Whether it still holds, and nobody of the core was declared dead since `agreed`.
     ///
     /// # Errors
-    /// What was found.
+    /// Describes the unmet condition.
     pub fn steady(&self, world: &World, agreed: Instant) -> Result<(), String> {
         match self.last_death(world, agreed) {
             Some((_, death)) => Err(death),

@@ -1,4 +1,4 @@
-//! What nodes say of themselves while faults happen: tags small and large, and planned absences.
+//! The metadata workload: small and large tags, and maintenance windows.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,38 +10,38 @@ use rumord::protocol::MetadataChange;
 use super::fault::{Slot, name};
 use crate::rng::{Consumer, fork};
 
-/// Most sayings of a run.
+/// Maximum changes per run.
 const SAYINGS_MAX: usize = 6;
-/// Longest planned absence: it must be over well before the core is to agree who is down.
+/// Maximum maintenance window. It must end well before the convergence deadline.
 const ABSENCE_MS_MAX: u64 = 30_000;
 
-/// Somebody says something new of itself.
+/// A scheduled metadata change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Saying {
-    /// When, since the run began.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Who.
+    /// The node that acts.
     pub slot: Slot,
-    /// What.
+    /// The change.
     pub what: What,
 }
 
-/// What is said.
+/// The change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum What {
-    /// Tags of so many bytes.
+    /// Set tags of this size in bytes.
     Tags(usize),
-    /// A planned absence.
+    /// Start maintenance.
     Absence(Duration),
-    /// None any more.
+    /// End maintenance.
     Presence,
 }
 
 impl What {
-    /// The words for all, for counting.
+    /// All coverage labels.
     pub const WORDS: [&'static str; 4] = ["tags", "large-tags", "absence", "presence"];
 
-    /// The word for it.
+    /// The coverage label.
     #[must_use]
     pub fn word(self) -> &'static str {
         let place = match self {
@@ -55,7 +55,7 @@ impl What {
 }
 
 impl Saying {
-    /// The change of the node, other tags for another `number`.
+    /// The metadata change, with distinct tags for each `number`.
     #[must_use]
     pub fn change(&self, number: usize) -> MetadataChange {
         match self.what {
@@ -84,7 +84,7 @@ impl fmt::Display for Saying {
     }
 }
 
-/// Sayings of `nodes` up to `ends`, in the order of time.
+/// Generates the workload up to `ends`, in time order.
 #[must_use]
 pub fn draw_sayings(seed: u64, nodes: usize, ends: Duration) -> Vec<Saying> {
     let mut rng = fork(seed, Consumer::Sayings);

@@ -18,34 +18,34 @@ use super::reports::{Reporting, draw_reportings};
 use crate::net::link::{Bursts, Latency, Link, Loss};
 use crate::rng::{Consumer, fork};
 
-/// Most nodes of a run.
+/// Maximum nodes per run.
 const NODES_MAX: usize = 24;
-/// Most join addresses of a node.
+/// Maximum join addresses per node.
 const JOINS_MAX: usize = 4;
-/// Within which all nodes are started.
+/// All nodes start within this time.
 const STARTS_WITHIN_MS: u64 = 4000;
-/// So short a memory of the dead that they are forgotten, and long sleeps found, within a run.
+/// A retention short enough for tombstones to expire and state resets to occur within a run.
 const SHORT_RETENTION: Duration = Duration::from_secs(60);
-/// How much too fast or too slow a clock may run, in millionths.
+/// Maximum clock drift in parts per million.
 const DRIFT_PPM_MAX: i32 = 200;
 
 /// How one node is started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StartPlan {
-    /// When.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Whose addresses it is given.
+    /// The nodes it joins through.
     pub join: Vec<Slot>,
-    /// How much too fast its clock runs, in millionths.
+    /// Clock drift in parts per million.
     pub drift_ppm: i32,
 }
 
 /// One run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Plan {
-    /// Everything follows from it.
+    /// The random seed.
     pub seed: u64,
-    /// The word of the parameters' preset.
+    /// The name of the configuration profile.
     pub profile: &'static str,
     /// The protocol's parameters.
     pub config: Config,
@@ -53,15 +53,15 @@ pub struct Plan {
     pub link: Link,
     /// The nodes.
     pub starts: Vec<StartPlan>,
-    /// What goes wrong, in the order of time.
+    /// The faults, in time order.
     pub faults: Vec<Planned>,
-    /// What nodes say of themselves meanwhile, in the order of time.
+    /// The metadata changes, in time order.
     pub sayings: Vec<Saying>,
-    /// What clients send meanwhile, in the order of time.
+    /// The user events, in time order.
     pub sendings: Vec<Sending>,
-    /// What operators do with the keys meanwhile, in the order of time.
+    /// The key changes, in time order.
     pub rekeyings: Vec<Rekeying>,
-    /// What programs report of other members meanwhile, in the order of time.
+    /// The application reports, in time order.
     pub reportings: Vec<Reporting>,
     /// When all faults end.
     pub ends: Duration,
@@ -118,8 +118,7 @@ impl Plan {
         }
     }
 
-    /// Whether bytes are damaged under way: unsealed, damage can say anything, and nothing can be
-    /// demanded of what the nodes then believe.
+    /// Whether the link corrupts packets, in which case convergence is not required.
     #[must_use]
     pub fn is_damaging(&self) -> bool {
         self.link.corrupted > 0.0

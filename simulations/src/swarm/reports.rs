@@ -1,4 +1,4 @@
-//! What programs around the nodes report of other members while faults happen, true or not.
+//! The workload of application reports, both true and false.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,27 +8,27 @@ use rand::RngExt;
 use super::fault::{Slot, name};
 use crate::rng::{Consumer, fork};
 
-/// Most reports of a run.
+/// Maximum reports per run.
 const REPORTS_MAX: usize = 300;
 
-/// A program tells its node of another.
+/// An application's report about another member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reporting {
-    /// When, since the run began.
+    /// The time since the start of the run.
     pub at: Duration,
-    /// Through whom.
+    /// The node that acts.
     pub slot: Slot,
-    /// About whom.
+    /// The member reported on.
     pub about: Slot,
     /// Whether it was answered.
     pub answered: bool,
 }
 
 impl Reporting {
-    /// The words for all, for counting.
+    /// All coverage labels.
     pub const WORDS: [&'static str; 2] = ["failed", "answered"];
 
-    /// The word for it.
+    /// The coverage label.
     #[must_use]
     pub fn word(self) -> &'static str {
         Self::WORDS[usize::from(self.answered)]

@@ -1,4 +1,4 @@
-//! A failing plan made small: faults are left out for as long as it still fails.
+//! Shrinks a failing plan by removing faults while it still fails.
 
 use std::collections::BTreeSet;
 

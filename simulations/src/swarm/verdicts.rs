@@ -1,4 +1,4 @@
-//! Whether a verdict of death was deserved.
+//! Checks that every dead verdict was justified by an injected fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,16 +13,14 @@ use super::history::{Interval, Troubles};
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 
-/// What a node went through in so many pause tolerances, and this time, excuses a verdict by
-/// evidence.
+/// Faults justify a verdict for this many pause tolerances plus [`EVIDENCE_TIME`].
 const EVIDENCE_TOLERANCES: u32 = 3;
 /// See [`EVIDENCE_TOLERANCES`].
 const EVIDENCE_TIME: Duration = Duration::from_secs(5);
-/// A verdict that was told may be that old: it waited behind a cut, or in a process that stood
-/// still.
+/// Maximum age of a gossiped verdict, which may have waited behind a cut or a stall.
 const TOLD_TIME: Duration = Duration::from_secs(300);
 
-/// For how long what a node went through excuses a verdict by evidence.
+/// How long a fault justifies a first-hand verdict.
 pub(super) fn evidence_time(config: &Config) -> Duration {
     EVIDENCE_TOLERANCES * config.pause_tolerance + EVIDENCE_TIME
 }
@@ -41,7 +39,7 @@ pub struct Judge {
 struct Fences(BTreeMap<(ProcessId, NodeName), Generation>);
 
 impl Fences {
-    /// A node that has forgotten a life never speaks of it again: an operator removed it for good.
+    /// Checks that a node never reports a forgotten generation again.
     fn note(
         &mut self,
         observer: &Process,
@@ -63,13 +61,12 @@ impl Fences {
     }
 }
 
-/// Which life, and which incarnation of it, was declared dead.
+/// The generation and incarnation declared dead.
 type Claim = (NodeName, Generation, Incarnation);
 
 impl Judge {
-    /// A member that runs, that can be reached, and that has not stood still for longer than the
-    /// tolerance lately, is not declared dead: every such verdict takes a healthy service out of
-    /// rotation.
+    /// A running, reachable member that has not recently stalled beyond the tolerance is never
+    /// declared dead.
     ///
     /// # Errors
     /// The first verdict that nothing excuses.
@@ -165,8 +162,8 @@ impl Case<'_> {
             .excuse(&slots, &window, nodes.len(), tolerance)
     }
 
-    /// Whether nobody confirmed it: one of two, or one that is cut off from everybody, cannot tell
-    /// its own trouble from another's.
+    /// Whether the verdict is unconfirmed. A node without other peers cannot tell its own fault
+    /// from the subject's.
     fn is_alone(&self) -> bool {
         self.event.evidence.as_ref().is_some_and(|evidence| {
             let own = evidence.rule == "own" && evidence.witnesses == 0;
@@ -189,7 +186,7 @@ impl Case<'_> {
     }
 }
 
-/// Whether the life that the event is about goes on.
+/// Whether the event's generation is still running.
 fn lives(world: &World, event: &MemberEvent) -> bool {
     world.up().any(|process| {
         let state = process.node.state();

@@ -1,7 +1,7 @@
 //! Scenarios: what a cluster of real cores does in virtual time.
 //!
-//! Every test is a function of a seed and runs for several. A figure that a test prints is virtual
-//! time; see it with `cargo test -p rumord-sim --test scenarios -- --nocapture`.
+//! Most tests run with several seeds. To see their measurements, in virtual time, run `cargo test
+//! -p rumord-sim --profile sim --test scenarios -- --nocapture`.
 
 mod events;
 mod gossip;

@@ -1,4 +1,4 @@
-//! What most scenarios begin and end with.
+//! Shared setup and assertions.
 
 use std::time::Duration;
 
@@ -36,8 +36,7 @@ pub fn quiet_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
-/// Whether to look at the invariants: a large table is looked through so slowly that they are left
-/// to smaller clusters.
+/// Enables invariant checks only for clusters small enough to check quickly.
 pub fn checking(count: usize) -> Checking {
     if count > 100 {
         Checking::Nothing
@@ -46,7 +45,7 @@ pub fn checking(count: usize) -> Checking {
     }
 }
 
-/// A length of so many seconds.
+/// A duration in seconds.
 pub fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
@@ -91,8 +90,7 @@ pub fn other_deaths(world: &World, since: Instant, except: &[ProcessId]) -> Vec<
         .collect()
 }
 
-/// How many observers said `kind` about `subject` since `since`: the counts, one per process that
-/// is up and not of that name.
+/// The number of `kind` events about `subject` since `since`, for each other running process.
 pub fn counts(
     world: &World,
     subject: ProcessId,

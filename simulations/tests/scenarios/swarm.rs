@@ -18,16 +18,15 @@ fn a_swarm_passes_on_any_number_of_threads() {
     assert!(one == two, "another number of threads, another output");
 }
 
-/// Schedules that found something. Each says what.
+/// Regression schedules.
 #[test]
 fn schedules_that_once_failed_pass() {
     let found: [(u64, &[usize]); 4] = [
-        // All listed a life whose join had been admitted without its hearing of it; its join
-        // addresses were gone since, and it never became ready.
+        // A node missed its join response and lost its join addresses, so it never became ready.
         (81042, &[11, 15]),
         (81153, &[10, 11, 12]),
-        // One of the last two had believed nobody while its clock was behind; the other, isolated,
-        // asked it for nothing but to relay, and relays answer only whom they know.
+        // One of the last two had rejected all peers while its clock was behind. The other,
+        // isolated, sent it only ping-reqs, which are ignored from unknown members.
         (21991, &[1, 4, 7, 9]),
         (31601, &[5, 8]),
     ];
@@ -81,7 +80,7 @@ fn a_broken_core_is_caught_by_name() {
 }
 
 #[test]
-fn a_failing_schedule_is_made_small() {
+fn a_failing_schedule_is_shrunk() {
     let manner = Manner {
         tracing: Tracing::Off,
         tampering: Tampering::HeartbeatsReviveTheDead,

@@ -1,4 +1,4 @@
-//! Datagrams on their way, and what arrives at a process.
+//! Sending and delivery of datagrams.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ use crate::engine::streams::Frames;
 use crate::net::network::{Content, Dropped, Packet, Sending};
 
 impl World {
-    /// A core wants something sent.
+    /// Sends a core's outgoing message.
     pub(super) fn transmit(&mut self, id: ProcessId, transmit: Transmit) {
         let process = &mut self.processes[id.0];
         if process.condition == Condition::IoBlocked {
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// What a broken node hears instead of `frame`.
+    /// Rewrites `frame` to simulate the injected bug.
     fn tamper(&self, id: ProcessId, frame: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
         let Process { node, cluster, .. } = &self.processes[id.0];
         self.options
@@ -190,14 +190,14 @@ impl World {
         self.feed(id, Input::Datagram { from, payload });
     }
 
-    /// A stranger sends `payload` to a process, from any address it likes; it arrives at once.
+    /// Delivers `payload` to a process immediately, from any source address.
     pub fn inject(&mut self, from: SocketAddr, id: ProcessId, payload: &[u8]) {
         self.checker.note_damaged();
         self.feed(id, Input::Datagram { from, payload });
     }
 }
 
-/// The word for the kind of message in `payload`.
+/// The name of the message kind in `payload`.
 pub(crate) fn kind_of(payload: &[u8]) -> &'static str {
     let kind = payload
         .get(rumord::wire::HEADER_BYTES - 1)

@@ -1,4 +1,4 @@
-//! The keys of the nodes: the rings that they hold, and, where a world is sealed, their frames.
+//! Keyrings and frame encryption.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -13,14 +13,14 @@ use super::World;
 use crate::engine::process::ProcessId;
 use crate::engine::streams::Frames;
 
-/// The key of this number; all worlds have the same.
+/// A deterministic test key.
 #[must_use]
 pub fn ring_key(number: u8) -> Key {
     Key::new(Zeroizing::new([number; KEY_BYTES]))
 }
 
 impl World {
-    /// An operator changes the ring of a node.
+    /// Changes a node's keyring.
     pub fn change_keyring(&mut self, id: ProcessId, change: &KeyringChange) {
         let process = Some(&self.processes[id.0]);
         self.trace
@@ -28,12 +28,12 @@ impl World {
         self.feed(id, Input::ChangeKeyring { change });
     }
 
-    /// An operator asks a node who holds which keys.
+    /// Makes a node poll all members for their keys.
     pub fn poll_keyrings(&mut self, id: ProcessId) {
         self.feed(id, Input::PollKeyrings);
     }
 
-    /// How many frames a node could not open.
+    /// The number of frames that a node failed to decrypt.
     #[must_use]
     pub fn unopened(&self, id: ProcessId) -> u64 {
         self.processes[id.0].cipher.unopened
@@ -91,7 +91,7 @@ impl World {
         frames.into_iter().map(seal).collect()
     }
 
-    /// The frame in a datagram, if it can be opened.
+    /// Decrypts a datagram.
     pub(super) fn opened_datagram<'a>(
         &mut self,
         id: ProcessId,
@@ -106,7 +106,7 @@ impl World {
         opened.map(|(frame, _)| Cow::Owned(frame))
     }
 
-    /// The frames that can be opened. The answer on the `stream` of a peer is sealed as they were.
+    /// Decrypts stream frames and remembers their key for the reply.
     pub(super) fn opened_frames(
         &mut self,
         id: ProcessId,

@@ -1,4 +1,4 @@
-//! Clients send events, and the world plays the store behind each node.
+//! Publishing and storing user events.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::engine::process::{Process, ProcessId};
 use crate::engine::store;
 
 impl World {
-    /// A client sends `bodies` through a process, which stores them and tells them: one event each.
+    /// Publishes one event per body through a process.
     ///
     /// # Panics
     /// The process has stopped.
@@ -57,7 +57,7 @@ impl World {
         references
     }
 
-    /// A process that goes on from the data directory of `last` learns which events that knew.
+    /// Restores the events in the data directory of `last`.
     pub(super) fn restore_events(&mut self, id: ProcessId, last: ProcessId) {
         let left = &self.processes[last.0];
         let (events, marks) = (left.store.restored(), store::marks(&left.node));
@@ -78,8 +78,7 @@ impl World {
         all.all(|process| process.store.has(event))
     }
 
-    /// Whether the node of `sender` holds that nobody is owed `event`, and that every process that
-    /// is up and of its cluster has it.
+    /// Whether `sender` has acks for `event` from every running member and none are pending.
     #[must_use]
     pub fn sender_knows(&self, sender: ProcessId, event: &EventRef) -> bool {
         let sender = self.process(sender);

@@ -1,4 +1,4 @@
-//! Faults: processes that stand still, and rules laid on the network.
+//! Process stalls and network faults.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use crate::net::link::Link;
 use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 
 impl World {
-    /// A process handles nothing for `length`; then it handles what has come, then its timers.
+    /// Suspends a process for `length`. It then handles queued packets, followed by its timers.
     pub fn pause(&mut self, id: ProcessId, length: Duration) {
         self.impair(id, Condition::Paused, length);
     }
 
-    /// The same, but what comes meanwhile is lost.
+    /// Suspends a process for `length` and drops its incoming packets.
     pub fn outage(&mut self, id: ProcessId, length: Duration) {
         self.impair(id, Condition::Outage, length);
     }
@@ -45,7 +45,7 @@ impl World {
         self.changes += 1;
     }
 
-    /// A process that stands still or is starved is itself again at once.
+    /// Ends a process's stall or starvation immediately.
     pub fn resume(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         process.starved_until = None;
@@ -55,7 +55,7 @@ impl World {
         }
     }
 
-    /// A process is itself again.
+    /// Handles a scheduled resume.
     pub(super) fn on_resume(&mut self, id: ProcessId, change: u64) {
         let process = &mut self.processes[id.0];
         if process.changes != change || !process.is_up() {
@@ -81,14 +81,14 @@ impl World {
         self.changes += 1;
     }
 
-    /// Lays a rule on the network.
+    /// Adds a network rule.
     pub fn lay(&mut self, rule: Rule) -> RuleId {
         self.trace
             .note(self.now, None, "lay", format_args!("{rule:?}"));
         self.network.lay(rule)
     }
 
-    /// Lifts a rule, and sends on what it held.
+    /// Removes a rule and releases the packets it held.
     pub fn lift(&mut self, rule: RuleId) {
         self.trace
             .note(self.now, None, "lift", format_args!("{rule:?}"));
@@ -99,7 +99,7 @@ impl World {
         }
     }
 
-    /// Nothing `carried` passes from one process to the other.
+    /// Blocks traffic in one direction between two processes.
     pub fn cut(&mut self, from: ProcessId, to: ProcessId, carried: Carried) -> RuleId {
         self.lay(Rule {
             from: Hosts::one(self.address(from)),
@@ -109,7 +109,7 @@ impl World {
         })
     }
 
-    /// A process receives nothing `carried`.
+    /// Blocks a process's incoming traffic.
     pub fn deafen(&mut self, id: ProcessId, carried: Carried) -> RuleId {
         self.lay(Rule {
             from: Hosts::All,
@@ -119,7 +119,7 @@ impl World {
         })
     }
 
-    /// Nothing `carried` that a process sends arrives.
+    /// Blocks a process's outgoing traffic.
     pub fn mute(&mut self, id: ProcessId, carried: Carried) -> RuleId {
         self.lay(Rule {
             from: Hosts::one(self.address(id)),
@@ -143,7 +143,7 @@ impl World {
         })
     }
 
-    /// Nothing passes between `side` and everybody else; two rules, one per direction.
+    /// Partitions `side` from all other processes. Returns one rule per direction.
     pub fn partition(&mut self, side: &[ProcessId]) -> [RuleId; 2] {
         let inside: std::collections::BTreeSet<SocketAddr> =
             side.iter().map(|&id| self.address(id)).collect();
@@ -158,7 +158,7 @@ impl World {
         })
     }
 
-    /// Replaces every link that has no special one.
+    /// Replaces the default link.
     pub fn set_usual_link(&mut self, link: Link) {
         self.network.set_usual_link(link);
     }

@@ -1,4 +1,4 @@
-//! What a host does to its process: too little processor time, late timers, another wall clock.
+//! Host faults: CPU starvation, late timers and wall clock steps.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use crate::net::link::exponential;
 
 /// Mean time for which a starved process runs.
 const RUN_MEAN: Duration = Duration::from_millis(50);
-/// Mean time for which it then stands still.
+/// Mean length of a stall.
 const STALL_MEAN: Duration = Duration::from_millis(400);
 /// Its longest stall, as a share of the pause tolerance: longer ones are pauses.
 const STALL_SHARE_MAX: f64 = 0.98;
-/// How often a process looks whether its wall clock was set, as the daemon does.
+/// The interval at which a process rereads its wall clock, as the daemon does.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_secs(5);
 
 impl World {
-    /// What a wall clock that is `ahead` by so many seconds shows; none shows times before 1970.
+    /// The reading of a wall clock offset by `ahead` seconds, clamped to 1970.
     #[must_use]
     pub fn wall_clock(&self, ahead: i64) -> Duration {
         let step = Duration::from_secs(ahead.unsigned_abs());
@@ -31,9 +31,8 @@ impl World {
         }
     }
 
-    /// For `length`, a process gets the processor for 50 ms at a time and then waits for 400 ms, in
-    /// the mean, both exponentially distributed. While it waits it handles nothing; then it handles
-    /// what has come, then its timers.
+    /// Starves a process of CPU for `length`. It alternates between running and stalling for
+    /// exponential times with means of 50 ms and 400 ms.
     pub fn starve(&mut self, id: ProcessId, length: Duration) {
         let until = self.now + length;
         let process = &mut self.processes[id.0];
@@ -61,7 +60,7 @@ impl World {
         }
     }
 
-    /// A starved process stands still again.
+    /// Stalls a starved process again.
     pub(super) fn on_stall(&mut self, id: ProcessId, change: u64) {
         let process = &self.processes[id.0];
         let starved = process.starved_until.filter(|&until| self.now < until);
@@ -86,8 +85,7 @@ impl World {
         self.arm(id);
     }
 
-    /// Sets the wall clock of a process's host `seconds` forth, or back. The process notices the
-    /// next time it looks, and a restart on this host goes by the clock as set.
+    /// Steps a host's wall clock by `seconds`. The offset persists across restarts on that host.
     pub fn step_wall_clock(&mut self, id: ProcessId, seconds: i64) {
         let process = &mut self.processes[id.0];
         process.wall_ahead = process.wall_ahead.saturating_add(seconds);
@@ -112,7 +110,7 @@ impl World {
         }
     }
 
-    /// A process that stands still looks when it runs again, by its own period.
+    /// Rereads the wall clock, or retries later if the process is stalled.
     pub(super) fn look_at_wall_clock(&mut self, id: ProcessId) {
         let process = &self.processes[id.0];
         if process.runs() {

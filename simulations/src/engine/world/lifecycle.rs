@@ -21,9 +21,9 @@ const PORT: u16 = 7480;
 const JOIN_ADDRESSES: usize = 3;
 /// Members that join at a time in [`World::start_cluster`].
 const START_BATCH: usize = 50;
-/// How often it is looked whether they have come together.
+/// The polling interval while a cluster forms.
 const START_POLL: Duration = Duration::from_millis(10);
-/// What a clock may show when its process starts.
+/// Maximum initial reading of a monotonic clock.
 const CLOCK_ORIGIN_SECONDS_MAX: u64 = 10_000_000;
 
 /// How a node is started. Begin with [`Start::named`].
@@ -33,19 +33,19 @@ pub struct Start {
     pub name: NodeName,
     /// The cluster's name.
     pub cluster: String,
-    /// Its generation; the clock's seconds where absent.
+    /// The generation. Defaults to the Unix time in seconds.
     pub generation: Option<Generation>,
-    /// Which process holds the name; random where absent.
+    /// The node id. Defaults to a random one.
     pub node_id: Option<NodeId>,
-    /// Where it listens; an unused address where absent.
+    /// The address. Defaults to an unused one.
     pub address: Option<SocketAddr>,
-    /// Where it joins.
+    /// Its join addresses.
     pub join: Vec<SocketAddr>,
-    /// How much too fast its clock runs, in millionths.
+    /// Clock drift in parts per million.
     pub drift_ppm: i32,
-    /// How far its host's wall clock is ahead of the true time, in seconds; it may be behind.
+    /// The signed offset of its wall clock, in seconds.
     pub wall_ahead: i64,
-    /// Its ring of keys; one of a file with the first key where absent.
+    /// The keyring. Defaults to one with test key 0.
     pub keyring: Option<Arc<Keyring>>,
 }
 
@@ -81,7 +81,7 @@ impl Start {
     }
 }
 
-/// The ring of a file with the first key.
+/// A keyring with test key 0.
 fn first_ring() -> Arc<Keyring> {
     // One key is not too many.
     let ring = Keyring::of_file(&[ring_key(0)]);
@@ -92,7 +92,7 @@ impl World {
     /// Starts a node.
     ///
     /// # Panics
-    /// Somebody listens at the address already, or the node cannot be made.
+    /// The address is in use, or the node's configuration is invalid.
     pub fn start(&mut self, start: Start) -> ProcessId {
         let id = ProcessId(self.processes.len());
         let address = start.address.unwrap_or_else(|| unused_address(id));
@@ -310,13 +310,13 @@ impl World {
         self.feed(id, Input::Join { addresses });
     }
 
-    /// Somebody waits at a process until all are known to agree, for `length`; messages for it are
-    /// `pause` apart.
+    /// Makes a process wait for convergence for `length`, gossiping its progress every `pause`.
     pub fn await_agreement(&mut self, id: ProcessId, length: Duration, pause: Duration) {
         self.feed(id, Input::AwaitAgreement { length, pause });
     }
 
-    /// A process begins to leave. It goes on running, as the daemon does until all is told.
+    /// Starts a graceful leave. The process keeps running, as the daemon does until it is
+    /// acknowledged.
     pub fn leave(&mut self, id: ProcessId, timeout: Duration) {
         let process = Some(&self.processes[id.0]);
         self.trace
@@ -338,7 +338,7 @@ impl World {
         self.join(id, addresses);
     }
 
-    /// A process ends at once, without a word. Its host still refuses connections.
+    /// Crashes a process. Its host then refuses connections.
     pub fn crash(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         if !process.is_up() {
@@ -364,7 +364,7 @@ impl World {
         self.changes += 1;
     }
 
-    /// Who listens at `address`. Most often the number in it says so, and nothing is looked up.
+    /// The process at `address`. Generated addresses encode it, which avoids a lookup.
     pub(super) fn listener(&self, address: SocketAddr) -> Option<ProcessId> {
         let numbered = owner(address).and_then(|id| self.processes.get(id.0));
         match numbered {

@@ -1,4 +1,4 @@
-//! What nodes say of themselves while they run.
+//! Metadata changes.
 
 use rumord::protocol::{Input, MetadataChange};
 
@@ -6,7 +6,7 @@ use super::World;
 use crate::engine::process::ProcessId;
 
 impl World {
-    /// Changes what a node says of itself; it says how that ended in an event.
+    /// Changes a node's metadata. The result is emitted as an event.
     pub fn describe(&mut self, id: ProcessId, change: &MetadataChange) {
         self.trace.note(
             self.now,
@@ -17,8 +17,7 @@ impl World {
         self.feed(id, Input::Describe { change });
     }
 
-    /// Whether every process that is up and of the same cluster shows what `subject` says of
-    /// itself, the newest version, in full.
+    /// Whether every running member has the complete latest metadata of `subject`.
     #[must_use]
     pub fn everyone_reads(&self, subject: ProcessId) -> bool {
         let subject = self.process(subject);

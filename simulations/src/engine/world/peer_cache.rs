@@ -1,4 +1,4 @@
-//! What a process left in its data directory.
+//! The peer cache in a process's data directory.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::World;
 use crate::engine::process::{Process, ProcessId};
 
 impl World {
-    /// A process that goes on from the data directory of `last` learns whom that knew.
+    /// Restores the peers cached by `last`.
     pub(super) fn remember(&mut self, id: ProcessId, last: ProcessId) {
         let members = self.left_by(&self.processes[last.0]);
         self.feed(id, Input::Remember { members: &members });
@@ -23,8 +23,8 @@ impl World {
     }
 }
 
-/// Everybody whom `node` knew when it ended, at `ended` by its own clock and for `down` by now, and
-/// who had not left, and those of whom it only remembered where they were.
+/// The peers that `node` would have stored when it stopped at `ended`, aged by `down`. Members that
+/// left are omitted.
 pub(crate) fn known_to(node: &Node, ended: Instant, down: Duration) -> Vec<Remembered> {
     let silence = |since: Instant, status: Status| match status {
         Status::Dead => ended.since(since) + down,

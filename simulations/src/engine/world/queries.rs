@@ -1,4 +1,4 @@
-//! Questions about the cluster, answered from outside of it.
+//! Queries about the state of the simulated cluster.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::engine::invariants::Violation;
 use crate::engine::process::{Process, ProcessId};
 use crate::net::network::Tally;
 
-/// One thing that a node said about a member.
+/// A member event emitted by a node.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberNews<'a> {
     /// When, in the world's time.
     pub at: Instant,
-    /// Who said it.
+    /// The emitting process.
     pub observer: ProcessId,
-    /// What.
+    /// The event.
     pub event: &'a MemberEvent,
 }
 
@@ -81,8 +81,7 @@ impl World {
         self.up().map(row).collect()
     }
 
-    /// Whether every process that is up shows every process of its cluster that is up as alive, in
-    /// its present life.
+    /// Whether all running members of each cluster list each other's current generation as alive.
     #[must_use]
     pub fn all_alive(&self) -> bool {
         self.up().all(|observer| {
@@ -116,7 +115,7 @@ impl World {
             .all(|observer| shows_alive(observer, subject))
     }
 
-    /// Everything that was said about members, by all processes.
+    /// All member events of all processes.
     pub fn news(&self) -> impl Iterator<Item = MemberNews<'_>> {
         self.processes.iter().flat_map(|process| {
             let observer = process.id;
@@ -133,8 +132,7 @@ impl World {
         })
     }
 
-    /// Everything that was said about members since this was last asked, in the order of time and
-    /// with who said it. It is not kept any longer.
+    /// Drains all recorded member events in time order.
     pub fn take_news(&mut self) -> Vec<(Instant, ProcessId, MemberEvent)> {
         let mut news = Vec::new();
         for process in &mut self.processes {
@@ -149,7 +147,7 @@ impl World {
         news
     }
 
-    /// What was said of `kind` about the member of `subject`, at `since` or later.
+    /// The events of `kind` about `subject` at or after `since`.
     pub fn news_of(
         &self,
         subject: ProcessId,
@@ -168,7 +166,7 @@ impl World {
         self.processes.iter().map(count).sum()
     }
 
-    /// The network's books.
+    /// The network's packet counters.
     #[must_use]
     pub fn tally(&self) -> &Tally {
         self.network.tally()
@@ -186,7 +184,7 @@ impl World {
         self.trace.text()
     }
 
-    /// Invariants that did not hold, where the run was told to keep them.
+    /// The recorded invariant violations.
     #[must_use]
     pub fn violations(&self) -> &[Violation] {
         self.checker.violations()

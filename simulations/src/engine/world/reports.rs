@@ -1,4 +1,4 @@
-//! What programs around the nodes see of other members, and tell their own node.
+//! Application reports about other members.
 
 use rumord::protocol::{Input, TrafficTally};
 
@@ -6,7 +6,7 @@ use super::World;
 use crate::engine::process::ProcessId;
 
 impl World {
-    /// The program around `observer` was answered so often by `subject`, and so often not.
+    /// Reports successful and failed application requests from `observer` to `subject`.
     pub fn report_traffic(
         &mut self,
         observer: ProcessId,

@@ -1,4 +1,4 @@
-//! What is the same after a restart, and what is not.
+//! The identity that a node keeps across a restart.
 
 use std::fmt;
 
@@ -33,7 +33,7 @@ pub enum AddressChoice {
     Fresh,
 }
 
-/// What is the same after a restart, and what is not.
+/// The identity that a node keeps across a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restart {
     /// Its generation.

@@ -90,7 +90,7 @@ impl World {
         }
         let Connection { from, to, .. } = connection;
         let back = self.network.stream_delay(to, from, 0);
-        // A process that stands still has a kernel that accepts for it.
+        // The kernel accepts connections for a paused process.
         let Some(&callee) = self.listeners.get(&to) else {
             return self.plan(back, id, Step::Refused);
         };
@@ -174,7 +174,7 @@ impl World {
         }
     }
 
-    /// A stranger's frame reaches a process on a stream of its own; nobody waits for the answer.
+    /// Delivers a frame from any source on a new stream and discards the reply.
     pub fn inject_frame(&mut self, from: SocketAddr, id: ProcessId, frame: &[u8]) {
         self.checker.note_damaged();
         let stream = self.strange_stream(id, from);
@@ -187,7 +187,7 @@ impl World {
         self.feed(id, Input::StreamClosed { stream });
     }
 
-    /// A stream whose caller is gone already, so that its number is taken and no answer arrives.
+    /// Allocates a stream whose caller has already gone, so that replies are dropped.
     fn strange_stream(&mut self, callee: ProcessId, from: SocketAddr) -> StreamId {
         let id = self.connections.open(Connection {
             caller: callee,

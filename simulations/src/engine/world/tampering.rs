@@ -1,5 +1,5 @@
-//! Nodes broken on purpose: what they hear is rewritten, so that they behave as a core with that
-//! mistake would. The checks must notice.
+//! Injected bugs that verify the checks. Incoming messages are rewritten so that a correct core
+//! behaves like a faulty one.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use rumord::wire::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Words of all ways, in their order.
+/// The names of all injected bugs.
 pub const TAMPERING_WORDS: [&str; 4] = [
     "none",
     "heartbeats-revive-the-dead",
@@ -19,22 +19,22 @@ pub const TAMPERING_WORDS: [&str; 4] = [
     "suspicion-is-a-verdict",
 ];
 
-/// How nodes are broken.
+/// An injected bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Tampering {
-    /// They are not.
+    /// No bug.
     None,
-    /// A heartbeat of a dead member brings it back, without a word of its own.
+    /// A forwarded heartbeat revives a dead member.
     HeartbeatsReviveTheDead,
-    /// Whoever refutes does not raise its incarnation.
+    /// A refutation does not raise the incarnation.
     RefutationsRaiseNothing,
-    /// Who hears of a suspicion takes it for a verdict.
+    /// A suspicion is treated as a dead verdict.
     SuspicionIsAVerdict,
 }
 
 impl Tampering {
-    /// The way with this word.
+    /// Parses a name.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         let ways = [
@@ -47,7 +47,7 @@ impl Tampering {
         ways.get(place).copied()
     }
 
-    /// What `node` of `cluster` hears instead of `frame`; `None` for the frame itself.
+    /// The rewritten frame that `node` receives; `None` if it is unchanged.
     #[must_use]
     pub fn rewrite(
         self,
@@ -155,7 +155,7 @@ fn held(node: &Node, member: rumord::member::NameHash) -> Option<Standing> {
     Some(record.standing)
 }
 
-/// The claim that a member that is held for dead lives.
+/// A claim that a dead member is alive.
 fn revived(node: &Node, member: rumord::member::NameHash) -> Option<Update> {
     let held = held(node, member).filter(|held| held.status == Status::Dead)?;
     let alive = Standing {

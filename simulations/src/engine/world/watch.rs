@@ -12,7 +12,7 @@ use crate::engine::process::ProcessId;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchId(usize);
 
-/// A claim, and who does not know it yet.
+/// A claim and the processes that still lack it.
 #[derive(Debug)]
 pub(super) struct Watch {
     member: NodeName,
@@ -61,7 +61,7 @@ impl World {
         WatchId(self.watches.len() - 1)
     }
 
-    /// How long it took until all knew; `None` as long as somebody does not.
+    /// The time the claim took to reach all processes; `None` until it has.
     #[must_use]
     pub fn known_after(&self, id: WatchId) -> Option<std::time::Duration> {
         let watch = &self.watches[id.0];
@@ -76,8 +76,7 @@ impl World {
         }
     }
 
-    /// Somebody accuses `subject`, which refutes at once: one change, made by its owner, that
-    /// leaves the cluster as it was. The claim is watched.
+    /// Makes `subject` refute a suspicion and watches the refutation spread.
     pub fn accuse(&mut self, accuser: ProcessId, subject: ProcessId) -> Option<WatchId> {
         let process = &self.processes[subject.0];
         let held = process.node.record_of(&process.name)?.standing;

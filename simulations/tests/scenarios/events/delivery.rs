@@ -57,7 +57,7 @@ fn an_event_reaches_all_and_its_sender_learns_of_it() {
 }
 
 #[test]
-fn alone_an_event_has_arrived() {
+fn a_lone_node_completes_delivery_immediately() {
     let (mut world, nodes) = cluster(1, 1);
     let event = send(&mut world, nodes[0], Delivery::AtLeastOnce);
     settle(&mut world, nodes[0], &event, 0.1);
@@ -94,8 +94,8 @@ fn loss_delays_events_and_loses_none() {
     }
 }
 
-/// More events than a node can keep, while a member stands still: who sends has to wait, and all
-/// that was taken arrives.
+/// A flood beyond the retention limit, while a member is paused, applies backpressure and loses no
+/// accepted event.
 #[test]
 fn a_flood_waits_for_the_members_that_are_alive() {
     for (bytes, at_once) in [(100, 500), (60_000, 10)] {
@@ -124,7 +124,7 @@ fn a_flood_waits_for_the_members_that_are_alive() {
 }
 
 #[test]
-fn a_burst_of_events_is_told_in_few_datagrams() {
+fn a_burst_of_events_is_batched() {
     let (mut world, nodes) = cluster(3, 10);
     world.run_for(seconds(1.0));
     let before = world.tally().sent;
@@ -161,10 +161,9 @@ fn a_large_event_is_pulled_once_by_each() {
     }
 }
 
-/// A cluster without events says nothing of them; one that has had some says it only while they are
-/// kept.
+/// Event checksums are sent only while events are retained.
 #[test]
-fn without_events_nothing_is_said_of_them() {
+fn no_event_overhead_without_events() {
     let options = Options {
         config: Config {
             event_retention: seconds(60.0),
@@ -212,9 +211,9 @@ fn without_events_nothing_is_said_of_them() {
     assert_eq!(world.process(nodes[0]).node.state().kept_events, 0);
 }
 
-/// What is kept nowhere any more is said to be missed, and later events come.
+/// Events that no member retains are reported as missed, and later ones still arrive.
 #[test]
-fn events_that_nobody_keeps_are_missed_with_a_word() {
+fn expired_events_are_reported_as_missed() {
     let options = Options {
         config: Config {
             event_retention: seconds(60.0),
@@ -244,7 +243,7 @@ fn events_that_nobody_keeps_are_missed_with_a_word() {
 /// A member that was away for longer than it is remembered comes back with the events that it had
 /// sent, which the others have had: none of them comes twice.
 #[test]
-fn who_returns_after_it_was_forgotten_brings_nothing_twice() {
+fn a_member_returning_after_expiry_causes_no_duplicates() {
     let options = Options {
         config: Config {
             dead_retention: seconds(60.0),

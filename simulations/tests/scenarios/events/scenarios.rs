@@ -17,7 +17,7 @@ fn events_cross_a_partition_once_it_heals() {
 }
 
 #[test]
-fn a_sender_that_restarts_goes_on_telling() {
+fn a_restarted_sender_resumes_delivery() {
     holds("sender-restarts", 11..=14);
 }
 
@@ -43,12 +43,12 @@ fn replayed_packets_show_nothing_twice() {
 }
 
 #[test]
-fn events_of_a_dead_member_are_told_by_those_that_have_them() {
+fn events_of_a_dead_member_are_forwarded() {
     holds("dead-origin", 11..=14);
 }
 
 #[test]
-fn a_flood_of_events_delays_no_news_of_members() {
+fn a_flood_of_events_does_not_delay_membership_updates() {
     holds("event-flood", 11..=11);
 }
 
@@ -59,7 +59,7 @@ fn a_thousand_members_acknowledge_soon_at_any_loss() {
 
 /// The command reports every cell, and fails where a promise is broken.
 #[test]
-fn the_command_tells_times_questions_and_bytes() {
+fn the_command_reports_latency_retries_and_bytes() {
     let arguments = ["events", "--nodes", "50", "--loss", "0,0.1", "--runs", "2"];
     let (told, trouble) = printed(&arguments);
     assert_eq!(trouble, None, "{told}");

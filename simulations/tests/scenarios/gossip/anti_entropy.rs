@@ -1,4 +1,4 @@
-//! Tables that differ are made equal: soon, in few bytes, and without going back.
+//! Anti-entropy repairs differing tables quickly, cheaply and monotonically.
 
 use std::time::Duration;
 
@@ -31,10 +31,10 @@ fn change_unheard(world: &mut World, nodes: &[ProcessId], deaf: ProcessId, count
     world.lift(rule);
 }
 
-/// The window of recent news is smaller than what one missed, and old news that rides on every
-/// message keeps its table from being quiet: only an exchange brings it all.
+/// The member missed more than recent gossip holds, and piggybacked updates keep its table
+/// changing. Only a sync can complete it.
 #[test]
-fn who_missed_a_batch_has_it_after_the_first_contact() {
+fn a_missed_batch_is_repaired_on_first_contact() {
     for (seed, count) in (1..).zip([20, 60, 100, 150]) {
         let (mut world, nodes) = settled(seed, 160);
         let (deaf, others) = nodes.split_last().expect("there are some");
@@ -175,10 +175,10 @@ fn a_part_of_a_table_and_a_stale_peer_bring_nobody_back() {
     }
 }
 
-/// hashicorp/consul#9927, #9926: a queue that was pruned from time to time grew to four times its
-/// limit. Here it holds one item a member, whatever happens, and who leaves is heard all the same.
+/// hashicorp/consul#9927, #9926: a periodically pruned queue grew to four times its limit. Here it
+/// holds one item per member, and leaves still get through.
 #[test]
-fn the_news_waiting_is_at_most_one_item_a_member() {
+fn the_gossip_queue_holds_one_item_per_member() {
     let (mut world, mut nodes) = settled(3, 100);
     let leaver = nodes.swap_remove(99);
     let mut longest = 0;
@@ -211,10 +211,9 @@ fn the_news_waiting_is_at_most_one_item_a_member() {
     assert!(world.run_until(seconds(5.0), equal).is_some());
 }
 
-/// A hundred ask one at the same instant, a tenth of the datagrams is lost: they are sent on to
-/// others instead of asking the same one again.
+/// A hundred simultaneous joiners at 10 % loss are redirected rather than retrying one member.
 #[test]
-fn a_crowd_of_joiners_is_sent_on() {
+fn a_crowd_of_joiners_is_redirected() {
     for seed in 1..=3 {
         let mut world = World::new(Options {
             link: Link::LAN.losing(0.1),
@@ -249,7 +248,7 @@ fn a_joiner_with_many_addresses_takes_one_table() {
     assert_eq!(after - before, 1);
 }
 
-/// What a joiner is given is no news: one join is told once, in the copies of its rounds.
+/// A joiner does not gossip the table it receives.
 #[test]
 fn a_joiner_passes_nothing_on_but_itself() {
     let (mut world, nodes) = settled(2, 100);
@@ -288,7 +287,7 @@ fn islands_become_one_when_a_join_address_comes_up() {
 
 /// The command's own judgement: few bytes where nothing differs, records in proportion otherwise.
 #[test]
-fn an_exchange_costs_what_differs() {
+fn sync_cost_is_proportional_to_the_difference() {
     let (told, trouble) = printed(&["exchange", "--differing", "0,1,10,100"]);
     assert_eq!(trouble, None, "{told}");
     let (told, trouble) = printed(&["exchange", "--members", "150", "--differing", "1,30,148"]);

@@ -1,4 +1,4 @@
-//! All tables are equal: how soon that is known, and that it is never claimed too early.
+//! Convergence is detected promptly and never prematurely.
 
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ fn assert_known_within(bounds: &[(usize, f64, [f64; 2])], runs: u64) {
 }
 
 #[test]
-fn agreement_is_known_within_seconds_and_sooner_to_who_waits() {
+fn convergence_is_detected_in_seconds_and_sooner_when_awaited() {
     let bounds = [
         (10, 0.0, [4.0, 2.0]),
         (10, 0.1, [6.0, 3.0]),
@@ -95,9 +95,8 @@ fn a_thousand_agree_as_soon() {
     assert_known_within(&[(1000, 0.1, [14.0, 6.0])], 1);
 }
 
-/// Place 2 of three is another member than place 2 of four: a fourth joins at every instant between
-/// two messages, while all three still say who holds the table of three. That nobody takes one
-/// table's bits for the other's is looked at after every event.
+/// A join shifts the bitmap's indexes. A fourth member joins between each pair of messages, and the
+/// invariants check that bitmaps of different tables are never mixed.
 #[test]
 fn a_member_that_joins_meanwhile_is_never_counted_before_it_has_the_table() {
     for seed in 1..=40 {
@@ -115,7 +114,7 @@ fn a_member_that_joins_meanwhile_is_never_counted_before_it_has_the_table() {
     }
 }
 
-/// Who is dead and not known to be so has not said that it holds the table, and is named.
+/// An undetected crash shows up as a lagging member.
 #[test]
 fn a_dead_member_nobody_knows_of_is_a_laggard() {
     let (mut world, nodes) = settled(1, 6);
@@ -140,8 +139,7 @@ fn a_dead_member_nobody_knows_of_is_a_laggard() {
     assert!(world.run_until(seconds(10.0), agreed).is_some());
 }
 
-/// A cluster that rests and agrees sends what it sent without this: pings and acks, of which each
-/// says in one byte that all agree; also when somebody asks.
+/// Once converged, tracking costs one byte per ping and ack, even while a client waits.
 #[test]
 fn a_cluster_that_agrees_pays_nothing() {
     let (mut world, nodes) = settled(2, 10);
@@ -151,10 +149,10 @@ fn a_cluster_that_agrees_pays_nothing() {
     assert!((after - before).abs() < 0.05, "{before} became {after}");
 }
 
-/// Members that were evicted hold the table that the others hold, and are not alive in it. Each
-/// knows that all agree, and never too early, though what one lists the other does not.
+/// Evicted members hold the same table without being alive in it. They must also detect convergence
+/// correctly.
 #[test]
-fn who_was_evicted_knows_the_agreement_of_the_others() {
+fn evicted_members_detect_convergence() {
     let (mut world, nodes) = settled(4, 30);
     evict(&mut world, &[nodes[3], nodes[17]]);
     for subject in [nodes[5], nodes[8], nodes[11]] {

@@ -169,9 +169,9 @@ fn are_equal(world: &World, count: usize) -> bool {
         && all.all(|process| process.node.records().count() == count)
 }
 
-/// CASSANDRA-21132: a new cluster with a large state could not start, because the form of the first
-/// messages could not hold it. Five hundred with as much as fits no two to a datagram, and a few
-/// with as much as there may be at all: of those, five hundred would hold tables of 16 GB here.
+/// CASSANDRA-21132: a new cluster with large state could not start, because it did not fit the
+/// first messages. This uses 500 members with medium tags and a few with maximum ones, since 500 of
+/// those would need 16 GB.
 #[test]
 fn a_cold_start_of_all_with_large_tags_makes_one_cluster() {
     cold_start(1, 500, 600, 10.0);

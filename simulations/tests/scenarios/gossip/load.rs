@@ -34,10 +34,10 @@ fn sent_of(world: &World, kinds: &[MessageKind]) -> u64 {
     world.total(|stats| kinds.iter().map(|&kind| stats.messages.get(of(kind))).sum())
 }
 
-/// A sixth of all members stands still at any time, and takes turns. Who is silent is asked by few:
-/// where as many relays asked as try somebody who answers, each sent eighty questions a second.
+/// A rotating sixth of the members is paused. Silent members must get few indirect probes; using
+/// the full fanout costs eighty requests per member and second.
 #[test]
-fn members_that_stand_still_are_asked_by_few() {
+fn paused_members_get_few_indirect_probes() {
     const QUESTIONS: [MessageKind; 2] = [MessageKind::Ping, MessageKind::PingReq];
     let pause = seconds(4.5);
     let (mut world, nodes) = settled(2, 60);
@@ -72,10 +72,9 @@ fn news_of_a_mass_death(window: Duration) -> f64 {
     (sent_of(&world, &[MessageKind::News]) - before) as f64 / left.len() as f64
 }
 
-/// Verdicts come by the hundred in a second when a rack loses power: a push for each of them costs
-/// several times as much as one push in a window.
+/// A rack failure causes hundreds of verdicts a second, which must be batched.
 #[test]
-fn the_news_of_a_mass_death_is_pushed_together() {
+fn mass_deaths_are_pushed_in_batches() {
     let paced = news_of_a_mass_death(Config::lan().push_window);
     let hasty = news_of_a_mass_death(Duration::from_millis(1));
     println!("100 of 400 crash: {paced:.0} messages per member, {hasty:.0} without a window");

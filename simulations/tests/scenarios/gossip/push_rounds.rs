@@ -1,5 +1,4 @@
-//! What the push rounds, their window and their budget are for: each test is a way to lose one of
-//! their properties, as simulation has shown it.
+//! Push rounds, batching and the byte budget. Each test covers one failure mode.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use rumord_sim::{Carried, Latency, Link, Options, ProcessId, World};
 
 use crate::support::seconds;
 
-/// Nobody looks at the invariants: these worlds are large, and the swarm looks at them.
+/// Invariant checks are off for speed; the swarm covers them.
 fn world(seed: u64, count: usize, config: Config, link: Link) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options {
         config,
@@ -110,8 +109,8 @@ fn a_change_takes_no_more_hops_than_a_binary_tree() {
     }
 }
 
-/// Copies that come back say that this node has the news, not that others have: who stops early
-/// leaves those behind bad links out.
+/// Duplicates do not prove that others have the update. Stopping early would miss members behind
+/// bad links.
 #[test]
 fn a_tenth_of_all_links_cut_delays_no_change_by_a_second() {
     let (mut world, nodes) = world(14, 60, Config::lan(), Link::LAN);
@@ -192,9 +191,8 @@ fn stalls_all_over_the_cluster_do_not_keep_a_change_for_a_second() {
     assert!(lengths[48] < seconds(1.0), "{lengths:?}");
 }
 
-/// An update that ran out of copies waits for nothing but the next differing fingerprint: where
-/// updates are told for so many times and no longer, it waits for the periodic exchange, 38 s at
-/// this size and loss.
+/// A differing fingerprint triggers repair. Waiting for the periodic sync would take 38 s at this
+/// size and loss.
 #[test]
 fn under_heavy_loss_what_was_missed_is_found_by_fingerprint() {
     let trial = Trial {

@@ -45,8 +45,8 @@ fn the_former_owner_of_an_address_is_no_ghost() {
     }
 }
 
-/// moby/moby PR#53688: of two names at one address the wrong one was evicted, because gossip about
-/// the former owner came late. Who answers there is asked, whatever came first.
+/// moby/moby PR#53688: late gossip about an address's former owner evicted the current one. A probe
+/// must decide, whatever arrived first.
 #[test]
 fn late_gossip_about_the_former_owner_evicts_nobody() {
     use rumord_sim::{Carried, Effect, Hosts, Rule};
@@ -86,7 +86,7 @@ fn late_gossip_about_the_former_owner_evicts_nobody() {
     }
 }
 
-/// Starts the member of `old` again, in its next life, at `address`.
+/// Restarts the member of `old` at `address`.
 fn move_to(world: &mut World, old: ProcessId, address: SocketAddr) -> ProcessId {
     let earlier = world.process(old);
     let start = Start {

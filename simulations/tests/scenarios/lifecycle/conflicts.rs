@@ -1,5 +1,5 @@
-//! Two processes under one name, of one identity or of two: both say so, one of them falls silent,
-//! and nobody raises numbers.
+//! Two processes with one name both report the conflict, and one goes silent without a generation
+//! race.
 
 use std::net::SocketAddr;
 
@@ -243,8 +243,7 @@ fn a_silent_node_comes_back_by_a_join_when_the_name_is_free() {
     assert!(raised > world.process(clone).generation);
 }
 
-/// A stranger with the name of a running node: it is told so, its holder notices nothing but that,
-/// and both name both addresses.
+/// A second node with a taken name is refused. Both report the conflict with both addresses.
 #[test]
 fn a_stranger_with_a_taken_name_and_its_holder_both_report() {
     for seed in 1..=5 {

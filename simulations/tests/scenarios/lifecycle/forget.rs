@@ -1,4 +1,4 @@
-//! Members that an operator removes for good: what all nodes then show, and what the removed learn.
+//! Permanent removal of members.
 
 use rumord::member::{Generation, NodeName, Status};
 use rumord::protocol::{Event, EventKind, Forgetting};
@@ -13,7 +13,7 @@ fn name(world: &World, id: ProcessId) -> NodeName {
     world.process(id).name.clone()
 }
 
-/// Asks `asked` to forget `whom`; how far it has come.
+/// Asks `asked` to forget `whom` and returns the progress.
 fn forget(world: &mut World, asked: ProcessId, whom: ProcessId) -> Forgetting {
     let name = name(world, whom);
     world.forget(asked, &name);
@@ -29,7 +29,7 @@ fn is_gone(world: &World, whom: ProcessId) -> bool {
         .all(|observer| observer.node.status_of(name).is_none())
 }
 
-/// Ends `whom` and waits until all have buried it.
+/// Crashes `whom` and waits until all members mark it dead.
 fn bury(world: &mut World, whom: ProcessId) {
     world.crash(whom);
     let buried = world.run_until(seconds(20.0), |world| world.everyone_buries(whom));
@@ -106,10 +106,10 @@ fn a_running_member_answers_and_stays_and_the_repeat_says_refused() {
     }
 }
 
-/// An answer is worth something only until the member falls silent. In a maintenance it is not
-/// declared dead for long, and must be forgettable all the same.
+/// A refusal is valid only while the member responds. A member in maintenance must still be
+/// removable after it stops.
 #[test]
-fn who_ends_after_it_had_refused_is_asked_anew() {
+fn a_member_that_stops_after_refusing_is_probed_again() {
     for (seed, count) in [(1, 2), (2, 5), (3, 30)] {
         let (mut world, nodes) = settled(seed, count);
         forget(&mut world, nodes[0], nodes[1]);
@@ -126,10 +126,9 @@ fn who_ends_after_it_had_refused_is_asked_anew() {
     }
 }
 
-/// The accused has the pause tolerance and a second to answer: one that stands still for less
-/// stays, one that does not answer is forgotten though it was held alive when that was asked.
+/// The member has the pause tolerance plus one second to respond before it is removed.
 #[test]
-fn silence_within_the_tolerance_is_no_answer_and_beyond_it_is_one() {
+fn removal_waits_for_the_pause_tolerance() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         world.pause(nodes[3], seconds(4.5));
@@ -204,11 +203,10 @@ fn an_unknown_name_and_oneself_are_told_apart_and_change_nothing() {
     assert_eq!(world.process(nodes[0]).node.revision(), before);
 }
 
-/// scylladb/scylladb#14991: a removed node left quarantine on one peer while another still told of
-/// it. Who restarts in between learns the fence from the first table it is given, and refuses the
-/// removed life like all others.
+/// scylladb/scylladb#14991: a removed node's quarantine expired on one peer while another still
+/// gossiped it. A restarted node must learn the tombstone from its first table.
 #[test]
-fn who_restarts_meanwhile_learns_the_fence() {
+fn a_restarted_node_learns_the_tombstone() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         world.pause(nodes[4], seconds(60.0));
@@ -230,7 +228,7 @@ fn who_restarts_meanwhile_learns_the_fence() {
 
 /// valkey-io/valkey PR#4090: a node that was forgotten while it could not hear it was never told.
 #[test]
-fn a_forgotten_process_that_returns_falls_silent_and_comes_back_as_a_new_life() {
+fn a_forgotten_process_goes_silent_and_rejoins_with_a_new_generation() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 6);
         world.pause(nodes[3], seconds(30.0));
@@ -281,8 +279,8 @@ fn a_restart_brings_a_forgotten_member_back() {
     }
 }
 
-/// Whoever has the forgotten generation still, because its clock stood still or ran back, is told
-/// so when it joins, and takes a later one.
+/// A node that reuses the forgotten generation, because of a wrong clock, is made to take a later
+/// one.
 #[test]
 fn a_joiner_with_the_forgotten_generation_takes_the_next() {
     use rumord_sim::engine::world::GenerationChoice;
@@ -308,7 +306,7 @@ fn a_joiner_with_the_forgotten_generation_takes_the_next() {
 /// A removal on one side of a partition is one on both when it heals: of a member that is dead on
 /// both, and of one that ran on the other side, which is told.
 #[test]
-fn a_fence_made_on_one_side_holds_on_both_when_the_partition_heals() {
+fn a_removal_applies_to_both_sides_of_a_healed_partition() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 8);
         bury(&mut world, nodes[7]);
@@ -338,7 +336,7 @@ fn a_fence_made_on_one_side_holds_on_both_when_the_partition_heals() {
 /// prometheus/alertmanager#2775, habitat-sh/habitat#5436: members that were gone for good were
 /// contacted for hours.
 #[test]
-fn who_is_forgotten_is_not_contacted_any_more() {
+fn forgotten_members_are_not_contacted() {
     let mut world = World::new(Options {
         tracing: Tracing::On,
         ..Options::seeded(1)

@@ -1,4 +1,4 @@
-//! One name, one life at a time, whatever its process goes through.
+//! Each name has one current generation.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn leave(world: &mut World, node: ProcessId) {
     world.crash(node);
 }
 
-/// What `observer` said about the member of `subject` since then, in order.
+/// The events that `observer` emitted about `subject`, in order.
 fn said(world: &World, observer: ProcessId, subject: ProcessId, since: Instant) -> Vec<EventKind> {
     let name = &world.process(subject).name;
     let events = world.process(observer).events.iter();
@@ -42,8 +42,8 @@ fn said(world: &World, observer: ProcessId, subject: ProcessId, since: Instant) 
     about.collect()
 }
 
-/// hashicorp/consul#6897, hashicorp/memberlist#213: who took the name of a member that had left was
-/// refused for 40 s, and shown as left while it ran.
+/// hashicorp/consul#6897, hashicorp/memberlist#213: a node reusing the name of a member that had
+/// left was refused for 40 s and shown as left.
 #[test]
 fn a_name_is_free_as_soon_as_its_holder_has_left() {
     for seed in 1..=5 {
@@ -76,7 +76,7 @@ fn a_name_is_free_as_soon_as_its_holder_has_left() {
 
 /// hashicorp/consul#22245: a machine was built anew after a leave; it joined, failed, and joined.
 #[test]
-fn who_is_built_anew_after_a_leave_joins_once() {
+fn a_host_rebuilt_after_a_leave_joins_once() {
     for seed in 1..=3 {
         let (mut world, nodes) = settled(seed, 5);
         leave(&mut world, nodes[2]);
@@ -98,7 +98,7 @@ fn who_is_built_anew_after_a_leave_joins_once() {
 /// weaveworks/weave#1554, PR#1641: "the old one has gone" and "a new one is here" raced round the
 /// network, and some meshes never settled.
 #[test]
-fn restarts_in_quick_succession_end_in_the_last_life() {
+fn rapid_restarts_converge_on_the_last_generation() {
     for seed in 1..=5 {
         let mut world = World::new(Options {
             link: Link {
@@ -126,10 +126,10 @@ fn restarts_in_quick_succession_end_in_the_last_life() {
     }
 }
 
-/// akka/akka-core#16726, #16224, #19274: a new life could not join while its old one was suspect
-/// here and dead there, and a lost answer to its join stuck for good.
+/// akka/akka-core#16726, #16224, #19274: a restarted node could not join while peers disagreed
+/// about its old instance, and a lost join response blocked it permanently.
 #[test]
-fn a_new_life_joins_while_views_of_the_old_one_differ_and_an_answer_is_lost() {
+fn a_restart_joins_despite_differing_views_and_a_lost_response() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let (victim, since) = (nodes[2], world.now());
@@ -164,10 +164,9 @@ fn a_new_life_joins_while_views_of_the_old_one_differ_and_an_answer_is_lost() {
     }
 }
 
-/// quickwit-oss/chitchat#94, caio/foca#32: after a restart both lives were listed, and a node
-/// listed its own former one.
+/// quickwit-oss/chitchat#94, caio/foca#32: both generations were listed after a restart.
 #[test]
-fn only_the_newest_life_is_listed_also_when_an_old_one_is_told_late() {
+fn late_gossip_does_not_restore_an_old_generation() {
     let (mut world, nodes) = settled(1, 5);
     let old = world
         .process(nodes[0])
@@ -268,7 +267,8 @@ fn a_node_moved_to_another_cluster_is_no_bridge() {
     }
 }
 
-/// caio/foca#34, akkadotnet/akka.net#2419: a restart before anybody noticed, told with both lives.
+/// caio/foca#34, akkadotnet/akka.net#2419: an undetected restart must be reported with both
+/// generations.
 #[test]
 fn a_restart_within_a_period_names_the_new_generation_once() {
     for seed in 1..=5 {

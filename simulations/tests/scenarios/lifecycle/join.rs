@@ -106,10 +106,10 @@ fn clocks_that_drift_accuse_nobody() {
     );
 }
 
-/// A restarted node hears no streams, and then its only join address is gone for good: everybody
-/// lists its new life, which answered their pings for the old one, and only it does not know.
+/// A restarted node cannot receive TCP, and its only join address disappears. Peers learn its new
+/// generation from its probe replies, but it has not completed a join.
 #[test]
-fn who_is_listed_without_knowing_joins_through_who_pings_it() {
+fn an_unjoined_node_joins_through_a_member_that_pings_it() {
     for seed in 1..=10 {
         let (mut world, nodes) = cluster(seed, 4);
         let (seed_node, before) = (nodes[0], world.process(nodes[3]));
@@ -137,7 +137,7 @@ fn who_is_listed_without_knowing_joins_through_who_pings_it() {
     }
 }
 
-/// Whether `observer` holds the present life of `subject` for alive.
+/// Whether `observer` lists the current generation of `subject` as alive.
 fn lists(world: &World, observer: ProcessId, subject: ProcessId) -> bool {
     let subject = world.process(subject);
     let held = world.process(observer).node.record_of(&subject.name);

@@ -10,7 +10,7 @@ use rumord_sim::{Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{assert_each_said, deaths, seconds, settled, summary};
 
-/// What the leaving node says at the end: who acknowledged, and who should.
+/// The acknowledged and expected counts of a completed leave.
 fn completed(world: &World, id: ProcessId) -> Option<(usize, usize)> {
     let said = world.process(id).events.iter().rev();
     said.map(|(_, event)| event).find_map(|event| match event {
@@ -73,7 +73,7 @@ fn a_leave_gets_through_heavy_loss() {
 }
 
 #[test]
-fn who_left_comes_back_as_one_new_member() {
+fn a_member_that_left_rejoins_once() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 8);
         leave(&mut world, nodes[3], seconds(0.5));
@@ -106,7 +106,7 @@ fn the_last_one_leaves_too() {
 /// hashicorp/consul#3706, pathosDev/actor-ts#1189: a member that was failed on some when it left
 /// stayed failed there, and left elsewhere.
 #[test]
-fn who_was_declared_dead_first_has_left_all_the_same() {
+fn a_leave_overrides_a_dead_verdict() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 12);
         world.outage(nodes[4], seconds(30.0));
@@ -158,10 +158,9 @@ fn a_leave_goes_before_a_full_queue_and_a_second_one_changes_nothing() {
     assert_each_said(&world, nodes[0], EventKind::MemberLeft, 1, start);
 }
 
-/// A node that was admitted a moment ago, and asked to leave before it was told by whom: it left
-/// without telling anybody, and was declared dead.
+/// A node that leaves before its join response arrives must still announce the leave.
 #[test]
-fn who_leaves_while_it_is_being_admitted_tells_those_it_does_not_know_yet() {
+fn a_leave_during_a_join_is_announced() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 3);
         let since = world.now();

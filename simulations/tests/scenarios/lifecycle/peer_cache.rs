@@ -1,4 +1,4 @@
-//! Whom a node knew before: shown, looked for, and found again.
+//! The cache of previously known peers.
 
 use rumord::member::{Remembered, Status};
 use rumord::protocol::{Config, EventKind};
@@ -36,10 +36,10 @@ fn listed(world: &World, id: ProcessId) -> usize {
     world.process(id).node.records().count()
 }
 
-/// Whoever waited for all to agree before restarting the next member was told at once that all did:
-/// the one that had been restarted knew only itself.
+/// A restarted node that knows only itself must not report convergence, or a rolling restart would
+/// proceed too early.
 #[test]
-fn who_comes_back_alone_agrees_with_nobody_until_it_has_found_others_or_given_up() {
+fn a_restarted_node_reports_convergence_only_after_finding_peers_or_giving_up() {
     let state = |world: &World, id: ProcessId| {
         let node = &world.process(id).node;
         (node.state().returning, node.has_converged())
@@ -68,7 +68,7 @@ fn who_comes_back_alone_agrees_with_nobody_until_it_has_found_others_or_given_up
 
 /// hashicorp/consul#924: after a full stop, members that were not back yet had vanished.
 #[test]
-fn after_a_full_stop_who_is_missing_is_shown_until_it_is_heard_of_or_its_time_is_over() {
+fn cached_peers_are_listed_until_seen_or_expired() {
     for seed in 1..=3 {
         let (mut world, nodes) = forgetful(seed, 3);
         nodes.iter().for_each(|&node| world.crash(node));
@@ -109,7 +109,7 @@ fn after_a_full_stop_who_is_missing_is_shown_until_it_is_heard_of_or_its_time_is
 /// hashicorp/serf#333, hashicorp/consul#1271: only those were remembered that were alive at the
 /// end, so after an outage of one after the other the last one knew nobody.
 #[test]
-fn who_failed_one_after_the_other_finds_the_others_again() {
+fn members_that_failed_in_turn_find_each_other() {
     for seed in 1..=4 {
         let (mut world, nodes) = settled(seed, 5);
         for &node in &nodes {
@@ -151,7 +151,7 @@ fn with_new_addresses_the_join_addresses_lead_back() {
 
 /// A node at a new address, whose join addresses are gone and whom nobody knows there.
 #[test]
-fn who_moved_and_has_no_join_address_left_finds_the_cluster_by_memory() {
+fn a_moved_node_rejoins_through_cached_peers() {
     for seed in 1..=4 {
         let (mut world, nodes) = settled(seed, 5);
         world.crash(nodes[4]);
@@ -207,7 +207,7 @@ fn islands_remember_each_other_across_restarts() {
 
 /// A member that left, and one without a data directory, leave nothing to be looked for.
 #[test]
-fn who_has_left_is_not_remembered_and_who_keeps_nothing_remembers_nobody() {
+fn left_members_and_diskless_nodes_leave_no_cache() {
     let (mut world, nodes) = forgetful(1, 4);
     world.leave(nodes[3], seconds(1.0));
     world.run_for(seconds(2.0));

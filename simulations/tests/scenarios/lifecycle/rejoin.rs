@@ -39,7 +39,7 @@ fn a_generation_that_was_declared_dead_is_superseded_once() {
 /// habitat-sh/habitat#5436, prometheus/alertmanager#2775: members that had left were contacted for
 /// hours.
 #[test]
-fn who_has_left_is_not_contacted_any_more() {
+fn left_members_are_not_contacted() {
     let mut world = World::new(Options {
         tracing: Tracing::On,
         ..Options::seeded(1)
@@ -64,7 +64,7 @@ fn who_has_left_is_not_contacted_any_more() {
 
 /// caio/foca#31, moby/swarmkit#1323: every restart under a new identity left one more member.
 #[test]
-fn many_lives_of_one_name_are_one_member() {
+fn many_generations_of_one_name_are_one_member() {
     let (mut world, mut nodes) = settled(1, 20);
     let way = Restart {
         node_id: NodeIdChoice::Fresh,

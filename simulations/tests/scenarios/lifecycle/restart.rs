@@ -1,4 +1,4 @@
-//! A node comes back under its name: it replaces its earlier life, once, everywhere.
+//! A restart replaces the earlier generation exactly once on every node.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use rumord_sim::{Carried, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{assert_each_said, deaths, other_deaths, seconds, settled, summary};
 
-/// How long all may need to see the new life.
+/// The time limit for all members to see the new generation.
 const SEEN_LATEST: Duration = Duration::from_secs(2);
 
 /// Every way in which a node may come back.
@@ -30,7 +30,7 @@ fn ways() -> Vec<Restart> {
     ways
 }
 
-/// Restarts `victim` in `way`, and waits until all see its new life.
+/// Restarts `victim` and waits until all see its new generation.
 fn come_back(world: &mut World, victim: ProcessId, way: Restart) -> (ProcessId, Duration) {
     let earlier = world.process(victim).node.state().generation;
     let back = world.restart(victim, way);
@@ -64,8 +64,8 @@ fn a_restart_over_the_living_is_one_event() {
     }
 }
 
-/// Without a data directory, in the second of the first start: both lives have one generation, and
-/// only the node id tells them apart.
+/// Without a data directory, two starts in one second share a generation and differ only in node
+/// id.
 #[test]
 fn two_starts_within_a_second_end_in_the_second() {
     for address in [AddressChoice::Kept, AddressChoice::Fresh] {
@@ -137,9 +137,8 @@ fn a_restart_over_the_suspected_is_one_event() {
     }
 }
 
-/// A second process claims the name of one that runs.
-/// A stranger asks for the name of `nodes[2]` while that stands still for `stall`; it must be told
-/// that the name is taken, and nobody may notice anything.
+/// A second process claims the name of `nodes[2]` while that is paused for `stall`. It must be
+/// refused without affecting the cluster.
 fn assert_name_is_kept(seed: u64, stall: Duration) {
     let (mut world, nodes) = settled(seed, 5);
     let since = world.now();
@@ -177,10 +176,9 @@ fn a_name_that_is_taken_is_refused_and_its_holder_untouched() {
     }
 }
 
-/// Standing still is not being gone: nobody refuses the connection, and the name is kept for as
-/// long as a pause may last.
+/// A paused node keeps its name for the pause tolerance.
 #[test]
-fn a_holder_that_stands_still_keeps_its_name() {
+fn a_paused_node_keeps_its_name() {
     for seed in 1..=5 {
         for stall in [1.0, 3.0, 4.5] {
             assert_name_is_kept(seed, seconds(stall));
@@ -199,8 +197,8 @@ fn a_name_is_refused_by_its_holder_too() {
     assert!(world.all_alive());
 }
 
-/// Its clock is behind, its questions are lost, and meanwhile others join at its address: to have
-/// admitted them must not keep it from taking the generation that the cluster asks it to take.
+/// A node with a slow clock admits others while its own join is pending. It must still accept the
+/// higher generation that the cluster demands.
 #[test]
 fn a_node_whose_clock_is_behind_may_serve_joins_before_it_is_admitted() {
     for seed in 1..=5 {
@@ -256,8 +254,8 @@ fn the_last_survivor_finds_those_that_came_back() {
     }
 }
 
-/// One member remembers a death that is not told any more; cut off, it misses the next life of
-/// that name, and hears only that it is dead too. It must list that death as all others do.
+/// A partitioned member holds an expired tombstone, misses the name's next generation, and learns
+/// only of its death. It must list that death like all others.
 #[test]
 fn a_later_death_than_one_forgotten_is_listed_everywhere() {
     for seed in 1..=3 {

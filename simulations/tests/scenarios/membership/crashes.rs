@@ -1,4 +1,4 @@
-//! A crash is found in time, once, and nobody else is accused.
+//! Crashes are detected on time, once, and without false positives.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::support::{other_deaths, seconds, settled, summary, views};
 /// All know this much after the first verdict.
 const KNOWN_LATEST: Duration = Duration::from_secs(1);
 
-/// What a schedule promises: a verdict so long after the pause tolerance.
+/// A schedule's bound on the verdict delay beyond the pause tolerance.
 struct Promise {
     schedule: Schedule,
     mean: Duration,
@@ -100,8 +100,7 @@ fn crash_one(promise: &Promise, seed: u64, count: usize, found: &mut Found) {
     found.dead.push(dead.since(crashed));
 }
 
-/// A member in a crash loop: what its earlier lives did not answer is no loss, and must not teach
-/// the others that the network is bad.
+/// Probes missed by a crash-looping member must not raise the estimate of packet loss.
 #[test]
 fn the_tenth_crash_of_a_member_is_found_as_soon_as_the_first() {
     for count in [3, 20] {
@@ -123,10 +122,10 @@ fn the_tenth_crash_of_a_member_is_found_as_soon_as_the_first() {
     }
 }
 
-/// Its observers know when the periods of its new life begin, also those that heard of it before
-/// the first had begun: none of them looks later than its turn is.
+/// Observers must learn a restarted member's probe schedule, even if they hear of it before its
+/// first period.
 #[test]
-fn who_crashes_soon_after_a_restart_is_found_as_soon() {
+fn a_crash_soon_after_a_restart_is_detected_on_time() {
     let latest = Config::lan().pause_tolerance + seconds(1.2);
     for seed in 1..=60 {
         let (mut world, nodes) = settled(seed, 20);
@@ -145,7 +144,7 @@ fn who_crashes_soon_after_a_restart_is_found_as_soon() {
 
 /// It had joined, and died before it had answered a single ping: nobody has any experience of it.
 #[test]
-fn a_member_that_never_answered_is_buried_too() {
+fn a_member_that_never_answered_is_declared_dead() {
     for count in [2, 3, 4, 20] {
         for seed in 1..=10 {
             let mut world = World::new(Options::seeded(seed));
@@ -163,7 +162,7 @@ fn a_member_that_never_answered_is_buried_too() {
     }
 }
 
-/// When somebody first said `kind` of `subject`.
+/// The time of the first `kind` event about `subject`.
 fn first(world: &World, subject: ProcessId, kind: EventKind, since: Instant) -> Option<Instant> {
     world
         .news_of(subject, kind, since)
@@ -201,7 +200,7 @@ fn the_only_one_that_ever_answered_is_found_dead_too() {
     }
 }
 
-/// The survivor of three has no witness left: what it concludes is its own, and taken back.
+/// The last survivor has no peer to confirm its verdicts, so they are local and reversible.
 #[test]
 fn the_last_of_three_concludes_for_itself() {
     for seed in 1..=10 {
@@ -261,10 +260,10 @@ fn a_quarter_of_the_cluster_crashes() {
     assert_eq!(other_deaths(&world, crashed, victims), [""; 0]);
 }
 
-/// Four of six were told to others with addresses where nobody hears them, and end soon after. The
-/// only other member that ever answered is enough to judge them with.
+/// Four of six advertise unreachable addresses and then crash. One responsive peer is enough to
+/// confirm their deaths.
 #[test]
-fn who_never_answered_anybody_is_found_too() {
+fn members_that_were_never_reachable_are_detected() {
     for seed in 1..=8 {
         let (mut world, nodes) = settled(seed, 2);
         let first = world.address(nodes[0]);
@@ -305,11 +304,10 @@ fn heartbeats_of_the_dead_do_not_seem_new() {
     }
 }
 
-/// Dadgar, Phillips and Currey, "Lifeguard", DSN 2018, section V: a quarter of all neither send nor
-/// hear for two seconds again and again. What they then say of the dead one, that it has answered
-/// them just now, is from before its end.
+/// Dadgar, Phillips and Currey, "Lifeguard", DSN 2018, section V: a quarter of the members block IO
+/// for two seconds repeatedly. Their delayed acks predate the crash.
 #[test]
-fn what_is_said_late_of_the_dead_does_not_acquit_them() {
+fn delayed_acks_do_not_clear_a_crashed_member() {
     let mut times = Vec::new();
     for seed in 1..=8 {
         let (mut world, nodes) = settled(seed, 24);
@@ -344,10 +342,9 @@ fn what_is_said_late_of_the_dead_does_not_acquit_them() {
     );
 }
 
-/// An observer that neither sends nor hears misses its turns. Where nobody stood in for it, a crash
-/// was found a second later: after 6.2 to 6.8 s with these seeds.
+/// Other members must cover a stalled observer's turns, or detection takes a second longer.
 #[test]
-fn others_take_the_turns_of_observers_that_stand_still() {
+fn others_cover_for_stalled_observers() {
     for seed in [19310009, 19311057, 19311132, 19311178] {
         let found = interval(&Experiment {
             protocol: Protocol::Rumord,

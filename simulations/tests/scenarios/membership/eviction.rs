@@ -1,4 +1,4 @@
-//! Members that lose too much or pause too long: who goes, who stays, and how they come back.
+//! Eviction and recovery of members that lose too many packets or pause too long.
 
 use std::time::Duration;
 
@@ -58,10 +58,10 @@ fn a_lossy_member_is_evicted_once_and_returns_when_it_is_well() {
     }
 }
 
-/// It answers one question of five. Each time that closes a case, and the relays that got no answer
-/// say so only afterwards: that counts, too.
+/// It answers one probe in five, which clears the suspicion. Nacks that arrive afterwards must
+/// still count.
 #[test]
-fn who_loses_most_of_what_it_sends_is_soon_found_out() {
+fn heavy_outgoing_loss_is_detected_quickly() {
     let evicted_after = |seed| {
         let (mut world, nodes) = quiet_cluster(seed, 40);
         let victim = nodes[7];
@@ -82,9 +82,8 @@ fn who_loses_most_of_what_it_sends_is_soon_found_out() {
     );
 }
 
-/// All crash at once but one and a member that was evicted. Nobody is left to be asked, and yet the
-/// one is not cut off: it hears the evicted member. It declares the others dead, for good, and the
-/// evicted one, which learns that, returns.
+/// Only one healthy and one evicted member survive. The healthy one is not isolated, since it hears
+/// the other, so its verdicts are final and the evicted member returns.
 #[test]
 fn one_that_is_left_with_an_evicted_member_judges_alone() {
     for seed in 1..=12 {
@@ -109,7 +108,7 @@ fn one_that_is_left_with_an_evicted_member_judges_alone() {
     }
 }
 
-/// Whoever starts anew has a new generation, and no strikes: a repaired machine is not kept out.
+/// A new generation has no evictions, so a repaired machine is not kept out.
 #[test]
 fn a_restart_ends_the_quarantine() {
     let (mut world, nodes) = settled(4, 30);
@@ -129,10 +128,9 @@ fn a_restart_ends_the_quarantine() {
     assert!(back.is_some());
 }
 
-/// Loss that everybody has is no reason to evict anybody, and neither is a network that loses half
-/// of the questions of one member.
+/// Neither cluster-wide loss nor 50 % loss at one member causes an eviction.
 #[test]
-fn what_is_lost_everywhere_or_by_half_evicts_nobody() {
+fn uniform_or_moderate_loss_evicts_nobody() {
     let (mut world, nodes) = settled(5, 40);
     let since = world.now();
     let rules_laid = world.lose(nodes[9], 0.25);
@@ -161,8 +159,7 @@ fn pause(world: &mut World, member: ProcessId, length: Duration) -> Option<Durat
     first.map(|at| at.since(since))
 }
 
-/// Pauses longer than the tolerance are deaths, and the next one of the same member may be twice
-/// as long; a crash of another member is found as ever, and a new life is nobody's pupil.
+/// A false death doubles the tolerance for that member and generation only.
 #[test]
 fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
     let (mut world, nodes) = settled(6, 20);
@@ -183,7 +180,7 @@ fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
     assert!(died < seconds(6.5), "{died:?}");
 }
 
-/// Both halves of a partition come back in a crowd: nobody has stood still, nothing is learnt.
+/// A healed partition is not evidence of long pauses.
 #[test]
 fn a_healed_partition_lengthens_no_tolerance() {
     let (mut world, nodes) = settled(7, 20);
@@ -199,8 +196,7 @@ fn a_healed_partition_lengthens_no_tolerance() {
     assert!(world.everyone_buries(nodes[3]));
 }
 
-/// Somebody hears of a suspicion that nobody refutes, and meets a short pause of the member seconds
-/// later: it judges by its own watch, which has only begun.
+/// A member that receives a suspicion measures silence from its own first missed probe.
 #[test]
 fn nobody_inherits_the_beginning_of_a_silence() {
     for seed in 1..=10 {
@@ -222,8 +218,8 @@ fn nobody_inherits_the_beginning_of_a_silence() {
     }
 }
 
-/// Whoever raised a suspicion is gone before the suspect heard of it, and the one member that was
-/// told does not watch it: without a question of its own it would hold the suspicion for minutes.
+/// The suspecting member crashes before the suspect is notified. The one member that received the
+/// suspicion must probe by itself, or it would keep it for minutes.
 #[test]
 fn a_suspicion_that_nobody_pursues_ends() {
     let (mut world, nodes) = settled(7, 100);

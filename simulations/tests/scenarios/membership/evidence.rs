@@ -1,4 +1,4 @@
-//! A verdict explains itself: who asked when, who saw the same, which rule fired, what refuted it.
+//! The evidence recorded for verdicts.
 
 use std::time::Duration;
 
@@ -213,7 +213,7 @@ fn a_refuted_suspicion_says_who_raised_it_and_what_lifted_it() {
 }
 
 #[test]
-fn a_node_that_is_cut_off_says_that_it_is_the_sick_one() {
+fn an_isolated_node_reports_its_isolation() {
     for (seed, count) in [(1, 3), (2, 5), (3, 20)] {
         let (mut world, nodes) = settled(seed, count);
         let alone = nodes[0];
@@ -256,8 +256,7 @@ fn a_node_that_is_cut_off_says_that_it_is_the_sick_one() {
     }
 }
 
-/// Dead, and back in the same life: that death was wrong, for as long as it stood. A restart is no
-/// mistake.
+/// A member that returns in the same generation was a false death. A restart is not.
 #[test]
 fn false_deaths_are_counted_with_how_long_they_stood() {
     let (mut world, nodes) = settled(7, 5);
@@ -297,10 +296,9 @@ fn false_deaths_are_counted_with_how_long_they_stood() {
     assert_eq!(world.process(nodes[0]).node.stats().false_deaths, 1);
 }
 
-/// A large cluster that has been through much: what is kept stays within its limits, and a member
-/// that is known from others only says from whom.
+/// Evidence stays bounded in a large, busy cluster, and gossiped verdicts name their source.
 #[test]
-fn what_is_kept_is_bounded_and_hearsay_names_the_teller() {
+fn evidence_is_bounded_and_names_its_source() {
     let (mut world, nodes) = cluster(1, 60);
     world.run_for(seconds(5.0));
     let observer = nodes[0];

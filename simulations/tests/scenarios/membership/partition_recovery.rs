@@ -1,4 +1,4 @@
-//! Partitions that heal without burying the living: what each side is told of itself.
+//! Partitions heal without false deaths on either side.
 
 use std::time::Duration;
 
@@ -37,8 +37,7 @@ fn cut<'a>(world: &mut World, nodes: &'a [ProcessId], left: usize) -> Cut<'a> {
     }
 }
 
-/// How long it takes until `holds`. In a large cluster the question itself takes long, and is asked
-/// at every hundredth of a second only.
+/// The time until `holds`. Large clusters are polled every 10 ms, because the check is slow.
 fn within(
     world: &mut World,
     bound: Duration,
@@ -111,7 +110,7 @@ fn halves(seed: u64, count: usize, loss: f64, config: Config) -> (Duration, f64)
 /// The smallest cluster in which a side has somebody to lose, and larger ones: nobody is ever
 /// reported dead by its own side, though each side holds the other dead when they meet again.
 #[test]
-fn no_side_buries_its_own_when_a_partition_heals() {
+fn a_healing_partition_causes_no_false_deaths() {
     for (count, seeds) in [(4, 20), (10, 10), (40, 2)] {
         for loss in [0.0, 0.1] {
             let mut times = Vec::new();
@@ -161,8 +160,7 @@ fn large_halves_heal_within_two_seconds() {
     }
 }
 
-/// Who really died on the other side during the partition is buried on this side too, a moment
-/// after the healing, and nobody else is.
+/// Members that really crashed on the other side are marked dead soon after healing.
 #[test]
 fn real_deaths_are_learnt_when_a_partition_heals() {
     for seed in 1..=10 {
@@ -187,7 +185,7 @@ fn real_deaths_are_learnt_when_a_partition_heals() {
 
 /// Verdicts from across are kept aside for as long as it takes to refute them, and none is left.
 #[test]
-fn what_is_held_is_settled() {
+fn deferred_verdicts_are_all_resolved() {
     for seed in 1..=10 {
         let mut world = World::new(Options::seeded(seed));
         let nodes = world.start_cluster(8);

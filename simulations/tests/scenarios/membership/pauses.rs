@@ -1,4 +1,4 @@
-//! A process that stands still is not dead, and accuses nobody when it goes on.
+//! A paused process is not declared dead, and suspects no one when it resumes.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::support::{deaths, other_deaths, seconds, settled, summary};
 type Fault = fn(&mut World, ProcessId, Duration);
 
 #[test]
-fn whoever_stands_still_for_less_than_the_tolerance_lives() {
+fn a_pause_within_the_tolerance_is_survived() {
     let faults: [(&str, Fault); 3] = [
         ("pause", World::pause),
         ("outage", World::outage),
@@ -35,7 +35,7 @@ fn whoever_stands_still_for_less_than_the_tolerance_lives() {
 
 /// Half of the cluster stands still at once, as after a snapshot of the host.
 #[test]
-fn many_that_stand_still_together_accuse_nobody() {
+fn simultaneous_pauses_cause_no_deaths() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 20);
         for &node in &nodes[..10] {

@@ -9,7 +9,7 @@ use rumord_sim::{Link, Options, ProcessId, Start, World};
 
 use crate::support::{assert_each_said, seconds};
 
-/// Tombstones are told for a minute and held for two; a quarter of that is half a minute.
+/// Tombstones are gossiped for a minute and kept for two.
 const RETENTION: f64 = 60.0;
 
 fn world(seed: u64) -> World {
@@ -49,7 +49,7 @@ fn started_over(world: &World, id: ProcessId) -> bool {
 /// The dead are listed for their retention, and nobody knows them after twice that, however often
 /// the table is exchanged: no adoption makes a death younger.
 #[test]
-fn a_death_ages_on_whoever_learns_it() {
+fn forwarding_a_tombstone_preserves_its_age() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         world.crash(nodes[4]);
@@ -73,10 +73,10 @@ fn a_death_ages_on_whoever_learns_it() {
     }
 }
 
-/// A node stands still for longer than a tombstone lives, with the last words of the dead in its
-/// socket: its table goes, what waited goes, and it joins again.
+/// A node suspended beyond the tombstone lifetime discards its table and queued packets, then
+/// rejoins.
 #[test]
-fn a_frozen_node_wakes_with_an_empty_table_and_a_deaf_ear() {
+fn a_long_suspend_discards_the_table_and_queued_packets() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         world.pause(nodes[2], seconds(2.5 * RETENTION));
@@ -108,11 +108,10 @@ fn a_shorter_sleep_keeps_the_table() {
     }
 }
 
-/// A node that is cut off from everybody concludes nothing that it tells, but not for ever: were it
-/// to hold a dead member alive for longer than the others hold the tombstone, it would bring it
-/// back.
+/// An isolated node must not keep a dead member alive for longer than others keep its tombstone, or
+/// it would revive it.
 #[test]
-fn a_node_that_was_cut_off_for_longer_than_the_fences_live_raises_nobody() {
+fn isolation_beyond_the_tombstone_lifetime_revives_nobody() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let rules = world.partition(&nodes[2..3]);
@@ -136,7 +135,7 @@ fn a_node_that_was_cut_off_for_longer_than_the_fences_live_raises_nobody() {
 /// halves never met again. The join addresses bring them together, and nobody comes back who died
 /// meanwhile.
 #[test]
-fn halves_that_have_forgotten_each_other_merge_and_raise_nobody() {
+fn halves_that_have_forgotten_each_other_merge_and_revive_nobody() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 10);
         let (left, right) = nodes.split_at(5);
@@ -239,10 +238,9 @@ fn names_that_come_and_go_do_not_pile_up() {
     }
 }
 
-/// quickwit-oss/quickwit#4562: a node said its last words to one peer and died; the others never
-/// learnt them.
+/// quickwit-oss/quickwit#4562: a node's final update reached only one peer before it died.
 #[test]
-fn the_last_words_of_the_dead_reach_all_survivors() {
+fn a_dead_members_final_update_reaches_all() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 5);
         world.set_usual_link(Link::LAN.losing(0.2));
@@ -273,7 +271,7 @@ fn the_last_words_of_the_dead_reach_all_survivors() {
 /// moby/moby PR#53142: the data of a failed peer was dropped, and names were unresolved long after
 /// it had recovered.
 #[test]
-fn who_recovers_has_its_data_at_once() {
+fn a_recovered_member_keeps_its_metadata() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 6);
         let rules = world.partition(&nodes[2..3]);

@@ -1,4 +1,4 @@
-//! Planned absences: silence that is no failure while it was announced.
+//! Maintenance windows suppress dead verdicts.
 
 use std::time::Duration;
 
@@ -58,9 +58,9 @@ fn a_planned_stop_within_its_time_is_no_failure() {
     }
 }
 
-/// The same life comes back: a host that was suspended, or cut off, for longer than the tolerance.
+/// A host that was suspended or partitioned beyond the tolerance returns in the same generation.
 #[test]
-fn a_node_that_stands_still_within_its_time_goes_on_as_the_same() {
+fn a_pause_during_maintenance_keeps_the_generation() {
     let (mut world, nodes) = settled(4, 12);
     let away = nodes[3];
     announce(&mut world, away, seconds(60.0));
@@ -104,7 +104,7 @@ fn a_stop_longer_than_its_time_is_a_death_afterwards() {
 }
 
 #[test]
-fn another_life_is_not_excused_by_what_the_last_one_announced() {
+fn a_restart_ends_maintenance() {
     let (mut world, nodes) = settled(8, 12);
     let away = nodes[1];
     announce(&mut world, away, seconds(600.0));
@@ -120,7 +120,7 @@ fn another_life_is_not_excused_by_what_the_last_one_announced() {
 }
 
 #[test]
-fn ending_it_early_ends_the_excuse() {
+fn maintenance_can_end_early() {
     let (mut world, nodes) = settled(9, 12);
     let away = nodes[1];
     announce(&mut world, away, seconds(600.0));
@@ -133,8 +133,7 @@ fn ending_it_early_ends_the_excuse() {
     assert!(buried.is_some());
 }
 
-/// Everybody counts by its own clock from what it was told was left: also who learns of it late,
-/// and who learns of it from one who learnt late.
+/// Each node counts down the remaining time it received, including late joiners.
 #[test]
 fn a_late_joiner_sees_what_is_left() {
     let (mut world, nodes) = settled(10, 5);
@@ -158,7 +157,7 @@ fn a_late_joiner_sees_what_is_left() {
     }
 }
 
-/// Its end is everybody's own: no message, and no table that differs from another.
+/// Expiry is local: it sends no message and changes no table.
 #[test]
 fn the_end_changes_no_fingerprint() {
     let (mut world, nodes) = settled(11, 5);

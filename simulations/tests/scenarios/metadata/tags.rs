@@ -1,4 +1,4 @@
-//! Tags and services of running nodes: as fast as other news, whatever their size.
+//! Tag and service changes spread quickly at any size.
 
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ fn tags_as_large_as_they_may_be_are_known_within_three_seconds() {
 /// cortexproject/cortex#4327, prometheus/alertmanager#1412: an update larger than a packet sat at
 /// the head of the queue for ever. The next ones flow.
 #[test]
-fn small_news_passes_by_a_large_update() {
+fn small_updates_overtake_a_large_one() {
     let (mut world, nodes) = settled(5, 30);
     set_tags(&mut world, nodes[1], large(METADATA_BYTES_MAX, 1));
     set_tags(&mut world, nodes[2], tags(&[("zone", "a")]));
@@ -159,10 +159,10 @@ fn a_pull_that_fails_is_made_from_another_holder() {
     }
 }
 
-/// scylladb/scylladb#3798: values of a new life with smaller versions were ignored, and values of
-/// the old life stayed.
+/// scylladb/scylladb#3798: a new generation's values were ignored because their versions were
+/// lower.
 #[test]
-fn a_new_life_with_lower_versions_replaces_everything() {
+fn a_new_generation_with_lower_versions_replaces_everything() {
     for bytes in [100, 5000] {
         let (mut world, nodes) = settled(7, 8);
         for round in 0..20 {
@@ -183,10 +183,10 @@ fn a_new_life_with_lower_versions_replaces_everything() {
     }
 }
 
-/// quickwit-oss/quickwit#4562, quickwit-oss/chitchat PR#114: the last words of a member that died
-/// reached some, and the others never learnt them.
+/// quickwit-oss/quickwit#4562, quickwit-oss/chitchat PR#114: a dead member's final update reached
+/// only some peers.
 #[test]
-fn survivors_agree_on_the_last_words_of_the_dead() {
+fn survivors_agree_on_a_dead_members_final_metadata() {
     for seed in 1..=8 {
         let (mut world, nodes) = settled(seed, 5);
         world.set_usual_link(Link::LAN.losing(0.2));
@@ -214,7 +214,7 @@ fn survivors_agree_on_the_last_words_of_the_dead() {
     }
 }
 
-/// Who joins hears of large metadata with the table, and who joins with some is heard of.
+/// Large metadata spreads both to and from a joining node.
 #[test]
 fn large_metadata_is_there_after_a_join() {
     let (mut world, nodes) = settled(9, 10);

@@ -21,8 +21,8 @@ const BY_THE_CLOCK: Restart = Restart {
     address: AddressChoice::Kept,
 };
 
-/// Started more than a day after the release, a settled cluster: who is years behind takes all its
-/// generations for impossible ones.
+/// A cluster started over a day after the release, so that a node years behind rejects its
+/// generations.
 fn late_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options::seeded(seed));
     world.run_for(seconds(10.0));
@@ -127,8 +127,7 @@ fn come_back(world: &mut World, node: ProcessId, absence: Duration, way: Restart
     world.restart(node, way)
 }
 
-/// Years behind, it takes all others for years ahead. It harms nobody, and once its clock is right
-/// nobody has to do anything.
+/// A node years behind is harmless, and recovers by itself once its clock is corrected.
 #[test]
 fn a_node_years_behind_comes_back_when_its_clock_is_right() {
     for (seed, way) in [(1, BY_THE_CLOCK), (2, Restart::default())] {
@@ -179,10 +178,9 @@ fn a_generation_years_ahead_is_refused_and_the_reason_is_shown() {
     }
 }
 
-/// Ahead by less than a day it is admitted; when the clock is right again, the next life goes on
-/// from there.
+/// A node less than a day ahead is admitted, and later generations continue from there.
 #[test]
-fn a_node_hours_ahead_is_admitted_and_so_is_its_next_life() {
+fn a_node_hours_ahead_is_admitted_and_can_restart() {
     for seed in 1..=3 {
         let (mut world, nodes) = settled(seed, 5);
         world.step_wall_clock(nodes[2], 20 * HOUR);

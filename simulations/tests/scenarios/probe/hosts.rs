@@ -140,8 +140,8 @@ fn coarse_timers_fire_at_ticks_only() {
     }
 }
 
-/// Two hundred agents on one busy machine answered each other late, took the late answers for
-/// unasked ones, and asked again at once: that kept the machine busy for good.
+/// If late acks counted as unsolicited, the immediate retries would keep an overloaded host busy
+/// indefinitely.
 #[test]
 fn busy_hosts_do_not_keep_each_other_busy() {
     let (mut world, nodes) = settled(9, 40);

@@ -6,8 +6,8 @@ use rumord_sim::{Carried, Effect, Hosts, ProcessId, Rule, World};
 
 use crate::support::{datagrams_per_second, deaths, other_deaths, seconds, settled};
 
-/// A broken link costs a few questions per probe that meets it, and no more: a case that a proof of
-/// life has closed is not opened again by the pings that were sent for it.
+/// A broken link costs only a few indirect probes. Their misses must not reopen a cleared
+/// suspicion.
 fn assert_calm(datagrams_per_second: f64) {
     assert!(datagrams_per_second < 8.0, "{datagrams_per_second}");
 }

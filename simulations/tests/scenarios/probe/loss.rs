@@ -73,8 +73,7 @@ fn slow_links_kill_nobody() {
     survive("slow and lossy", link.losing(0.1), 10, 3, 300.0);
 }
 
-/// What was measured at leisure, in a network that lost nothing, does not weigh the silence of one
-/// that suddenly loses most of everything.
+/// A loss estimate from a healthy network must not cause deaths when loss suddenly rises.
 #[test]
 fn a_jump_of_loss_kills_nobody() {
     let (mut world, _) = settled(21, 50);

@@ -1,4 +1,4 @@
-//! Who cannot see whom: every node must name the pairs and the cause, and only those.
+//! Every node reports exactly the unreachable pairs and their cause.
 
 use rumord::protocol::{Reach, ReachCause, UnreachedPair};
 use rumord::time::Instant;
@@ -9,7 +9,7 @@ use crate::support::{cluster, deaths, seconds, settled};
 
 /// Within this a broken path shows in the tables of all.
 const SHOWN: f64 = 45.0;
-/// Within this a broken stream or size does, which is asked about in turn.
+/// The time limit for TCP and MTU faults, which are probed less often.
 const SHOWN_IN_TURN: f64 = 360.0;
 /// Within this a mended path is listed nowhere any more.
 const GONE: f64 = 30.0;
@@ -218,9 +218,9 @@ fn lossy_links_and_pauses_list_nobody() {
     }
 }
 
-/// Reports end with who made them, and at the latest with their age.
+/// Reports are dropped when their observer goes away or they expire.
 #[test]
-fn what_an_observer_told_goes_with_it() {
+fn reports_expire_with_their_observer() {
     let (mut world, nodes) = cluster(6, 5);
     world.run_for(seconds(30.0));
     let (a, b) = (nodes[0], nodes[1]);
@@ -268,8 +268,7 @@ fn made_up(world: &World, [sender, observer, subject]: [ProcessId; 3], number: u
     wire::encode(ClusterTag::of("default"), &Message::News(news))
 }
 
-/// What somebody makes up about others is seen for as long as it is repeated, and then no more;
-/// nothing grows, and nobody is thought worse of.
+/// Forged reports last only while repeated, use bounded memory and change no status.
 #[test]
 fn made_up_reports_vanish_and_harm_nobody() {
     let (mut world, nodes) = settled(11, 5);

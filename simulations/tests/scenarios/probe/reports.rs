@@ -1,4 +1,4 @@
-//! What programs report of other members brings probes forward, and decides nothing.
+//! Application reports trigger early probes but never change a status.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn complain(world: &mut World, nodes: &[ProcessId], length: Duration) {
     }
 }
 
-/// A program whose own network, credentials or patience fail must not cost anybody anything.
+/// An application's own failures must not cause suspicions.
 #[test]
 fn reports_of_everybody_about_everybody_accuse_nobody() {
     let (mut world, nodes) = settled(1, 12);
@@ -53,9 +53,9 @@ fn reports_of_everybody_about_everybody_accuse_nobody() {
     assert!(more > PROMPTS, "the reports were heard: {more}");
 }
 
-/// The one that is reported truly is asked at once, and suspected as soon as a case allows.
+/// A real failure is probed immediately and suspected sooner.
 #[test]
-fn a_failure_that_is_one_is_found_sooner() {
+fn a_reported_crash_is_detected_sooner() {
     let (mut waited, mut reported) = (Duration::ZERO, Duration::ZERO);
     for seed in 0..10 {
         for report in [false, true] {

@@ -1,4 +1,4 @@
-//! Bytes that no friend would send.
+//! Malformed and forged packets.
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -189,9 +189,9 @@ fn garbage_changes_no_table() {
     }
 }
 
-/// What decodes may lie, and a lie may be believed; but nothing breaks.
+/// Well-formed forgeries may be believed, but must not crash a node.
 #[test]
-fn lies_break_nothing() {
+fn forged_messages_crash_nothing() {
     for seed in 1..=4 {
         let (mut world, nodes) = settled(seed, 5);
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);

@@ -1,4 +1,4 @@
-//! Sealed worlds, and rings of keys that are changed while anything happens.
+//! Encrypted clusters and key rotation.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use rumord_sim::engine::world::{Options, World, ring_key};
 
 use crate::support::printed;
 
-/// hashicorp/serf#194, hashicorp/memberlist#11: who was down during a rotation could not decrypt
-/// afterwards, and while members switched, some messages were refused.
+/// hashicorp/serf#194, hashicorp/memberlist#11: a member that missed a rotation could not decrypt
+/// afterwards, and some messages were rejected during the switch.
 #[test]
-fn keys_are_rotated_at_loss_and_who_was_away_follows() {
+fn an_absent_member_catches_up_after_a_lossy_key_rotation() {
     for seed in 11..=14 {
         let seed = seed.to_string();
         let (told, trouble) = printed(&["scenario", "key-rotation", "--seed", &seed]);
@@ -40,9 +40,9 @@ fn changes_at_two_members_at_once_become_one_ring() {
     assert_eq!(ring.keys().count(), 3);
 }
 
-/// Sealed, a cluster comes together, finds a crash and is as quiet as any other.
+/// An encrypted cluster forms, detects a crash and idles like any other.
 #[test]
-fn a_sealed_world_is_like_any_other() {
+fn encryption_does_not_change_behaviour() {
     let mut world = World::new(Options {
         sealing: SealingMode::Require,
         ..Options::seeded(6)

@@ -155,7 +155,7 @@ fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
     row.expect("a row").split_whitespace().collect()
 }
 
-/// Members come back as new lives, and each crash is found like the first.
+/// Members restart between crashes, and each crash is detected like the first.
 #[test]
 fn several_crash_in_one_cluster_one_after_the_other() {
     let arguments = ["detect", "--nodes", "12", "--runs", "2", "--crashes", "6"];
@@ -173,7 +173,7 @@ fn several_crash_in_one_cluster_one_after_the_other() {
     }
 }
 
-/// foca has no defence against loss: what it gets wrong is told, and is no failure of ours.
+/// foca's false positives under loss are reported but do not fail the command.
 #[test]
 fn mistakes_of_healthy_clusters_are_counted_with_their_lengths() {
     let arguments = [

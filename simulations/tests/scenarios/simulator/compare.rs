@@ -1,4 +1,4 @@
-//! Another protocol in the same world: it is driven as it wants to be, and so can be compared.
+//! Checks that the compared protocols are driven correctly.
 
 use std::time::Duration;
 
@@ -59,9 +59,7 @@ fn lifeguard_finds_a_crash_when_it_is_confirmed() {
     }
 }
 
-/// What its authors gave it against slow members, each by itself: a suspicion that rides on the
-/// ping of the suspect, and verdicts that wait for confirmations. Without, at 30 % loss, most are
-/// wrong.
+/// The buddy system and confirmed suspicions reduce false positives at 30 % loss.
 #[test]
 fn lifeguard_is_wrong_less_often_than_swim() {
     let wrong = |settings: Settings| {
@@ -134,9 +132,9 @@ fn both_are_one_again_after_a_partition() {
     parts_and_meets::<FocaWorld>();
 }
 
-/// What our core does for certain: in ten minutes of 10 % loss nobody that runs is held for dead.
+/// Ten minutes at 10 % loss cause no false death.
 #[test]
-fn loss_makes_our_core_hold_nobody_for_dead() {
+fn rumord_has_no_false_deaths_under_loss() {
     let (mut contender, _) = settled::<RumordWorld>(10, 0.1, 1);
     contender.run_for(seconds(600.0));
     assert_eq!(verdicts(&mut contender), Vec::new());

@@ -1,4 +1,4 @@
-//! A sweep in parts: merged, it is the same bytes as one command; what does not fit is named.
+//! Merged shards reproduce a single run's output, and invalid shards are reported.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -124,7 +124,7 @@ fn failed_seeds(trouble: &Option<String>) -> Vec<u64> {
 
 /// Also for runs that fail: the same report, the same reason, and the failing seeds' files.
 #[test]
-fn a_broken_promise_is_told_by_its_shard_and_by_the_merge() {
+fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
     let broken = "heartbeats-revive-the-dead";
     let command = ["swarm", "--seeds", "10..13", "--broken", broken];
     let (whole, merged, parts) = (directory("b"), directory("b-merged"), directory("b-parts"));
