@@ -5,6 +5,7 @@
 
 mod attribute;
 mod capability;
+mod event_range;
 mod keyring;
 mod metadata;
 mod name;
@@ -16,6 +17,7 @@ mod user_event;
 
 pub use attribute::Attribute;
 pub use capability::Capability;
+pub use event_range::EventRange;
 pub use keyring::{
     KEY_BYTES, KEYRING_ENTRIES_MAX, KEYS_MAX, Key, KeyId, Keyring, KeyringChange, KeyringEntry,
     KeyringError, MalformedKeyring, Stamp,

@@ -117,6 +117,19 @@ groups:
           description: It serves from memory; events that clients send are refused meanwhile.
           runbook: "`/readyz?verbose` says what the system said. Free space or mend the disk; it goes on by itself."
 
+      # Gaps usually appear right after a start, before the first scrape, so `increase` alone would
+      # miss them. The second term covers an agent that started within the window.
+      - alert: RumordEventsLost
+        expr: increase(rumord_events_lost_total[1h]) > 0 or (rumord_events_lost_total > 0 and time() - process_start_time_seconds < 3600)
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has lost at-least-once events"
+          description: The events expired, or no reachable member had them.
+          runbook: >-
+            `GET /v1/events?kind=gap` on the member lists the ranges. Resynchronise its consumers, and
+            raise `event_retention` or `event_retention_size` if members stay away this long.
+
       - alert: RumordCallsParked
         expr: max by (job, instance) (rumord_queue_length{queue="parked-calls"}) > 0
         for: 5m

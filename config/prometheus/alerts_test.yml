@@ -206,3 +206,31 @@ tests:
               runbook: >-
                 `rumord info` names the addresses whose messages are not taken, and why. Give them the
                 right keys, or keep them away from the port.
+
+  # a loses events before its first scrape, b loses none, and c loses some after two hours.
+  - interval: 1m
+    input_series:
+      - {series: 'rumord_events_lost_total{job="rumord", instance="a"}', values: 86x130}
+      - {series: 'rumord_events_lost_total{job="rumord", instance="b"}', values: 0x130}
+      - {series: 'rumord_events_lost_total{job="rumord", instance="c"}', values: 0x120 5x10}
+      - {series: 'process_start_time_seconds{job="rumord", instance="a"}', values: 0x130}
+      - {series: 'process_start_time_seconds{job="rumord", instance="b"}', values: 0x130}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: RumordEventsLost
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: a}
+            exp_annotations:
+              summary: a has lost at-least-once events
+              description: The events expired, or no reachable member had them.
+              runbook: &events-lost >-
+                `GET /v1/events?kind=gap` on the member lists the ranges. Resynchronise its consumers, and
+                raise `event_retention` or `event_retention_size` if members stay away this long.
+      - eval_time: 125m
+        alertname: RumordEventsLost
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rumord, instance: c}
+            exp_annotations:
+              summary: c has lost at-least-once events
+              description: The events expired, or no reachable member had them.
+              runbook: *events-lost

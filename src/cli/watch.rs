@@ -141,6 +141,12 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         line.push_str(&visible(&change));
     }
     line.push_str(&sent(event));
+    if let ("gap", Some(origin)) = (kind, text("origin")) {
+        let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
+        let generation = &event["origin_generation"];
+        let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
+        line.push_str(&visible(&lost));
+    }
     if let Some(evidence) = event.get("evidence") {
         let rule = evidence["rule"].as_str().unwrap_or("unknown");
         line.push_str(&format!(" phi={} rule={}", evidence["phi"], visible(rule)));
@@ -217,6 +223,16 @@ mod tests {
             "2026-11-30T15:20:05.000Z 18 member-up        n\\u{1b}4 new -> alive"
         );
         assert!(line(&json!({"id": 1})).is_err());
+    }
+
+    #[test]
+    fn a_gap_names_its_origin_and_range() {
+        let gap = json!({
+            "id": 18, "time": "T", "kind": "gap", "origin": "n1", "origin_generation": 7,
+            "first_sequence": 3, "last_sequence": 9,
+        });
+        let expected = "T 18 gap              lost #3 to #9 from n1 (generation 7)";
+        assert_eq!(line(&gap).expect("an event"), expected);
     }
 
     #[test]

@@ -6,7 +6,7 @@ mod format;
 
 #[cfg(test)]
 pub(super) use self::event::tests;
-pub(super) use self::event::{EventJson, USER_KIND, delivery, kind};
+pub(super) use self::event::{EventJson, GAP_KIND, USER_KIND, delivery, kind};
 pub(super) use self::evidence::{
     EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, probes, text,
 };

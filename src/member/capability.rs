@@ -12,6 +12,8 @@ use super::WireRange;
 pub enum Capability {
     /// The peer verifies a checksum on unencrypted frames.
     Checksum,
+    /// The peer orders events across their origin's generations and exchanges gap reports.
+    EventGaps,
 }
 
 impl Capability {
@@ -19,7 +21,7 @@ impl Capability {
     #[must_use]
     pub const fn since(self) -> u8 {
         match self {
-            Capability::Checksum => 2,
+            Capability::Checksum | Capability::EventGaps => 2,
         }
     }
 }

@@ -25,8 +25,8 @@ pub struct Snapshot {
     /// This node's name.
     pub local: NodeName,
     /// Counts changes of name, address, status, generation, incarnation, tags, services and
-    /// maintenance. Never goes backwards, also across restarts: it starts at the generation times
-    /// 2^20.
+    /// maintenance. It never decreases, even across restarts. Each node counts in its own range, so
+    /// indexes from different nodes are not comparable.
     pub index: u64,
     /// Equal on two nodes exactly when their tables are equal (suspect counted as alive).
     pub fingerprint: u64,

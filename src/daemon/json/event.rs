@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::evidence::EvidenceJson;
 use super::format::timestamp;
-use crate::member::{Delivery, EventKey, EventName, Generation, Incarnation, Status, UserEvent};
+use crate::member::{
+    Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status, UserEvent,
+};
 use crate::node::{KeyConflict, LogEntry, Logged};
 use crate::protocol::{EventKind, MemberEvent};
 
@@ -31,6 +33,31 @@ pub(in crate::daemon) struct EventJson {
 enum WhatJson {
     Member(Box<MemberJson>),
     User(Box<UserJson>),
+    Gap(GapJson),
+}
+
+/// A range of at-least-once events that a node could not obtain.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+pub(in crate::daemon) struct GapJson {
+    /// The member that sent the events.
+    origin: String,
+    /// The origin's generation at that time.
+    origin_generation: u64,
+    /// The first missing sequence number.
+    first_sequence: u64,
+    /// The last missing sequence number.
+    last_sequence: u64,
+}
+
+impl From<&EventRange> for GapJson {
+    fn from(gap: &EventRange) -> Self {
+        GapJson {
+            origin: gap.origin.to_string(),
+            origin_generation: gap.generation.0,
+            first_sequence: gap.first,
+            last_sequence: gap.last,
+        }
+    }
 }
 
 /// A change of the member table.
@@ -84,6 +111,8 @@ struct OverruledJson {
 pub(in crate::daemon) const USER_KIND: &str = "user";
 /// And one whose key was used for two.
 pub(in crate::daemon) const CONFLICT_KIND: &str = "conflict";
+/// The kind of an entry that reports lost events.
+pub(in crate::daemon) const GAP_KIND: &str = "gap";
 
 /// The kind of an entry.
 pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
@@ -91,6 +120,7 @@ pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
         Logged::Member(event) => event.kind.as_str(),
         Logged::User(_) => USER_KIND,
         Logged::Conflict(_) => CONFLICT_KIND,
+        Logged::Gap(_) => GAP_KIND,
     }
 }
 
@@ -107,6 +137,7 @@ impl EventJson {
                 }
                 Logged::User(event) => WhatJson::User(UserJson::new(event).into()),
                 Logged::Conflict(conflict) => WhatJson::User(UserJson::overruling(conflict).into()),
+                Logged::Gap(gap) => WhatJson::Gap(gap.into()),
             },
         }
     }
@@ -122,6 +153,11 @@ impl EventJson {
         let what = match self.what {
             WhatJson::Member(member) => Logged::Member(member.into_event(&self.kind, time)?),
             WhatJson::User(user) => user.into_logged()?,
+            WhatJson::Gap(gap) => Logged::Gap(EventRange::new(
+                gap.origin.parse().ok()?,
+                Generation(gap.origin_generation),
+                gap.first_sequence..=gap.last_sequence,
+            )),
         };
         Some(LogEntry {
             id: self.id,

@@ -229,7 +229,7 @@ fn kinds(value: &DeValue<'_>) -> Result<Vec<String>, String> {
 /// What the log calls its entries.
 fn event_kinds() -> impl Iterator<Item = &'static str> {
     let of_members = EventKind::ALL.iter().map(|kind| kind.as_str());
-    of_members.chain(["user"])
+    of_members.chain(["user", "gap"])
 }
 
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {

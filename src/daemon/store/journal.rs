@@ -86,6 +86,7 @@ impl<'a> Journal<'a> {
             Logged::Member(event) => (event.member.as_str(), &event.member),
             Logged::User(event) => (event.name.as_str(), &event.origin),
             Logged::Conflict(conflict) => (conflict.event.name.as_str(), &conflict.event.origin),
+            Logged::Gap(gap) => (gap.origin.as_str(), &gap.origin),
         };
         Subject {
             kind: json::kind(what),

@@ -13,11 +13,11 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder
 use super::process;
 use super::queries::Queries;
 use super::refusals::Refusals;
-use crate::daemon::json::USER_KIND;
+use crate::daemon::json::{GAP_KIND, USER_KIND};
 use crate::member::Status;
 use crate::node::Snapshot;
 use crate::protocol::{
-    Direction, Event, EventKind, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
+    Direction, Event, EventCount, EventKind, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,
 };
 use crate::wire::MessageKind;
@@ -51,6 +51,7 @@ const FAILED: &str = "rumord_exchanges_failed_total";
 const EXCHANGED: &str = "rumord_exchanged_records_total";
 const BUSY: &str = "rumord_busy_total";
 const EVENTS: &str = "rumord_events_total";
+const EVENTS_LOST: &str = "rumord_events_lost_total";
 const IDEMPOTENCY: &str = "rumord_idempotency_total";
 const IDEMPOTENCY_KEYS: &str = "rumord_idempotency_keys";
 const STORE_WORK: &str = "rumord_store_work_seconds";
@@ -123,7 +124,7 @@ impl Metrics {
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             set_calls((0, 0));
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
-            let kinds = kinds.chain([USER_KIND]);
+            let kinds = kinds.chain([USER_KIND, GAP_KIND]);
             let events = kinds.map(|kind| (kind, counter!(EVENTS, "kind" => kind)));
             let outcome = |outcome| (outcome, counter!(IDEMPOTENCY, "outcome" => outcome));
             (
@@ -308,6 +309,7 @@ fn export(snapshot: &Snapshot) {
     gauge!(STORE_FAILING).set(f64::from(u8::from(store.failure.is_some())));
     counter!(STORE_FAILURES).absolute(store.failures);
     let stats = &snapshot.node.stats;
+    counter!(EVENTS_LOST).absolute(stats.events.get(EventCount::Missed));
     counter!(REFUTATIONS).absolute(stats.refutations);
     counter!(EVICTIONS).absolute(stats.evictions);
     counter!(FALSE_DEATHS).absolute(stats.false_deaths);

@@ -13,6 +13,7 @@ use crate::node::driver::publisher::Publisher;
 use crate::node::driver::traffic::Traffic;
 use crate::node::driver::{Driver, Parts};
 use crate::node::error::StartError;
+use crate::node::events::cursor;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::marks::Marks;
@@ -53,7 +54,9 @@ pub async fn start(options: Options) -> Result<Node, StartError> {
     let core = core(identity, &options, &restored, rng_seed, &clock)?;
     let seals = seals(&options, bound);
     let publisher = Publisher::new(&core, &options, bound, &clock, &seals);
-    let events = EventLog::new(options.generation, restored.events, restored.next_event_id);
+    let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
+    let next_id = restored.next_event_id.unwrap_or(first_id);
+    let events = EventLog::new(options.generation, restored.events, Some(next_id));
     let (durable, made_durable) = mpsc::unbounded_channel();
     options.store.follow(Kept {
         events: events.clone(),

@@ -12,6 +12,7 @@ use super::clock::Clock;
 use crate::member::{self, Incarnation, NameHash, NodeId, NodeName, Status, Version};
 use crate::node::crypto::encryption::Seals;
 use crate::node::events::backlog::Backlog;
+use crate::node::events::cursor;
 use crate::node::events::store::Store;
 use crate::node::options::Options;
 use crate::node::snapshot::quality::{Quality, Record};
@@ -27,8 +28,6 @@ use crate::time::Instant;
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 /// Explanations kept beyond this are those of members of which nothing is kept any more.
 const EXPLANATIONS_MAX: usize = 1024;
-/// The index starts at the generation times this, so that it grows across restarts.
-const INDEX_PER_GENERATION: u64 = 1 << 20;
 
 /// Builds a snapshot when the table has changed, and once a second for the samples.
 pub(in crate::node) struct Publisher {
@@ -65,7 +64,7 @@ impl Publisher {
         seals: &Seals,
     ) -> Self {
         let now = clock.now();
-        let base = Self::base(core);
+        let base = cursor::base(&options.name, core.state().generation);
         let first = Snapshot {
             cluster: options.cluster.clone(),
             local: options.name.clone(),
@@ -122,13 +121,6 @@ impl Publisher {
         publisher
     }
 
-    fn base(core: &Node) -> u64 {
-        core.state()
-            .generation
-            .0
-            .saturating_mul(INDEX_PER_GENERATION)
-    }
-
     /// What the snapshots show as waiting to be told.
     pub(in crate::node) fn backlog(&self) -> &Backlog {
         &self.backlog
@@ -167,7 +159,8 @@ impl Publisher {
         if !changed && !turned && now.since(self.published_at) < SAMPLE_PERIOD {
             return None;
         }
-        self.index_base = self.index_base.max(Self::base(core));
+        let base = cursor::base(&self.local, state.generation);
+        self.index_base = self.index_base.max(base);
         self.revision = core.revision();
         self.publish(core, now, clock, seals);
         changed.then(|| self.index())

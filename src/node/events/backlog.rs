@@ -1,28 +1,28 @@
-//! How many events wait to be told, or to be acknowledged: where there are too many, further ones
-//! are turned away before anything is stored.
+//! Backpressure for publishers. When too many events await broadcast or acknowledgement, new ones
+//! are rejected before anything is stored.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::protocol::EventBacklog;
 
-/// Events that may be accepted and not yet told to anybody.
+/// Maximum events that are accepted but not yet broadcast.
 pub const BACKLOG_EVENTS_MAX: usize = 4096;
-/// Their payloads, in bytes.
+/// Maximum payload bytes that are accepted but not yet broadcast.
 pub const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What waits to be told, in the store's hands and in the core's. Clones are the same backlog.
+/// Counts the events that await broadcast, in the store and in the core. Clones share the count.
 #[derive(Clone, Debug, Default)]
 pub struct Backlog(Arc<Mutex<Waiting>>);
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// Offered, and not yet in the core.
+    /// Events offered to the store that have not reached the core.
     offered: EventBacklog,
-    /// In the core.
+    /// Events queued in the core.
     core: EventBacklog,
 }
 
-/// An event's place among those that wait: free again when dropped.
+/// An event's slot in the backlog, released on drop.
 #[derive(Debug)]
 pub struct Place {
     backlog: Backlog,
@@ -30,7 +30,7 @@ pub struct Place {
 }
 
 impl Backlog {
-    /// A place for an event with a payload of so many bytes; `None` when too much waits already.
+    /// Reserves a slot for a payload of `bytes`. Returns `None` if the backlog is full.
     #[must_use]
     pub fn enter(&self, bytes: usize) -> Option<Place> {
         let mut waiting = self.waiting();
@@ -48,13 +48,13 @@ impl Backlog {
         })
     }
 
-    /// What waits now.
+    /// The current backlog.
     #[must_use]
     pub fn now(&self) -> EventBacklog {
         self.waiting().total()
     }
 
-    /// The core's share of it.
+    /// Updates the core's share of the backlog.
     pub(in crate::node) fn set_core(&self, core: EventBacklog) {
         self.waiting().core = core;
     }

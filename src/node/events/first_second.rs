@@ -1,19 +1,19 @@
-//! The wait of a run that keeps nothing, before its first event.
+//! Delays the first event of a node that has no persistent store.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::member::Generation;
 
-/// The second that names a run that keeps nothing. One that crashed in it may have had the same
-/// name: had it sent events, others would take those of this run for repeats of them. So none is
-/// sent before that second is over.
+/// The second from which a node without a persistent store takes its generation. A process that
+/// crashed within that second had the same generation, and peers would drop the new process's
+/// events as duplicates. No process therefore publishes before the second has ended.
 #[derive(Debug, Clone, Copy)]
 pub struct FirstSecond {
     ends: Instant,
 }
 
 impl FirstSecond {
-    /// That of a run that starts now, under the clock's `generation`.
+    /// The first second of a process that starts now, with `generation` taken from the clock.
     #[must_use]
     pub fn of(generation: Generation) -> Self {
         let second = Duration::from_secs(1);
@@ -25,7 +25,7 @@ impl FirstSecond {
         }
     }
 
-    /// That of a run whose store gave it a generation that no earlier run had: it is over.
+    /// No delay, for a process whose store guarantees a unique generation.
     #[must_use]
     pub fn passed() -> Self {
         FirstSecond {
@@ -33,7 +33,7 @@ impl FirstSecond {
         }
     }
 
-    /// Waits until it is over.
+    /// Waits until the second has ended.
     pub async fn over(self) {
         tokio::time::sleep_until(self.ends.into()).await;
     }

@@ -1,4 +1,4 @@
-//! The log of what happened: one ordered list, whose numbers only grow.
+//! The in-memory event log: a bounded ring of entries with increasing ids.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,32 +6,31 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 
-use crate::member::{Generation, NodeName, UserEvent};
+use crate::member::{EventRange, Generation, NodeName, UserEvent};
 use crate::protocol::MemberEvent;
 
-/// Most entries kept; the oldest make room.
+/// Maximum entries held in memory; the oldest are evicted.
 pub const EVENTS_MAX: usize = 16_384;
-/// Most bytes of payloads kept; the oldest entries make room.
+/// Maximum payload bytes held in memory; the oldest entries are evicted.
 pub const EVENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How long an entry is kept.
 pub const EVENT_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Without an older log ids start at the generation times this, and so does the log of a process
-/// that cannot know how far an earlier one came: a second that hands out a million ids is unheard
-/// of, so they never go backwards.
+/// Log ids reserved for each generation. Generations follow the clock in seconds, so a node that
+/// logs fewer than a million entries per second never reuses an id after a crash.
 pub const IDS_PER_GENERATION: u64 = 1 << 20;
 
-/// One thing that happened.
+/// An entry of the event log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogEntry {
-    /// Its number in this node's log.
+    /// The entry's id in this node's log.
     pub id: u64,
-    /// When this node noticed.
+    /// The time at which this node logged the entry.
     pub time: SystemTime,
-    /// What it was.
+    /// The entry's content.
     pub what: Logged,
 }
 
-/// What an entry tells.
+/// The content of a log entry.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Logged {
@@ -39,23 +38,24 @@ pub enum Logged {
     Member(MemberEvent),
     /// An event that a client sent, through this node or another.
     User(Arc<UserEvent>),
-    /// Two events under one key say different things, and this node logged the one that does not
-    /// count.
+    /// Two different events share an idempotency key, and this node logged the losing one first.
     Conflict(KeyConflict),
+    /// At-least-once events that this node could not obtain and will never log.
+    Gap(EventRange),
 }
 
-/// One key, two events.
+/// Two different events that share an idempotency key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyConflict {
-    /// The one that counts.
+    /// The winning event.
     pub event: Arc<UserEvent>,
-    /// The number of the other one in this log.
+    /// The log id of the losing event.
     pub overruled: u64,
-    /// Who took the other one from its client.
+    /// The origin of the losing event.
     pub origin: NodeName,
-    /// In which life.
+    /// The generation of the losing event.
     pub generation: Generation,
-    /// As which number.
+    /// The sequence number of the losing event.
     pub sequence: u64,
 }
 
@@ -64,7 +64,7 @@ impl Logged {
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         match self {
-            Logged::Member(_) => 0,
+            Logged::Member(_) | Logged::Gap(_) => 0,
             Logged::User(event) | Logged::Conflict(KeyConflict { event, .. }) => {
                 event.payload.len()
             }
@@ -72,40 +72,41 @@ impl Logged {
     }
 }
 
-/// Why a reader cannot go on exactly where it stopped.
+/// The reason why a reader cannot resume exactly at its cursor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reset {
-    /// Entries after its cursor are not held any more, or were lost in a crash.
+    /// Entries after the cursor expired or were lost in a crash, or the cursor is from another
+    /// node.
     Gap,
-    /// Its cursor is beyond everything this log has numbered: it belongs to another log.
+    /// The cursor is beyond this log's head, so it belongs to another log.
     Ahead,
 }
 
-/// Entries of one read.
+/// The result of one read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Page {
-    /// In the order of their ids.
+    /// The entries, in id order.
     pub entries: Vec<Arc<LogEntry>>,
-    /// The cursor to go on with.
+    /// The cursor for the next read.
     pub next: u64,
-    /// Set where something is missing between the cursor and the first entry.
+    /// Set if entries are missing between the cursor and the first entry.
     pub reset: Option<Reset>,
-    /// The last id given out.
+    /// The last id assigned.
     pub head: u64,
 }
 
-/// What became of an id.
+/// The result of looking up an id.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Lookup {
-    /// Here it is.
+    /// The entry exists.
     Found(Arc<LogEntry>),
-    /// It is not held any more, or was lost in a crash.
+    /// The entry expired or was lost in a crash.
     Gone,
-    /// It has not been given out.
+    /// The id has not been assigned.
     Unknown,
 }
 
-/// The log of one node. Cheap to clone: all clones are the same log. No call ever waits.
+/// A node's event log. Clones share the same log, and no method blocks.
 #[derive(Clone, Debug)]
 pub struct EventLog(Arc<Shared>);
 
@@ -120,21 +121,21 @@ struct Ring {
     /// Sorted by id; ids may be missing where a crash lost them.
     entries: VecDeque<Arc<LogEntry>>,
     head: u64,
-    /// Of the payloads of `entries`.
+    /// Total payload size of `entries`.
     bytes: usize,
-    /// What came while the next numbers were reserved.
-    aside: Option<Aside>,
+    /// Entries appended during a reservation.
+    deferred: Option<Deferred>,
 }
 
 #[derive(Debug, Default)]
-struct Aside {
+struct Deferred {
     waiting: VecDeque<(SystemTime, Logged)>,
-    /// Older ones that would have left the log by now.
+    /// The number of deferred entries evicted for lack of room.
     lost: u64,
 }
 
-/// The next numbers of a log, held back for entries that are being made durable: whatever else
-/// happens meanwhile is numbered after them. Dropped, it gives the numbers back.
+/// Reserves a log's next ids for entries that are being made durable. Entries appended meanwhile
+/// are numbered after them. Dropping the reservation releases the ids.
 #[derive(Debug)]
 pub struct Reservation {
     log: EventLog,
@@ -142,8 +143,8 @@ pub struct Reservation {
 }
 
 impl EventLog {
-    /// A log that goes on after `held`, which is sorted by id, with `next` as its next id; without
-    /// one with the first of `generation`.
+    /// Creates a log that contains `held`, which must be sorted by id. Ids continue at `next`, or
+    /// by default after `generation` times [`IDS_PER_GENERATION`].
     #[must_use]
     pub fn new(generation: Generation, held: Vec<LogEntry>, next: Option<u64>) -> Self {
         let first = generation.0.saturating_mul(IDS_PER_GENERATION) + 1;
@@ -153,7 +154,7 @@ impl EventLog {
             entries: VecDeque::new(),
             head,
             bytes: 0,
-            aside: None,
+            deferred: None,
         };
         held.into_iter().for_each(|entry| ring.push(entry));
         EventLog(Arc::new(Shared {
@@ -162,49 +163,50 @@ impl EventLog {
         }))
     }
 
-    /// Adds what happened at `time`, and returns its id; none yet while the next ids are reserved.
+    /// Appends an entry and returns its id. During a reservation the entry is deferred and has no
+    /// id yet.
     pub fn append(&self, time: SystemTime, what: Logged) -> Option<u64> {
         let mut ring = self.ring();
-        if let Some(aside) = &mut ring.aside {
-            aside.keep(time, what);
+        if let Some(deferred) = &mut ring.deferred {
+            deferred.push(time, what);
             return None;
         }
-        let id = ring.number(time, what);
-        self.tell(&ring);
+        let id = ring.append(time, what);
+        self.notify(&ring);
         Some(id)
     }
 
-    /// Holds back the next ids; `None` while they are held back already.
+    /// Reserves the next ids. Returns `None` if a reservation already exists.
     #[must_use]
     pub fn reserve(&self) -> Option<Reservation> {
         let mut ring = self.ring();
-        if ring.aside.is_some() {
+        if ring.deferred.is_some() {
             return None;
         }
-        ring.aside = Some(Aside::default());
+        ring.deferred = Some(Deferred::default());
         Some(Reservation {
             log: self.clone(),
             first: ring.head + 1,
         })
     }
 
-    fn settle(&self, entries: Vec<(SystemTime, Logged)>) {
+    fn end_reservation(&self, entries: Vec<(SystemTime, Logged)>) {
         let mut ring = self.ring();
-        let Some(aside) = ring.aside.take() else {
+        let Some(deferred) = ring.deferred.take() else {
             return;
         };
         for (time, what) in entries {
-            ring.number(time, what);
+            ring.append(time, what);
         }
-        ring.head += aside.lost;
-        for (time, what) in aside.waiting {
-            ring.number(time, what);
+        ring.head += deferred.lost;
+        for (time, what) in deferred.waiting {
+            ring.append(time, what);
         }
-        self.tell(&ring);
+        self.notify(&ring);
     }
 
-    /// Under the lock, so that the head that readers wait for never goes backwards.
-    fn tell(&self, ring: &Ring) {
+    /// Wakes readers. Runs under the lock so that the published head never moves backwards.
+    fn notify(&self, ring: &Ring) {
         self.0.head.send_if_modified(|head| {
             let grown = *head != ring.head;
             *head = ring.head;
@@ -212,7 +214,7 @@ impl EventLog {
         });
     }
 
-    /// Drops what is older than its time at `now`.
+    /// Evicts entries older than [`EVENT_AGE_MAX`].
     pub fn expire(&self, now: SystemTime) {
         let mut ring = self.ring();
         let old = |entry: &Arc<LogEntry>| {
@@ -224,7 +226,7 @@ impl EventLog {
         }
     }
 
-    /// Up to `limit` entries after the cursor `after`; from the oldest on for 0.
+    /// Reads up to `limit` entries after the cursor `after`. Cursor 0 starts at the oldest entry.
     #[must_use]
     pub fn read(&self, after: u64, limit: usize) -> Page {
         let ring = self.ring();
@@ -256,31 +258,31 @@ impl EventLog {
         }
     }
 
-    /// The entry of this id.
+    /// Looks up an entry by id.
     #[must_use]
     pub fn get(&self, id: u64) -> Lookup {
         let ring = self.ring();
         match ring.entries.binary_search_by_key(&id, |entry| entry.id) {
-            Ok(place) => Lookup::Found(Arc::clone(&ring.entries[place])),
+            Ok(index) => Lookup::Found(Arc::clone(&ring.entries[index])),
             Err(_) if id > ring.head || id == 0 => Lookup::Unknown,
             Err(_) => Lookup::Gone,
         }
     }
 
-    /// The oldest id held, or the next to be given out.
+    /// The oldest id held, or the next id if the log is empty.
     #[must_use]
     pub fn oldest(&self) -> u64 {
         let ring = self.ring();
         ring.entries.front().map_or(ring.head + 1, |entry| entry.id)
     }
 
-    /// The last id given out.
+    /// The last id assigned.
     #[must_use]
     pub fn head(&self) -> u64 {
         self.ring().head
     }
 
-    /// Follows the head: the receiver wakes when something was added.
+    /// Returns a receiver that tracks the head.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.head.subscribe()
@@ -292,7 +294,7 @@ impl EventLog {
 }
 
 impl Ring {
-    fn number(&mut self, time: SystemTime, what: Logged) -> u64 {
+    fn append(&mut self, time: SystemTime, what: Logged) -> u64 {
         self.head += 1;
         let id = self.head;
         self.push(LogEntry { id, time, what });
@@ -314,8 +316,8 @@ impl Ring {
     }
 }
 
-impl Aside {
-    fn keep(&mut self, time: SystemTime, what: Logged) {
+impl Deferred {
+    fn push(&mut self, time: SystemTime, what: Logged) {
         if self.waiting.len() >= EVENTS_MAX {
             self.waiting.pop_front();
             self.lost += 1;
@@ -325,23 +327,23 @@ impl Aside {
 }
 
 impl Reservation {
-    /// The first of the ids.
+    /// The first reserved id.
     #[must_use]
     pub fn first(&self) -> u64 {
         self.first
     }
 
-    /// Adds `entries`, which are durable now, from [`Reservation::first`] on, and behind them what
-    /// came meanwhile.
+    /// Appends the now durable `entries` from [`Reservation::first`] on, followed by any deferred
+    /// ones.
     pub fn fill(self, entries: Vec<(SystemTime, Logged)>) {
-        self.log.settle(entries);
+        self.log.end_reservation(entries);
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        // Nothing is left to settle once it was filled.
-        self.log.settle(Vec::new());
+        // Does nothing after `fill`.
+        self.log.end_reservation(Vec::new());
     }
 }
 

@@ -1,33 +1,36 @@
-//! How far the events of every member are known, so that none is taken twice.
+//! High-water marks that keep a store from logging an event twice.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use crate::member::{Delivery, EventRef, Generation, NameHash};
 use crate::protocol::EventMark;
-use crate::sorted::SortedMap;
 
-/// Lives of one member that are told apart; events of older ones count as known.
+/// Generations per member for which at-most-once events are tracked; events of older generations
+/// count as seen. At-least-once events have no such limit.
 pub const MARK_GENERATIONS_MAX: usize = 4;
-/// Members of which marks are kept, each counted for both deliveries; those that were silent for
-/// longest make room.
-const ORIGINS_MAX: usize = 32_768;
 
-/// The marks of all origins.
+type Key = (NameHash, Delivery, Generation);
+
+/// The highest sequence number seen for each origin, delivery guarantee and generation.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
-    origins: BTreeMap<(NameHash, Delivery), Lives>,
-    /// Counts the changes, to tell which origin was silent for longest.
-    changes: u64,
+    marks: BTreeMap<Key, Mark>,
+    /// A logical clock for least-recently-used eviction.
+    clock: u64,
 }
 
-#[derive(Clone, Debug, Default)]
-struct Lives {
-    upto: SortedMap<Generation, u64>,
-    changed: u64,
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    upto: u64,
+    updated: u64,
 }
 
 impl Marks {
-    /// These marks.
+    /// Maximum marks. This exceeds the number of streams that the core tracks.
+    pub(crate) const CAPACITY: usize = 65_536;
+
+    /// Creates a set from stored marks.
     #[must_use]
     pub fn of(marks: &[EventMark]) -> Self {
         let mut all = Marks::default();
@@ -35,76 +38,77 @@ impl Marks {
         all
     }
 
-    /// Whether `event` has been here, or need not come.
+    /// Whether `event` was already seen or skipped.
     #[must_use]
     pub fn know(&self, event: &EventRef) -> bool {
-        let Some(lives) = self.origins.get(&(event.origin, event.delivery)) else {
-            return false;
-        };
-        match lives.upto.get(&event.generation) {
-            Some(&upto) => event.sequence <= upto,
-            None => event.generation < lives.oldest(),
+        match self.marks.get(&key(event)) {
+            Some(mark) => event.sequence <= mark.upto,
+            None if event.delivery == Delivery::AtLeastOnce => false,
+            None => {
+                let newer = self.marks.range(generations_from(event, event.generation));
+                newer.count() >= MARK_GENERATIONS_MAX
+            }
         }
     }
 
-    /// `event` and those before it are known from now on.
+    /// Marks `event` and its predecessors as seen.
     pub fn advance(&mut self, event: &EventRef) {
         if self.know(event) {
             return;
         }
-        self.changes += 1;
-        let key = (event.origin, event.delivery);
-        if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&key) {
-            self.drop_the_most_silent();
-        }
-        let lives = self.origins.entry(key).or_default();
-        lives.changed = self.changes;
-        lives.upto.insert(event.generation, event.sequence);
-        if lives.upto.len() > MARK_GENERATIONS_MAX {
-            lives.upto.pop_first();
+        self.clock += 1;
+        let mark = Mark {
+            upto: event.sequence,
+            updated: self.clock,
+        };
+        if self.marks.insert(key(event), mark).is_none()
+            && let Some(evicted) = self.excess(event)
+        {
+            self.marks.remove(&evicted);
         }
     }
 
-    /// The number up to which the events of `event`'s life and delivery are known.
+    /// The mark to evict, if adding one for `event` exceeded a limit.
+    fn excess(&self, event: &EventRef) -> Option<Key> {
+        if event.delivery == Delivery::AtMostOnce {
+            let mut generations = self.marks.range(generations_from(event, Generation(0)));
+            if let Some((&oldest, _)) = generations.nth_back(MARK_GENERATIONS_MAX) {
+                return Some(oldest);
+            }
+        }
+        if self.marks.len() <= Self::CAPACITY {
+            return None;
+        }
+        let stalest = self.marks.iter().min_by_key(|(_, mark)| mark.updated);
+        stalest.map(|(&key, _)| key)
+    }
+
+    /// The highest sequence number seen in the stream of `event`, or 0.
     #[must_use]
     pub fn upto(&self, event: &EventRef) -> u64 {
-        let lives = self.origins.get(&(event.origin, event.delivery));
-        let upto = lives.and_then(|lives| lives.upto.get(&event.generation));
-        upto.copied().unwrap_or(0)
+        self.marks.get(&key(event)).map_or(0, |mark| mark.upto)
     }
 
-    /// All of them.
+    /// Iterates over all marks.
     pub fn iter(&self) -> impl Iterator<Item = EventMark> {
-        self.origins
-            .iter()
-            .flat_map(|(&(origin, delivery), lives)| {
-                lives.upto.iter().map(move |(&generation, &sequence)| {
-                    let upto = EventRef {
-                        origin,
-                        generation,
-                        delivery,
-                        sequence,
-                    };
-                    EventMark { upto }
-                })
-            })
-    }
-
-    fn drop_the_most_silent(&mut self) {
-        let silent = self.origins.iter().min_by_key(|(_, lives)| lives.changed);
-        if let Some(key) = silent.map(|(key, _)| *key) {
-            self.origins.remove(&key);
-        }
+        let marks = self.marks.iter();
+        marks.map(|(&(origin, delivery, generation), mark)| EventMark {
+            upto: EventRef {
+                origin,
+                generation,
+                delivery,
+                sequence: mark.upto,
+            },
+        })
     }
 }
 
-impl Lives {
-    fn oldest(&self) -> Generation {
-        match self.upto.iter().next() {
-            Some((&oldest, _)) if self.upto.len() >= MARK_GENERATIONS_MAX => oldest,
-            _ => Generation(0),
-        }
-    }
+fn key(event: &EventRef) -> Key {
+    (event.origin, event.delivery, event.generation)
+}
+
+fn generations_from(event: &EventRef, first: Generation) -> RangeInclusive<Key> {
+    (event.origin, event.delivery, first)..=(event.origin, event.delivery, Generation(u64::MAX))
 }
 
 #[cfg(test)]
@@ -123,7 +127,20 @@ mod tests {
     }
 
     #[test]
-    fn what_came_before_is_known_for_four_lives_and_for_older_ones_always() {
+    fn at_least_once_events_are_tracked_for_every_generation() {
+        let mut marks = Marks::default();
+        (2..=100).for_each(|generation| marks.advance(&event("n1", generation, 7)));
+        assert_eq!(marks.iter().count(), 99);
+        assert!(marks.know(&event("n1", 2, 7)) && !marks.know(&event("n1", 2, 8)));
+        assert!(!marks.know(&event("n1", 1, 1)));
+    }
+
+    #[test]
+    fn at_most_once_events_are_tracked_for_four_generations() {
+        let event = |origin, generation, sequence| EventRef {
+            delivery: Delivery::AtMostOnce,
+            ..event(origin, generation, sequence)
+        };
         let mut marks = Marks::default();
         assert!(!marks.know(&event("n1", 1, 1)));
         for generation in 1..=5 {
@@ -132,13 +149,13 @@ mod tests {
         }
         assert_eq!(marks.iter().count(), MARK_GENERATIONS_MAX);
         assert!(marks.know(&event("n1", 2, 7)) && !marks.know(&event("n1", 2, 8)));
-        assert!(marks.know(&event("n1", 1, 99)), "of a life long over");
+        assert!(marks.know(&event("n1", 1, 99)), "too old");
         assert!(!marks.know(&event("n1", 6, 1)) && !marks.know(&event("n2", 1, 1)));
-        let most = EventRef {
-            delivery: Delivery::AtMostOnce,
+        let other = EventRef {
+            delivery: Delivery::AtLeastOnce,
             ..event("n1", 5, 1)
         };
-        assert!(!marks.know(&most), "each delivery counts by itself");
+        assert!(!marks.know(&other), "a separate stream");
         let again = Marks::of(&marks.iter().collect::<Vec<_>>());
         assert!(again.know(&event("n1", 5, 7)) && !again.know(&event("n1", 5, 8)));
     }
@@ -146,10 +163,10 @@ mod tests {
     #[test]
     fn the_number_of_origins_is_bounded() {
         let mut marks = Marks::default();
-        for n in 0..ORIGINS_MAX + 1 {
+        for n in 0..Marks::CAPACITY + 1 {
             marks.advance(&event(&format!("n{n}"), 1, 1));
         }
-        assert_eq!(marks.iter().count(), ORIGINS_MAX);
-        assert!(!marks.know(&event("n0", 1, 1)), "silent for longest");
+        assert_eq!(marks.iter().count(), Marks::CAPACITY);
+        assert!(!marks.know(&event("n0", 1, 1)), "least recently used");
     }
 }

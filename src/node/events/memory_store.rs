@@ -1,4 +1,4 @@
-//! A store that keeps nothing beyond the process.
+//! A store without persistence.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -12,8 +12,8 @@ use super::store::{AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, 
 use crate::member::{Delivery, EventKey, Generation, UserEvent};
 use crate::sorted::SortedMap;
 
-/// Keeps nothing beyond the process: for nodes whose generation comes from the clock. Events have
-/// the same order and the same identity as on disk.
+/// A store without persistence, for nodes whose generation comes from the clock. It orders and
+/// deduplicates events as a persistent store does.
 #[derive(Debug, Default)]
 pub struct MemoryStore(Mutex<Option<Memory>>);
 
@@ -21,12 +21,12 @@ pub struct MemoryStore(Mutex<Option<Memory>>);
 struct Memory {
     kept: Kept,
     generation: Generation,
-    /// The last number given out in this generation.
+    /// The last sequence number assigned in this generation.
     sequences: SortedMap<Delivery, u64>,
     marks: Marks,
-    /// Under each key: the event that counts, and its number in the log.
+    /// The winning event and its log id for each idempotency key.
     keyed: BTreeMap<EventKey, (Arc<UserEvent>, u64)>,
-    /// The keys by age; the log holds no more entries than there are.
+    /// Keys in eviction order, at most as many as the log has entries.
     ages: VecDeque<EventKey>,
 }
 
@@ -113,7 +113,7 @@ impl Memory {
         Ok(accepted)
     }
 
-    /// Logs an event of another member, unless it is known.
+    /// Logs a received event unless it is a duplicate.
     fn take(&mut self, event: Arc<UserEvent>) {
         if self.marks.know(&event.event_ref()) {
             return;
@@ -138,7 +138,7 @@ impl Memory {
         self.remember_key(&event, id);
     }
 
-    /// Nobody else reserves ids of this log, so there is always one at once.
+    /// Appends an entry. This store makes no reservations, so the id is assigned immediately.
     fn log(&self, what: Logged) -> u64 {
         let id = self.kept.events.append(SystemTime::now(), what);
         id.unwrap_or_else(|| self.kept.events.head())

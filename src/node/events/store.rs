@@ -1,4 +1,4 @@
-//! What a node keeps beyond its process, and where.
+//! The interface between a node and its persistent storage.
 
 use std::io;
 use std::sync::Arc;
@@ -11,83 +11,105 @@ use tokio::sync::{mpsc, oneshot};
 use super::backlog::Place;
 use super::log::{EventLog, LogEntry};
 use crate::member::{
-    self, Delivery, EventKey, EventName, EventRef, Generation, Keyring, NodeId, NodeName, Uid,
-    UserEvent,
+    self, Delivery, EventKey, EventName, EventRange, EventRef, Generation, Keyring, NodeId,
+    NodeName, Uid, UserEvent,
 };
 use crate::node::snapshot::{Remembered, Snapshot, StoreCondition};
 use crate::protocol::EventMark;
 
-/// Keeps what must survive the process, and orders what happens: an event that a client sent is in
-/// the log, and told to others, only when it is durable.
+/// Persists a node's state and orders its log. A user event is logged and broadcast only once it is
+/// durable.
 ///
-/// No call but `persist_generation` and `persist_keyring` may wait for a medium: they come from the
-/// protocol's task.
+/// Methods are called from the protocol task. Only `persist_generation` and `persist_keyring` may
+/// block.
 pub trait Store: Send + Sync {
-    /// Which life of which node this run is, where the store knows: the generation is larger than
-    /// that of every earlier run and durable, and the id is that of all runs.
+    /// The generation and node id for this run, if the store assigns them. The generation must be
+    /// durable and larger than every earlier one; the id is the same for all runs.
     fn life(&self) -> Option<(Generation, NodeId)> {
         None
     }
 
-    /// What earlier runs left. Called once, before anything is sent.
+    /// Returns the state saved by earlier runs. Called once, before anything is sent.
     fn load(&self) -> Restored {
         Restored::default()
     }
 
-    /// From now on keep what is in `kept`: the log, and the members of the newest snapshot.
+    /// Starts persisting the log and the member snapshot in `kept`.
     fn follow(&self, kept: Kept) {
         drop(kept);
     }
 
-    /// The log has grown.
+    /// Signals that the log has new entries.
     fn wake(&self) {}
 
-    /// Takes an event of this node: numbers it, makes it durable, appends it to the log, hands it
-    /// back as [`Durable::Own`], and then answers. Nothing of it is seen where that fails.
+    /// Accepts a local event: assigns its sequence number, persists it, logs it, reports it as
+    /// [`Durable::Own`] and then replies. A failure must leave no trace of the event.
     fn accept(&self, offer: Offer);
 
-    /// Takes what came of others, in this order: makes it durable, appends it to the log unless an
-    /// event of the same uid is there, and hands it back as [`Durable::Received`].
+    /// Persists received events in order, logs each unless its uid is already logged, and reports
+    /// them as [`Durable::Received`].
     fn receive(&self, arrivals: Vec<Arrival>);
+
+    /// Logs a gap after all earlier arrivals, and advances the origin's mark past it in the same
+    /// write. The default returns false: the node then appends the log entry itself and passes
+    /// [`Arrival::Missed`] to [`Store::receive`].
+    fn receive_gap(&self, _gap: &EventRange) -> bool {
+        false
+    }
+
+    /// Returns the gaps that earlier runs logged, oldest first, so that the node can report them to
+    /// their origins. Called once at start.
+    fn load_gaps(&self) -> Vec<EventRange> {
+        Vec::new()
+    }
+
+    /// Reads events that a peer needs and the node no longer holds in memory.
+    ///
+    /// Reply with the retained events of each range in sequence order. Always include the first
+    /// retained event of every range; the rest may be cut off at about 1 MiB in total. Drop `reply`
+    /// if the read fails, because an empty reply tells the peer that the events have expired.
+    fn read_events(&self, _ranges: Vec<EventRange>, reply: oneshot::Sender<Vec<Arc<UserEvent>>>) {
+        // An error means that the node has stopped.
+        let _ = reply.send(Vec::new());
+    }
 
     /// Makes `generation` durable before it returns.
     ///
     /// # Errors
-    /// What the medium said. It is logged, and the run goes on with the raised generation: the next
-    /// start may have to raise it again.
+    /// The storage error. The node logs it and continues with the new generation, which the next
+    /// start may have to raise again.
     fn persist_generation(&self, generation: Generation) -> io::Result<()>;
 
-    /// Makes the ring of keys durable before it returns, where only this process's user can read
-    /// it.
+    /// Makes the keyring durable before it returns, readable only by this process's user.
     ///
     /// # Errors
-    /// What the medium said. It is logged, and the run goes on with the ring.
+    /// The storage error. The node logs it and continues with the new keyring.
     fn persist_keyring(&self, _ring: &Keyring) -> io::Result<()> {
         Ok(())
     }
 
-    /// How it is.
+    /// The store's current health.
     fn condition(&self) -> StoreCondition {
         StoreCondition::default()
     }
 }
 
-/// An event as a client gives it.
+/// An event as submitted by a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Draft {
-    /// What is to be promised.
+    /// The delivery guarantee.
     pub delivery: Delivery,
-    /// The client's idempotency key: events of the same key are one event, whichever nodes took
-    /// them.
+    /// The client's idempotency key. Events with the same key are one event, whichever nodes
+    /// accepted them.
     pub key: Option<EventKey>,
-    /// What it is called.
+    /// The event name.
     pub name: EventName,
-    /// What it says.
+    /// The payload.
     pub payload: Vec<u8>,
 }
 
 impl Draft {
-    /// The event that it becomes.
+    /// Completes the draft with its origin, sequence number and timestamp.
     #[must_use]
     pub fn into_event(
         self,
@@ -109,34 +131,35 @@ impl Draft {
     }
 }
 
-/// An event that is to be accepted.
+/// A request to accept an event.
 #[derive(Debug)]
 pub struct Offer {
     /// The event.
     pub draft: Draft,
-    /// Its place among those that are not told yet.
+    /// The event's slot in the backlog.
     pub place: Place,
-    /// Where the answer goes.
+    /// Receives the result.
     pub reply: oneshot::Sender<Result<Accepted, AcceptError>>,
 }
 
-/// What became of an event of a client.
+/// The identity of an accepted event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Accepted {
-    /// Its number in this node's log.
+    /// The event's id in this node's log.
     pub id: u64,
-    /// What it is logged once for.
+    /// The cluster-wide identity used for deduplication.
     pub uid: Uid,
-    /// The member that took it: another one, if it came here under the same key before.
+    /// The member that accepted the event. This is another member if the same key arrived from
+    /// there first.
     pub origin: NodeName,
-    /// In which life.
+    /// The origin's generation.
     pub generation: Generation,
-    /// As which number.
+    /// The sequence number within that generation.
     pub sequence: u64,
 }
 
 impl Accepted {
-    /// `event`, which has the number `id` in the log.
+    /// Describes `event`, logged under `id`.
     #[must_use]
     pub fn new(id: u64, event: &UserEvent) -> Self {
         Accepted {
@@ -149,54 +172,54 @@ impl Accepted {
     }
 }
 
-/// Why an event was not accepted. Nothing of it was kept.
+/// The reason why an event was rejected. Nothing was stored.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AcceptError {
-    /// The client's fault.
+    /// The idempotency key belongs to a different event.
     #[error("this key was used for another event; take a new key for a new event")]
     KeyReused,
-    /// More is asked of the store than it can take.
+    /// The store is overloaded.
     #[error("too many events are being stored; send this one again in a second")]
     Busy,
-    /// The medium's fault.
+    /// The write failed.
     #[error("the event cannot be stored ({0}); see the log of the agent, and send it again then")]
     Failed(String),
 }
 
-/// What came of the events of another member.
+/// An item received from the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Arrival {
-    /// One of them.
+    /// An event.
     Event(Arc<UserEvent>),
-    /// That number and those before it need not come any more.
+    /// Advances the origin's mark: this event and its predecessors are no longer expected.
     Missed(EventRef),
 }
 
-/// What has become durable.
+/// A store's confirmation that events are durable.
 #[derive(Debug)]
 pub enum Durable {
-    /// Events of this node, in the order of their numbers, with their places: they may be told.
+    /// Local events in sequence order, with their backlog slots, ready for broadcast.
     Own(Vec<(Arc<UserEvent>, Place)>),
-    /// Events of others: they may be acknowledged.
+    /// Received events, ready to be acknowledged.
     Received(Vec<EventRef>),
 }
 
-/// What earlier runs left.
+/// The state saved by earlier runs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Restored {
     /// Members that had not left when they were last seen.
     pub members: Vec<Remembered>,
     /// The log, sorted by id.
     pub events: Vec<LogEntry>,
-    /// The next id, if the last run ended in order.
+    /// The next log id, if the last run shut down cleanly.
     pub next_event_id: Option<u64>,
-    /// Events of clients that are still kept, in the order of their numbers.
+    /// The most recent retained user events, in sequence order.
     pub user_events: Vec<Arc<UserEvent>>,
-    /// How far every origin is known.
+    /// The high-water marks of all origins.
     pub marks: Vec<EventMark>,
 }
 
-/// `members` as the core takes them, when the wall clock shows `now`.
+/// Converts stored members for the core, given the wall-clock time `now`.
 pub(in crate::node) fn remembered(
     members: &[Remembered],
     now: SystemTime,
@@ -212,24 +235,23 @@ pub(in crate::node) fn remembered(
     members.iter().map(one).collect()
 }
 
-/// What a store keeps up with.
+/// The live node state that a store persists.
 #[derive(Clone, Debug)]
 pub struct Kept {
     /// The log.
     pub events: EventLog,
-    /// The newest picture of the table.
+    /// The latest snapshot of the member table.
     pub snapshot: Arc<ArcSwap<Snapshot>>,
     /// This node's name.
     pub local: NodeName,
-    /// This node's life, until another one is persisted.
+    /// This node's generation, until a newer one is persisted.
     pub generation: Generation,
-    /// Where to say what has become durable. No more waits in it than places were given out, and
-    /// events received.
+    /// The channel for confirmations. The backlog and the core's flow control bound its length.
     pub durable: mpsc::UnboundedSender<Durable>,
 }
 
 impl Kept {
-    /// Says what has become durable.
+    /// Confirms to the node that events are durable.
     pub fn tell(&self, durable: Durable) {
         // An error means that the node has stopped.
         let _ = self.durable.send(durable);

@@ -88,6 +88,10 @@ export class Events {
     if (event.uid) {
       return userSentence(event);
     }
+    if (event.kind === "gap") {
+      return [`lost events ${event.first_sequence} to ${event.last_sequence}`,
+        detail(`from ${visible(event.origin)}`)];
+    }
     if (event.kind === "isolated") {
       const back = event.evidence?.rule === "contact-regained";
       return [back ? "contact is back" : "no contact to anybody"];
