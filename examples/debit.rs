@@ -136,7 +136,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         match word.as_str() {
             "--http" => agent = value,
             "--database" => database = value.into(),
-            _ => return Err(format!("unknown flag {word}; expected --http URL or --database FILE").into()),
+            _ => {
+                return Err(
+                    format!("unknown flag {word}; expected --http URL or --database FILE").into(),
+                );
+            }
         }
     }
     follow(&agent, &database)

@@ -7,7 +7,7 @@
 //! A dedicated thread writes members and events with group commit. The protocol waits for the disk
 //! only when it raises its generation. While writes fail, membership continues in memory and is
 //! saved once the disk recovers. A crash loses the last few milliseconds of member events. Log ids
-//! are never reused: after a crash they restart at the generation times 2^20.
+//! are never reused: after a crash they continue in the new generation's range.
 //!
 //! A user event, its log entry and the response stored under its idempotency key are committed in
 //! one transaction before the client gets that response.
@@ -20,6 +20,7 @@ mod error;
 mod event_rows;
 mod files;
 mod generation;
+mod history;
 mod inbox;
 mod journal;
 mod key_rows;
@@ -27,6 +28,7 @@ mod keyring_writer;
 mod keys;
 mod lock;
 mod parking;
+mod retention;
 mod rows;
 mod writer;
 
@@ -44,16 +46,17 @@ use tokio::sync::oneshot;
 
 use super::keyring::RingFile;
 use super::telemetry::Metrics;
-use crate::member::{Generation, Keyring, NodeId};
+use crate::member::{EventRange, Generation, Keyring, NodeId, UserEvent};
 use crate::node::{
     AcceptError, Arrival, EventLog, FirstSecond, Kept, Marks, Offer, Restored, Store,
     StoreCondition,
 };
 
 pub use error::StoreError;
+pub(in crate::daemon) use history::Unreadable;
 pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Verdict};
 
-use batch::{Task, Waiting};
+use batch::{Incoming, Task, Waiting};
 use generation::next_generation;
 use inbox::{Request, Shared};
 use keyring_writer::KeyringWriter;
@@ -72,6 +75,8 @@ pub struct SqliteStore {
     generation: Generation,
     first_second: FirstSecond,
     restored: Mutex<Restored>,
+    /// Gaps logged by earlier runs.
+    gaps: Vec<EventRange>,
     requests: Option<SyncSender<Request>>,
     writer: Option<JoinHandle<()>>,
     /// Whether dropping the store skips waiting for the writer thread.
@@ -164,6 +169,11 @@ impl SqliteStore {
             Medium::Memory => FirstSecond::of(Generation(generation)),
             Medium::File(_) => FirstSecond::passed(),
         };
+        if matches!(medium, Medium::File(_)) {
+            shared.retention().bytes = Some(retention::DISK_BYTES_DEFAULT);
+        }
+        shared.progress().oldest = retention::oldest_id(&connection)?;
+        let gaps = event_rows::read_gaps(&connection)?;
         let (requests, received) = sync_channel(REQUESTS_MAX);
         let marks = Marks::of(&restored.marks);
         let writer = Writer::new(medium, connection, identity, marks, Arc::clone(&shared))?;
@@ -176,6 +186,7 @@ impl SqliteStore {
             generation: Generation(generation),
             first_second,
             restored: Mutex::new(restored),
+            gaps,
             requests: Some(requests),
             writer: Some(thread),
             stuck: AtomicBool::new(false),
@@ -313,7 +324,16 @@ impl Store for SqliteStore {
 
     fn load(&self) -> Restored {
         let mut restored = self.restored.lock().unwrap_or_else(PoisonError::into_inner);
+        self.drop_expired(&mut restored);
         std::mem::take(&mut restored)
+    }
+
+    fn load_gaps(&self) -> Vec<EventRange> {
+        self.gaps.clone()
+    }
+
+    fn read_events(&self, ranges: Vec<EventRange>, reply: oneshot::Sender<Vec<Arc<UserEvent>>>) {
+        self.read_ranges(ranges, reply);
     }
 
     fn follow(&self, kept: Kept) {
@@ -349,8 +369,15 @@ impl Store for SqliteStore {
     }
 
     fn receive(&self, arrivals: Vec<Arrival>) {
-        self.shared.leave(arrivals);
+        self.shared
+            .queue_arrivals(arrivals.into_iter().map(Incoming::Arrival));
         self.wake();
+    }
+
+    fn receive_gap(&self, gap: &EventRange) -> bool {
+        self.shared.queue_arrivals([Incoming::Gap(gap.clone())]);
+        self.wake();
+        true
     }
 
     /// Never lowers the stored generation.

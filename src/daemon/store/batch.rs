@@ -1,4 +1,4 @@
-//! One transaction's work: requests under keys, events of clients, and events of others.
+//! The contents of one group commit: keyed requests, local events and received events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,21 @@ use super::keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Reply, 
 use super::rows::millis;
 use crate::daemon::digest::{content, content_of};
 use crate::daemon::handlers::Target;
-use crate::member::{Delivery, EventRef, Generation, NameHash, NodeName, Uid, UserEvent};
+use crate::member::{
+    Delivery, EventRange, EventRef, Generation, NameHash, NodeName, Uid, UserEvent,
+};
 use crate::node::{
     AcceptError, Accepted, Arrival, Draft, KeyConflict, LogEntry, Logged, Marks, Place,
 };
 
-/// Something to be done in a transaction.
+/// An item received from the cluster. Gaps share the queue so that they keep their place in the log.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Incoming {
+    Arrival(Arrival),
+    Gap(EventRange),
+}
+
+/// A unit of work in a transaction.
 pub(super) enum Task {
     Accept {
         draft: Draft,
@@ -42,12 +51,12 @@ pub(super) enum Task {
     Job(Job),
 }
 
-/// Something that concerns only rows, and those who are told of events.
+/// Work that needs only the database and the configured handlers.
 pub(super) type Job = Box<dyn FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<Told> + Send>;
-/// Tells who waits for a job, once that is durable.
+/// Runs after a job's transaction has committed.
 pub(super) type Told = Box<dyn FnOnce() + Send>;
 
-/// Who waits for it.
+/// The channel on which a task's result is awaited.
 pub(super) enum Waiting {
     Accept(oneshot::Sender<Result<Accepted, AcceptError>>),
     Outcome(Reply),
@@ -57,31 +66,31 @@ pub(super) enum Waiting {
     Nobody,
 }
 
-/// What it is told once the transaction is durable.
-pub(super) enum Said {
+/// A task's result, sent after the commit.
+pub(super) enum TaskResult {
     Accept(Result<Accepted, AcceptError>),
     Outcome(Outcome),
-    /// The key is free, or has its answer: who waits for it may look again.
+    /// The key was released or completed, so parked requests may retry.
     Settled(Keyed, bool),
     Told(Told),
 }
 
-/// How many keys there are, and what they take.
+/// The number and total size of stored idempotency keys.
 #[derive(Clone, Copy, Default)]
 pub(super) struct KeyCount {
     pub(super) keys: u64,
     pub(super) bytes: u64,
 }
 
-/// What an event that a client sends finds under its key.
-enum Held {
-    /// One that says the same: it is this event.
+/// The event already stored under a new event's key.
+enum Existing {
+    /// It has the same content, so the new event is a retry.
     Same(Accepted),
-    /// One that says something else.
+    /// It has different content.
     Other,
 }
 
-/// What a transaction works on.
+/// A transaction in progress.
 pub(super) struct Batch<'a> {
     transaction: &'a Transaction<'a>,
     journal: Journal<'a>,
@@ -94,13 +103,13 @@ pub(super) struct Batch<'a> {
     work: Work,
 }
 
-/// What a transaction has done: to be taken over when it is durable.
+/// The changes of a transaction, applied to memory after the commit.
 #[derive(Default)]
 pub(super) struct Work {
     pub(super) entries: Vec<(SystemTime, Logged)>,
     pub(super) own: Vec<(Arc<UserEvent>, Place)>,
     pub(super) received: Vec<EventRef>,
-    /// Events that are kept, but not in the log.
+    /// Events stored for peers but not logged, because their key was already logged.
     pub(super) copies: Vec<Arc<UserEvent>>,
     pub(super) taken: Vec<Keyed>,
     pub(super) count: KeyCount,
@@ -109,8 +118,8 @@ pub(super) struct Work {
     expired: bool,
 }
 
-/// What is the same for a transaction's whole work.
-pub(super) struct Scene<'a> {
+/// The writer's state at the start of a transaction.
+pub(super) struct BatchContext<'a> {
     pub(super) journal: Journal<'a>,
     pub(super) local: &'a NodeName,
     pub(super) generation: Generation,
@@ -122,30 +131,30 @@ pub(super) struct Scene<'a> {
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn new(scene: Scene<'a>) -> Self {
+    pub(super) fn new(context: BatchContext<'a>) -> Self {
         Batch {
-            transaction: scene.journal.transaction,
-            journal: scene.journal,
-            local: scene.local,
-            generation: scene.generation,
-            marks: scene.marks,
-            now: scene.now,
-            first: scene.first,
+            transaction: context.journal.transaction,
+            journal: context.journal,
+            local: context.local,
+            generation: context.generation,
+            marks: context.marks,
+            now: context.now,
+            first: context.first,
             work: Work {
-                count: scene.count,
-                last_token: scene.last_token,
+                count: context.count,
+                last_token: context.last_token,
                 ..Work::default()
             },
         }
     }
 
-    /// Does one task. A request that cannot be fulfilled is told so, and disturbs no other: an
-    /// error is one of the database.
-    pub(super) fn run(&mut self, task: Task) -> rusqlite::Result<Said> {
+    /// Runs one task. A rejected request is a result and does not affect other tasks; only database
+    /// failures are errors.
+    pub(super) fn run(&mut self, task: Task) -> rusqlite::Result<TaskResult> {
         match task {
-            Task::Accept { draft, place } => self.accept(draft, place).map(Said::Accept),
-            Task::Post(post) => self.post(post).map(Said::Outcome),
-            Task::Begin { keyed, lease } => self.begin(&keyed, lease).map(Said::Outcome),
+            Task::Accept { draft, place } => self.accept(draft, place).map(TaskResult::Accept),
+            Task::Post(post) => self.post(post).map(TaskResult::Outcome),
+            Task::Begin { keyed, lease } => self.begin(&keyed, lease).map(TaskResult::Outcome),
             Task::Complete {
                 keyed,
                 token,
@@ -155,28 +164,32 @@ impl<'a> Batch<'a> {
                 if done {
                     self.work.count.bytes += answer_bytes(&keyed, &answer);
                 }
-                Ok(Said::Settled(keyed, done))
+                Ok(TaskResult::Settled(keyed, done))
             }
-            Task::Job(job) => job(self.transaction, self.journal.targets).map(Said::Told),
+            Task::Job(job) => job(self.transaction, self.journal.targets).map(TaskResult::Told),
             Task::Abandon { keyed, token } => {
                 let done = key_rows::abandon(self.transaction, &keyed, token)?;
                 if done {
                     self.work.count.keys -= 1;
                     self.work.count.bytes -= key_rows::bytes(&keyed, None) as u64;
                 }
-                Ok(Said::Settled(keyed, done))
+                Ok(TaskResult::Settled(keyed, done))
             }
         }
     }
 
-    /// Takes what came of another member.
-    pub(super) fn take(&mut self, arrival: Arrival) -> rusqlite::Result<()> {
+    /// Stores an item received from the cluster.
+    pub(super) fn take(&mut self, arrival: Incoming) -> rusqlite::Result<()> {
         match arrival {
-            Arrival::Missed(upto) => {
+            Incoming::Gap(gap) => {
+                self.advance(gap.last_event());
+                self.append(Logged::Gap(gap)).map(drop)
+            }
+            Incoming::Arrival(Arrival::Missed(upto)) => {
                 self.advance(upto);
                 Ok(())
             }
-            Arrival::Event(event) => {
+            Incoming::Arrival(Arrival::Event(event)) => {
                 let reference = event.event_ref();
                 self.work.received.push(reference);
                 if self.knows(&reference) {
@@ -188,7 +201,7 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Notes how far every origin is known; the last thing before the commit.
+    /// Writes the updated high-water marks. Call this last before the commit.
     pub(super) fn finish(self) -> rusqlite::Result<Work> {
         for upto in self.work.marks() {
             event_rows::write_mark(self.transaction, &upto)?;
@@ -197,17 +210,17 @@ impl<'a> Batch<'a> {
     }
 
     fn take_new(&mut self, event: Arc<UserEvent>) -> rusqlite::Result<()> {
-        let held = match event.key {
+        let existing = match event.key {
             Some(key) => event_rows::read_key(self.transaction, key)?,
             None => None,
         };
-        let Some(held) = held else {
+        let Some(existing) = existing else {
             self.append(Logged::User(event))?;
             return Ok(());
         };
         event_rows::write_user_event(self.transaction, &event, self.now, None)?;
         self.work.copies.push(Arc::clone(&event));
-        if overrules(&event, &held) {
+        if overrules(&event, &existing) {
             if let Some(key) = event.key {
                 let freed = key_rows::release(self.transaction, key)?;
                 self.work.count.keys -= freed.keys;
@@ -215,10 +228,10 @@ impl<'a> Batch<'a> {
             }
             self.append(Logged::Conflict(KeyConflict {
                 event,
-                overruled: held.log_id,
-                origin: held.origin,
-                generation: held.generation,
-                sequence: held.sequence,
+                overruled: existing.log_id,
+                origin: existing.origin,
+                generation: existing.generation,
+                sequence: existing.sequence,
             }))?;
         }
         Ok(())
@@ -229,14 +242,14 @@ impl<'a> Batch<'a> {
         draft: Draft,
         place: Place,
     ) -> rusqlite::Result<Result<Accepted, AcceptError>> {
-        match self.held(&draft)? {
-            Some(Held::Same(accepted)) => Ok(Ok(accepted)),
-            Some(Held::Other) => Ok(Err(AcceptError::KeyReused)),
+        match self.existing(&draft)? {
+            Some(Existing::Same(accepted)) => Ok(Ok(accepted)),
+            Some(Existing::Other) => Ok(Err(AcceptError::KeyReused)),
             None => self.log_own(draft, place).map(Ok),
         }
     }
 
-    /// Gives an event of this node its number, and appends it.
+    /// Assigns a local event its sequence number and logs it.
     fn log_own(&mut self, draft: Draft, place: Place) -> rusqlite::Result<Accepted> {
         let last = EventRef {
             origin: self.local.hash(),
@@ -255,25 +268,27 @@ impl<'a> Batch<'a> {
         Ok(accepted)
     }
 
-    /// The event that counts under the key of `draft`, if there is one.
-    fn held(&self, draft: &Draft) -> rusqlite::Result<Option<Held>> {
+    /// Compares `draft` with the event stored under its key, if any.
+    fn existing(&self, draft: &Draft) -> rusqlite::Result<Option<Existing>> {
         let Some(key) = draft.key else {
             return Ok(None);
         };
-        let held = event_rows::read_key(self.transaction, key)?;
-        Ok(held.map(|held| match says(draft, &held) {
-            false => Held::Other,
-            true => Held::Same(Accepted {
-                id: held.log_id,
-                uid: Uid::Keyed(key),
-                origin: held.origin,
-                generation: held.generation,
-                sequence: held.sequence,
+        let existing = event_rows::read_key(self.transaction, key)?;
+        Ok(
+            existing.map(|existing| match same_content(draft, &existing) {
+                false => Existing::Other,
+                true => Existing::Same(Accepted {
+                    id: existing.log_id,
+                    uid: Uid::Keyed(key),
+                    origin: existing.origin,
+                    generation: existing.generation,
+                    sequence: existing.sequence,
+                }),
             }),
-        }))
+        )
     }
 
-    /// Key, event and answer are durable together, or not at all.
+    /// Stores the key, the event and the response atomically.
     fn post(&mut self, post: Post) -> rusqlite::Result<Outcome> {
         let Post {
             keyed,
@@ -287,17 +302,17 @@ impl<'a> Batch<'a> {
             return Ok(outcome);
         }
         let offer = match (draft, place) {
-            (Ok(draft), Ok(place)) => match self.held(&draft)? {
-                // Not remembered: it is another request that the key stands for, and that may come.
-                Some(Held::Other) => return Ok(Outcome::Done(render(&Verdict::KeyReused))),
-                held => Ok((draft, place, held)),
+            (Ok(draft), Ok(place)) => match self.existing(&draft)? {
+                // Not stored: the key belongs to another request, which may still be retried.
+                Some(Existing::Other) => return Ok(Outcome::Done(render(&Verdict::KeyReused))),
+                existing => Ok((draft, place, existing)),
             },
-            // Nor this: it may succeed later.
+            // Not stored either: a retry may succeed.
             (Ok(_), Err(refusal)) => return Ok(Outcome::Done(refusal)),
             (Err(wrong), _) => Err(wrong),
         };
         let token = match &keyed {
-            Some(keyed) => match self.grasp(keyed, key_rows::LEASE)? {
+            Some(keyed) => match self.claim(keyed, key_rows::LEASE)? {
                 Ok(token) => Some((keyed, token)),
                 Err(outcome) => return Ok(outcome),
             },
@@ -305,7 +320,7 @@ impl<'a> Batch<'a> {
         };
         let event = offer.as_ref().ok().and_then(|(draft, ..)| draft.key);
         let answer = match offer {
-            Ok((_, _, Some(Held::Same(accepted)))) => render(&Verdict::Accepted(accepted)),
+            Ok((_, _, Some(Existing::Same(accepted)))) => render(&Verdict::Accepted(accepted)),
             Ok((draft, place, _)) => render(&Verdict::Accepted(self.log_own(draft, place)?)),
             Err(wrong) => wrong,
         };
@@ -320,14 +335,14 @@ impl<'a> Batch<'a> {
         if let Some(outcome) = self.known(keyed)? {
             return Ok(outcome);
         }
-        Ok(match self.grasp(keyed, lease)? {
+        Ok(match self.claim(keyed, lease)? {
             Ok(token) => Outcome::Begun(token),
             Err(outcome) => outcome,
         })
     }
 
-    /// What is to be said under a key that is not free. Whose request it is comes first: another
-    /// one is refused, whatever became of the first.
+    /// The outcome for a key that is in use. A different request is rejected whatever the state of
+    /// the first one.
     fn known(&self, keyed: &Keyed) -> rusqlite::Result<Option<Outcome>> {
         let Some(known) = key_rows::find(self.transaction, keyed, self.now)? else {
             return Ok(None);
@@ -342,14 +357,14 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Takes a key that is free.
-    fn grasp(
+    /// Claims a free key.
+    fn claim(
         &mut self,
         keyed: &Keyed,
         lease: Duration,
     ) -> rusqlite::Result<Result<Token, Outcome>> {
-        let held = key_rows::held_bytes(self.transaction, keyed)?;
-        if held.is_none() && !self.has_room()? {
+        let existing = key_rows::held_bytes(self.transaction, keyed)?;
+        if existing.is_none() && !self.has_room()? {
             return Ok(Err(Outcome::Full));
         }
         self.work.last_token += 1;
@@ -358,14 +373,14 @@ impl<'a> Batch<'a> {
             return Ok(Err(Outcome::Running));
         }
         let count = &mut self.work.count;
-        count.keys += u64::from(held.is_none());
-        count.bytes -= held.unwrap_or(0);
+        count.keys += u64::from(existing.is_none());
+        count.bytes -= existing.unwrap_or(0);
         count.bytes += key_rows::bytes(keyed, None) as u64;
         self.work.taken.push(keyed.clone());
         Ok(Ok(token))
     }
 
-    /// What has expired goes first; who works, and what was answered lately, stays.
+    /// Whether another key fits, after deleting expired ones if necessary.
     fn has_room(&mut self) -> rusqlite::Result<bool> {
         let fits = |count: &KeyCount| count.keys < KEYS_MAX && count.bytes < KEY_BYTES_MAX;
         if !fits(&self.work.count) && !std::mem::replace(&mut self.work.expired, true) {
@@ -375,7 +390,7 @@ impl<'a> Batch<'a> {
         Ok(fits(&self.work.count))
     }
 
-    /// Gives an entry the next number of the log.
+    /// Logs an entry under the next id.
     fn append(&mut self, what: Logged) -> rusqlite::Result<u64> {
         let id = self.first + self.work.entries.len() as u64;
         let entry = LogEntry {
@@ -406,7 +421,7 @@ impl<'a> Batch<'a> {
 }
 
 impl Work {
-    /// How far every origin is known that has something new.
+    /// The high-water marks that the transaction advanced.
     pub(super) fn marks(&self) -> Vec<EventRef> {
         let mark = |(&(origin, generation, delivery), &sequence): (&_, &_)| EventRef {
             origin,
@@ -418,14 +433,14 @@ impl Work {
     }
 }
 
-/// Whether an event that a client sends says the same as the one that is held under its key.
-fn says(draft: &Draft, held: &KeyRow) -> bool {
-    held.content == content(draft.delivery, &draft.name, &draft.payload)
+/// Whether `draft` has the same content as the event stored under its key.
+fn same_content(draft: &Draft, existing: &KeyRow) -> bool {
+    existing.content == content(draft.delivery, &draft.name, &draft.payload)
 }
 
-/// Whether `event` says something else than the event held under its key, and counts more.
-fn overrules(event: &UserEvent, held: &KeyRow) -> bool {
-    content_of(event) != held.content && event.precedence() < held.precedence()
+/// Whether `event` differs from the event stored under its key and takes precedence.
+fn overrules(event: &UserEvent, existing: &KeyRow) -> bool {
+    content_of(event) != existing.content && event.precedence() < existing.precedence()
 }
 
 fn answer_bytes(keyed: &Keyed, answer: &Answer) -> u64 {

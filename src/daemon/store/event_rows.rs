@@ -1,6 +1,11 @@
-//! The rows of the log: what happened to members, what clients sent, under which keys, and how far
-//! every origin is known.
+//! The event tables.
+//!
+//! The log is the union of `user_event` rows that have a `log_id` and of `event`, which holds all
+//! other entries as JSON. A `user_event` row without a `log_id` is a copy: its idempotency key was
+//! already logged, but peers still need it to complete the origin's sequence. `event_key` names the
+//! winning event for each key, and `event_mark` holds the high-water marks.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -11,18 +16,20 @@ use super::super::digest::{Sum, content_of};
 use super::rows::{millis, time};
 use crate::daemon::json::EventJson;
 use crate::member::{
-    Delivery, EventKey, EventName, EventRef, Generation, NameHash, NodeName, Precedence, UserEvent,
+    Delivery, EventKey, EventName, EventRange, EventRef, Generation, NameHash, NodeName,
+    Precedence, UserEvent,
 };
-use crate::node::{LogEntry, Logged, MARK_GENERATIONS_MAX};
+use crate::node::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry, Logged, MARK_GENERATIONS_MAX, Marks};
 use crate::protocol::EventMark;
 
-/// For how long what clients sent is kept for members that were away, and its keys for repeats.
-pub(super) const RETENTION: Duration = Duration::from_secs(24 * 3600);
-/// Copies of events that are not in the log, and keys of events: the oldest make room.
-const COPIES_MAX: i64 = 16_384;
+/// How long an event's idempotency key is remembered.
+const KEY_RETENTION: Duration = Duration::from_secs(24 * 3600);
+/// Maximum gaps loaded at start.
+const RESTORED_GAPS_MAX: i64 = 4096;
+/// Maximum event keys; the oldest are evicted.
 pub(super) const EVENT_KEYS_MAX: i64 = 131_072;
 
-/// The event that counts under a key.
+/// The winning event for an idempotency key.
 pub(super) struct KeyRow {
     pub(super) log_id: u64,
     pub(super) origin: NodeName,
@@ -33,7 +40,7 @@ pub(super) struct KeyRow {
 }
 
 impl KeyRow {
-    /// What decides whether it counts, beside others under its key.
+    /// The event's rank among events with the same key.
     pub(super) fn precedence(&self) -> Precedence {
         Precedence {
             unix_ms: self.unix_ms,
@@ -67,7 +74,7 @@ fn write_body(transaction: &Transaction, entry: &LogEntry) -> rusqlite::Result<(
     Ok(())
 }
 
-/// Keeps an event, at `kept`, with its number in the log, if it is there.
+/// Stores a user event received at `kept`. Copies have no `log_id`.
 pub(super) fn write_user_event(
     transaction: &Transaction,
     event: &UserEvent,
@@ -94,7 +101,7 @@ pub(super) fn write_user_event(
     Ok(())
 }
 
-/// From now on `event` is the one that counts under its key, and `entry` tells it.
+/// Records `event`, logged as `entry`, as the winner for its key.
 fn write_key(
     transaction: &Transaction,
     event: &UserEvent,
@@ -121,7 +128,7 @@ fn write_key(
     Ok(())
 }
 
-/// The event that counts under `key`.
+/// Reads the winning event for `key`.
 pub(super) fn read_key(
     transaction: &Transaction,
     EventKey(key): EventKey,
@@ -143,46 +150,181 @@ pub(super) fn read_key(
     row.optional()
 }
 
-/// The log, sorted by id, and all events of clients that may still be owed to somebody, by number.
-/// What is no event of this version is left out, and shows as a gap.
+/// Columns read by [`user_event`] and [`scan_log`].
+const COLUMNS: &str =
+    "origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms, log_id";
+
+/// Bounds the memory used by one read. The entry that crosses the byte limit is included.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    pub(super) entries: usize,
+    pub(super) bytes: usize,
+}
+
+impl Budget {
+    /// Accounts for one entry and returns whether there is room for another.
+    pub(super) fn spend(&mut self, bytes: usize) -> bool {
+        self.entries = self.entries.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(bytes);
+        self.entries > 0 && self.bytes > 0
+    }
+}
+
+/// The direction of a log scan.
+#[derive(Clone, Copy)]
+pub(super) enum Order {
+    OldestFirst,
+    NewestFirst,
+}
+
+/// Passes the log entries with the given ids, and their stored payload sizes, to `visit` until it
+/// returns false. Rows that this version cannot parse are skipped.
+pub(super) fn scan_log(
+    connection: &Connection,
+    ids: RangeInclusive<u64>,
+    order: Order,
+    mut visit: impl FnMut(LogEntry, usize) -> bool,
+) -> rusqlite::Result<()> {
+    let order = match order {
+        Order::OldestFirst => "asc",
+        Order::NewestFirst => "desc",
+    };
+    // SQLite merges the two index scans lazily, without sorting.
+    let mut statement = connection.prepare_cached(&format!(
+        "select {COLUMNS}, null from user_event where log_id between ?1 and ?2
+         union all
+         select null, null, null, null, null, null, null, null, null, id, body from event
+         where id between ?1 and ?2
+         order by 10 {order}"
+    ))?;
+    let mut rows = statement.query([clamped(*ids.start()), clamped(*ids.end())])?;
+    while let Some(row) = rows.next()? {
+        let id = unsigned(row, 9)?;
+        let more = match row.get::<_, Option<String>>(10)? {
+            Some(body) => {
+                let entry = parse_body(&body).filter(|entry| entry.id == id);
+                entry.is_none_or(|entry| visit(entry, body.len()))
+            }
+            None => {
+                let (what, time) = (Logged::User(user_event(row)?.into()), time(row.get(8)?));
+                let bytes = what.payload_bytes();
+                visit(LogEntry { id, time, what }, bytes)
+            }
+        };
+        if !more {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn parse_body(body: &str) -> Option<LogEntry> {
+    serde_json::from_str::<EventJson>(body).ok()?.into_entry()
+}
+
+/// Reads as much of the end of the log as a node holds in memory, in id order, and the recent user
+/// events for the core's cache, in sequence order.
 pub(super) fn read_log(
     connection: &Connection,
 ) -> rusqlite::Result<(Vec<LogEntry>, Vec<Arc<UserEvent>>)> {
-    let mut entries = read_bodies(connection)?;
-    let mut kept = Vec::new();
-    let mut statement = connection.prepare(
-        "select origin, generation, delivery, sequence, key, name, payload, unix_ms, kept_ms,
-         log_id from user_event order by generation, origin, delivery, sequence",
-    )?;
-    let mut rows = statement.query([])?;
-    let now = SystemTime::now();
-    while let Some(row) = rows.next()? {
-        let event = Arc::new(user_event(row)?);
-        let at = time(row.get(8)?);
-        if now.duration_since(at).unwrap_or_default() < RETENTION {
-            kept.push(Arc::clone(&event));
+    let (mut entries, mut events) = (Vec::new(), Vec::new());
+    let mut budget = Budget {
+        entries: EVENTS_MAX,
+        bytes: EVENT_BYTES_MAX,
+    };
+    let cutoff = cutoff_ms(SystemTime::now(), KEY_RETENTION);
+    scan_log(connection, 0..=u64::MAX, Order::NewestFirst, |entry, _| {
+        if let (Logged::User(event), true) = (&entry.what, millis(entry.time) >= cutoff) {
+            events.push(Arc::clone(event));
         }
-        if let Some(id) = row.get::<_, Option<i64>>(9)? {
-            entries.push(LogEntry {
-                id: id.cast_unsigned(),
-                time: at,
-                what: Logged::User(event),
-            });
+        let more = budget.spend(entry.what.payload_bytes());
+        entries.push(entry);
+        more
+    })?;
+    entries.reverse();
+    let mut statement = connection.prepare(&format!(
+        "select {COLUMNS} from user_event where log_id is null and kept_ms >= ?1
+         order by kept_ms desc"
+    ))?;
+    for copy in statement.query_map([cutoff], user_event)? {
+        let copy = copy?;
+        if !budget.spend(copy.payload.len()) {
+            break;
         }
+        events.push(copy.into());
     }
-    entries.sort_by_key(|entry| entry.id);
-    Ok((entries, kept))
+    events.sort_by_cached_key(|event| (event.generation, event.event_ref()));
+    Ok((entries, events))
 }
 
-fn read_bodies(connection: &Connection) -> rusqlite::Result<Vec<LogEntry>> {
-    let mut statement = connection.prepare("select id, body from event order by id")?;
-    let rows = statement.query_map([], |row| {
-        let (id, body): (i64, String) = (row.get(0)?, row.get(1)?);
-        let event = serde_json::from_str::<EventJson>(&body).ok();
-        let entry = event.and_then(EventJson::into_entry);
-        Ok(entry.filter(|entry| entry.id == id.cast_unsigned()))
-    })?;
-    rows.filter_map(Result::transpose).collect()
+/// Reads the most recent gap entries, oldest first.
+pub(super) fn read_gaps(connection: &Connection) -> rusqlite::Result<Vec<EventRange>> {
+    let mut statement = connection.prepare(
+        r#"select body from event where instr(body, '"kind":"gap"') order by id desc limit ?1"#,
+    )?;
+    let mut gaps = Vec::new();
+    for body in statement.query_map([RESTORED_GAPS_MAX], |row| row.get::<_, String>(0))? {
+        if let Some(Logged::Gap(gap)) = parse_body(&body?).map(|entry| entry.what) {
+            gaps.push(gap);
+        }
+    }
+    gaps.reverse();
+    Ok(gaps)
+}
+
+/// Reads the events of `range` stored at or after `cutoff_ms`. The first one is returned even if
+/// the budget is exhausted.
+pub(super) fn read_range(
+    connection: &Connection,
+    range: &EventRange,
+    cutoff_ms: i64,
+    budget: &mut Budget,
+) -> rusqlite::Result<Vec<Arc<UserEvent>>> {
+    let mut statement = connection.prepare_cached(&format!(
+        "select {COLUMNS} from user_event
+         where origin = ?1 and generation = ?2 and delivery = 1 and sequence between ?3 and ?4
+         order by sequence"
+    ))?;
+    let last = clamped(range.last);
+    let from = |first: i64| {
+        (
+            range.origin.as_str(),
+            range.generation.0.cast_signed(),
+            first,
+            last,
+        )
+    };
+    // The log outlives the retention period, so the range may begin with many expired events.
+    // Bisect to avoid scanning them.
+    let (mut low, mut high) = (clamped(range.first), last.saturating_add(1));
+    let mut probe = low;
+    while low < high {
+        let stored = statement.query_row(from(probe), |row| row.get::<_, i64>(8));
+        match stored.optional()? {
+            Some(stored) if stored < cutoff_ms => low = probe + 1,
+            _ => high = probe,
+        }
+        probe = low.midpoint(high);
+    }
+    let mut events = Vec::new();
+    for event in statement.query_map(from(low), user_event)? {
+        let event = event?;
+        let more = budget.spend(event.payload.len());
+        events.push(Arc::new(event));
+        if !more {
+            break;
+        }
+    }
+    Ok(events)
+}
+
+/// The timestamp before which a row is older than `age`.
+pub(super) fn cutoff_ms(now: SystemTime, age: Duration) -> i64 {
+    now.checked_sub(age).map_or(0, millis)
+}
+
+fn clamped(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 fn user_event(row: &Row) -> rusqlite::Result<UserEvent> {
@@ -202,8 +344,7 @@ fn user_event(row: &Row) -> rusqlite::Result<UserEvent> {
     })
 }
 
-/// Notes that `upto` and what came before it is durable; only the newest lives of its origin keep
-/// their marks.
+/// Stores a high-water mark. At-most-once marks are kept only for the newest generations.
 pub(super) fn write_mark(transaction: &Transaction, upto: &EventRef) -> rusqlite::Result<()> {
     let origin = u64::from_be_bytes(upto.origin.to_wire()).cast_signed();
     let delivery = delivery_number(upto.delivery);
@@ -218,6 +359,9 @@ pub(super) fn write_mark(transaction: &Transaction, upto: &EventRef) -> rusqlite
         generation,
         upto.sequence.cast_signed()
     ])?;
+    if upto.delivery == Delivery::AtLeastOnce {
+        return Ok(());
+    }
     let mut statement = transaction.prepare_cached(
         "delete from event_mark where origin = ?1 and delivery = ?2 and generation not in
          (select generation from event_mark where origin = ?1 and delivery = ?2
@@ -227,7 +371,7 @@ pub(super) fn write_mark(transaction: &Transaction, upto: &EventRef) -> rusqlite
     Ok(())
 }
 
-/// All marks.
+/// Reads all high-water marks.
 pub(super) fn read_marks(connection: &Connection) -> rusqlite::Result<Vec<EventMark>> {
     let mut statement =
         connection.prepare("select origin, delivery, generation, upto from event_mark")?;
@@ -247,17 +391,7 @@ pub(super) fn read_marks(connection: &Connection) -> rusqlite::Result<Vec<EventM
     rows.collect()
 }
 
-/// Drops the entries before `oldest`.
-pub(super) fn delete_before(transaction: &Transaction, oldest: u64) -> rusqlite::Result<()> {
-    let oldest = oldest.cast_signed();
-    let mut statement = transaction.prepare_cached("delete from event where id < ?1")?;
-    statement.execute([oldest])?;
-    let mut statement = transaction.prepare_cached("delete from user_event where log_id < ?1")?;
-    statement.execute([oldest])?;
-    Ok(())
-}
-
-/// Removes what a commit that failed may have left: the entries from `first` on, and these events.
+/// Removes the rows that a failed commit may have left: entries from `first` on, and these copies.
 pub(super) fn undo(
     transaction: &Transaction,
     first: u64,
@@ -286,15 +420,22 @@ pub(super) fn undo(
     Ok(())
 }
 
-/// Drops copies and keys that are too old at `now`, or too many.
+/// Deletes expired and excess keys, and the marks of the oldest generations beyond the limit.
 pub(super) fn sweep(transaction: &Transaction, now: SystemTime) -> rusqlite::Result<()> {
-    let oldest = millis(now).saturating_sub(RETENTION.as_millis() as i64);
-    transaction.execute(
-        "delete from user_event where log_id is null and (kept_ms < ?1 or rowid in
-         (select rowid from user_event where log_id is null order by kept_ms desc
-          limit -1 offset ?2))",
-        params![oldest, COPIES_MAX],
-    )?;
+    let oldest = cutoff_ms(now, KEY_RETENTION);
+    let marks: i64 =
+        transaction.query_row("select count(*) from event_mark", [], |row| row.get(0))?;
+    let excess = marks - Marks::CAPACITY as i64;
+    if excess > 0 {
+        // An origin's newest mark goes last: that generation may still be running.
+        transaction.execute(
+            "delete from event_mark where (origin, delivery, generation) in
+             (select origin, delivery, generation from event_mark
+              order by generation = max(generation) over (partition by origin, delivery), generation
+              limit ?1)",
+            [excess],
+        )?;
+    }
     transaction.execute(
         "delete from event_key where kept_ms < ?1 or key in
          (select key from event_key order by kept_ms desc limit -1 offset ?2)",

@@ -1,6 +1,6 @@
-//! What waits for the writer.
+//! The writer's request queue and the state that it shares with other threads.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -9,25 +9,28 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use super::batch::{Task, Waiting};
+use super::batch::{Incoming, Task, Waiting};
 use super::keyring_writer::KeyringWriter;
+use super::retention::Retention;
 use crate::daemon::handlers::Target;
 use crate::daemon::telemetry::Metrics;
-use crate::member::{Delivery, Generation, Keyring, NameHash};
+use crate::member::{Delivery, Keyring};
 use crate::node::{Arrival, Kept};
 
-/// Requests of one transaction.
+/// Maximum tasks per transaction.
 const TASKS_MAX: usize = 512;
-/// Arrivals of one transaction.
+/// Maximum received items per transaction.
 const ARRIVALS_BATCH_MAX: usize = 1024;
-/// Arrivals that may wait. What comes beyond is dropped, and with it all that follows from that
-/// life of its origin, so that no mark passes over it: it is not acknowledged, and comes again to
-/// the next run.
+/// Queue length at which at-most-once events are dropped. Nothing else is ever dropped: the core
+/// stops delivering at-least-once events while too many are unconfirmed.
 const ARRIVALS_MAX: usize = 16_384;
 
-/// What is asked of the writer.
+/// A query that sends its own result.
+type Read = Box<dyn FnOnce(&rusqlite::Connection) -> rusqlite::Result<()> + Send>;
+
+/// A request to the writer.
 pub(super) enum Request {
-    /// Keep this from now on.
+    /// Start persisting a node's state.
     Follow {
         kept: Box<Kept>,
         /// The last event that the database already has.
@@ -35,22 +38,24 @@ pub(super) enum Request {
     },
     /// There are new events.
     Wake,
-    /// Do this, and tell somebody.
+    /// Run a task and send its result.
     Task(Box<Task>, Waiting),
+    /// Run a query between transactions.
+    Read(Read),
     /// Make a generation durable.
     Generation {
         generation: u64,
         done: SyncSender<Result<(), String>>,
     },
-    /// The run ends in order.
+    /// Shut down cleanly.
     Close { done: SyncSender<()> },
 }
 
-/// What is done next.
+/// The requests for one iteration of the writer.
 #[derive(Default)]
 pub(super) struct Inbox {
     pub(super) tasks: Vec<(Task, Waiting)>,
-    /// What comes after the tasks.
+    /// A request to handle after the tasks have committed.
     pub(super) control: Option<Request>,
     woken: bool,
 }
@@ -68,7 +73,7 @@ impl Inbox {
         self.tasks.extend(tasks);
     }
 
-    /// Takes what waits, in its order, as far as it fits into one transaction.
+    /// Dequeues as many requests as fit into one transaction.
     pub(super) fn fill(&mut self, requests: &Receiver<Request>) {
         while self.control.is_none() && self.tasks.len() < TASKS_MAX {
             match requests.try_recv() {
@@ -82,68 +87,49 @@ impl Inbox {
         self.tasks.is_empty() && self.control.is_none() && !self.woken
     }
 
-    /// Whether there is nothing but new transitions.
+    /// Whether the only work is to save new member events.
     pub(super) fn is_woken_only(&self) -> bool {
         self.woken && self.tasks.is_empty() && self.control.is_none()
     }
 }
 
-/// How the writer gets on, for others to see.
+/// The writer's status.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// What went wrong last, while it goes wrong.
+    /// The current database error.
     pub(super) failure: Option<String>,
-    /// What went wrong last with the ring of keys, while it goes wrong.
+    /// The current keyring file error.
     pub(super) ring_failure: Option<String>,
     /// Failures since the start.
     pub(super) failures: u64,
     /// The last event written.
     pub(super) written: u64,
+    /// A lower bound of the stored ids, if the store may hold more than the in-memory log.
+    pub(super) oldest: Option<u64>,
     /// Idempotency keys that are remembered.
     pub(super) keys: u64,
 }
 
 impl Progress {
-    /// What goes wrong.
+    /// The current error, if any.
     pub(super) fn failure(&self) -> Option<&String> {
         self.failure.as_ref().or(self.ring_failure.as_ref())
     }
 }
 
-/// What the writer shares with those who ask.
+/// State shared between the writer and its callers.
 #[derive(Default)]
 pub(super) struct Shared {
     progress: Mutex<Progress>,
-    arrivals: Mutex<Arrivals>,
+    arrivals: Mutex<VecDeque<Incoming>>,
+    retention: Mutex<Retention>,
     pub(super) metrics: OnceLock<Arc<Metrics>>,
-    /// Where the ring of keys is kept, if anywhere.
+    /// The keyring file, if any.
     pub(super) ring: OnceLock<KeyringWriter>,
-    /// Who is told of events.
+    /// The configured handlers and webhooks.
     pub(super) targets: ArcSwap<Vec<Target>>,
-    /// Counts how often there were new calls.
+    /// Incremented when deliveries may have been queued.
     pub(super) calls: watch::Sender<u64>,
-}
-
-#[derive(Default)]
-struct Arrivals {
-    waiting: VecDeque<Arrival>,
-    /// Lives of which something was dropped; the core bounds how many it knows.
-    cut: BTreeSet<(NameHash, Generation, Delivery)>,
-}
-
-impl Arrivals {
-    fn add(&mut self, arrival: Arrival) {
-        let event = match &arrival {
-            Arrival::Event(event) => event.event_ref(),
-            Arrival::Missed(upto) => *upto,
-        };
-        let life = (event.origin, event.generation, event.delivery);
-        if self.waiting.len() >= ARRIVALS_MAX {
-            self.cut.insert(life);
-        } else if !self.cut.contains(&life) {
-            self.waiting.push_back(arrival);
-        }
-    }
 }
 
 impl Shared {
@@ -151,7 +137,7 @@ impl Shared {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes the ring of keys. One that cannot be written is written as soon as it can be.
+    /// Writes the keyring. A failed write is retried later.
     pub(super) fn write_ring(&self, ring: &Keyring) -> io::Result<()> {
         let Some(kept) = self.ring.get() else {
             return Ok(());
@@ -161,7 +147,7 @@ impl Shared {
         outcome
     }
 
-    /// Tries again what could not be written of the ring, if it is time or the `last` chance.
+    /// Retries a failed keyring write if it is due or this is the `last` chance.
     pub(super) fn settle_ring(&self, last: bool) {
         let Some(outcome) = self.ring.get().and_then(|kept| kept.settle(last)) else {
             return;
@@ -179,72 +165,77 @@ impl Shared {
         progress.ring_failure = failure.map(|error| format!("cannot save the keyring: {error}"));
     }
 
-    fn arrivals(&self) -> MutexGuard<'_, Arrivals> {
+    fn arrivals(&self) -> MutexGuard<'_, VecDeque<Incoming>> {
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Leaves what came of others for the writer.
-    pub(super) fn leave(&self, arrivals: Vec<Arrival>) {
-        let mut held = self.arrivals();
-        let cut = held.cut.len();
-        arrivals.into_iter().for_each(|arrival| held.add(arrival));
-        if held.cut.len() > cut {
-            tracing::error!(
-                "the store cannot keep up: events of other members are not taken any more until \
-                 the agent is started again"
-            );
+    pub(super) fn retention(&self) -> MutexGuard<'_, Retention> {
+        self.retention
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues received items for the writer.
+    pub(super) fn queue_arrivals(&self, arrivals: impl IntoIterator<Item = Incoming>) {
+        let mut queue = self.arrivals();
+        for arrival in arrivals {
+            let optional = matches!(&arrival, Incoming::Arrival(Arrival::Event(event))
+                if event.delivery == Delivery::AtMostOnce);
+            if !optional || queue.len() < ARRIVALS_MAX {
+                queue.push_back(arrival);
+            }
         }
     }
 
     pub(super) fn has_arrivals(&self) -> bool {
-        !self.arrivals().waiting.is_empty()
+        !self.arrivals().is_empty()
     }
 
     pub(super) fn count_arrivals(&self) -> u64 {
-        self.arrivals().waiting.len() as u64
+        self.arrivals().len() as u64
     }
 
-    /// What came of others, in its order, as far as it fits into one transaction.
-    pub(super) fn take_arrivals(&self) -> Vec<Arrival> {
-        let waiting = &mut self.arrivals().waiting;
+    /// Dequeues as many received items as fit into one transaction.
+    pub(super) fn take_arrivals(&self) -> Vec<Incoming> {
+        let waiting = &mut self.arrivals();
         let count = waiting.len().min(ARRIVALS_BATCH_MAX);
         waiting.drain(..count).collect()
     }
 
-    /// Leaves what could not be written for the next time.
-    pub(super) fn give_back(&self, arrivals: Vec<Arrival>) {
-        let waiting = &mut self.arrivals().waiting;
+    /// Requeues items after a failed write.
+    pub(super) fn give_back(&self, arrivals: Vec<Incoming>) {
+        let waiting = &mut self.arrivals();
         arrivals
             .into_iter()
             .rev()
             .for_each(|arrival| waiting.push_front(arrival));
     }
 
-    /// A transaction is durable: how long its work took, and its commit.
+    /// Records the duration of a transaction's statements and of its commit.
     pub(super) fn committed(&self, work: Duration, commit: Duration) {
         if let Some(metrics) = self.metrics.get() {
             metrics.committed(work, commit);
         }
     }
 
-    /// Who is told of events.
+    /// The configured handlers and webhooks.
     pub(super) fn targets(&self) -> Arc<Vec<Target>> {
         self.targets.load_full()
     }
 
-    /// There may be new calls.
+    /// Wakes the handler runners.
     pub(super) fn wake_callers(&self) {
         self.calls.send_modify(|changes| *changes += 1);
     }
 
-    /// How many calls wait, and how many are parked.
+    /// Records the number of pending and parked deliveries.
     pub(super) fn measured(&self, calls: (u64, u64)) {
         if let Some(metrics) = self.metrics.get() {
             metrics.measured_calls(calls);
         }
     }
 
-    /// An event of a client is in the log.
+    /// Counts a new log entry.
     pub(super) fn logged(&self, kind: &'static str) {
         if let Some(metrics) = self.metrics.get() {
             metrics.logged(kind);
@@ -255,31 +246,32 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::EventRef;
+    use crate::member::{EventName, Generation, UserEvent};
+
+    fn arrival(delivery: Delivery, sequence: u64) -> Incoming {
+        Incoming::Arrival(Arrival::Event(Arc::new(UserEvent {
+            origin: "n1".parse().expect("valid"),
+            generation: Generation(1),
+            delivery,
+            sequence,
+            key: None,
+            unix_ms: 0,
+            name: EventName::new("e").expect("valid"),
+            payload: Vec::new(),
+        })))
+    }
 
     #[test]
-    fn of_a_life_that_was_cut_nothing_later_is_taken() {
+    fn a_full_queue_drops_only_at_most_once_events() {
         let shared = Shared::default();
-        let arrival = |origin: u8, sequence| {
-            Arrival::Missed(EventRef {
-                origin: NameHash::from_wire([origin; 8]),
-                generation: Generation(1),
-                delivery: Delivery::AtLeastOnce,
-                sequence,
-            })
-        };
-        let all = ARRIVALS_MAX as u64;
-        shared.leave((1..=all + 1).map(|n| arrival(1, n)).collect());
-        assert_eq!(shared.count_arrivals(), all);
+        let limit = ARRIVALS_MAX as u64;
+        shared.queue_arrivals((1..=limit + 9).map(|n| arrival(Delivery::AtMostOnce, n)));
+        assert_eq!(shared.count_arrivals(), limit);
+        shared.queue_arrivals([arrival(Delivery::AtLeastOnce, 1)]);
+        assert_eq!(shared.count_arrivals(), limit + 1);
         let taken = shared.take_arrivals();
         assert_eq!(taken.len(), ARRIVALS_BATCH_MAX);
-        shared.leave(vec![arrival(1, all + 2), arrival(2, 1)]);
-        assert_eq!(
-            shared.count_arrivals(),
-            all - 1024 + 1,
-            "the other life goes on"
-        );
-        shared.give_back(taken);
-        assert_eq!(shared.take_arrivals()[0], arrival(1, 1), "in its order");
+        shared.give_back(taken.clone());
+        assert_eq!(shared.take_arrivals(), taken, "order is preserved");
     }
 }

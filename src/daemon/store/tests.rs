@@ -9,6 +9,7 @@ use super::*;
 use crate::protocol::RELEASE_UNIX_SECONDS;
 
 mod events;
+mod history;
 mod keeping;
 mod keys;
 

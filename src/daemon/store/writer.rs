@@ -1,8 +1,8 @@
-//! The thread that writes: it alone touches the database, in as few commits as it can.
+//! The writer thread, which owns the database connection.
 //!
-//! It takes all that waits, up to a bound, into one transaction, and answers when that is durable;
-//! meanwhile the next group gathers. An event of a client is in the log, and told to anybody, only
-//! after the commit that holds it.
+//! The writer puts all queued work, up to a limit, into one transaction and replies after the
+//! commit. The next group accumulates meanwhile. A user event is logged and broadcast only after
+//! its commit.
 
 mod disk;
 mod doubt;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rusqlite::{Connection, TransactionBehavior};
 
-use super::batch::{Batch, KeyCount, Said, Scene, Task, Waiting, Work};
+use super::batch::{Batch, BatchContext, Incoming, KeyCount, Task, TaskResult, Waiting, Work};
 use super::calls;
 use super::event_rows;
 use super::files::OpenFiles;
@@ -26,39 +26,35 @@ use super::journal::Journal;
 use super::key_rows;
 use super::keys::Outcome;
 use super::parking::Parking;
+use super::retention::{self, Pruner};
 use super::rows::{self, Identity};
 use crate::daemon::json::kind;
 use crate::member::Generation;
-use crate::node::{AcceptError, Arrival, Durable, Kept, Marks, Reservation};
+use crate::node::{AcceptError, Durable, Kept, Marks, Reservation};
 use doubt::Doubt;
 use members::WrittenMembers;
 
-/// How long to gather after the first transition of a commit: what comes together is written
-/// together. Nobody waits for those, as for the rest.
+/// How long to wait for more member events before a commit that no client is waiting for.
 const LINGER: Duration = Duration::from_millis(5);
-/// How often the members are looked at.
+/// How often the member table is checked for changes.
 const TICK: Duration = Duration::from_secs(1);
-/// Entries that have left the log, and leave the database for their own sake.
-const DELETED_TOGETHER: u64 = 4096;
-/// How often what is too old is dropped.
+/// How often expired keys and deliveries are deleted.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
-/// Where the database is.
+/// The location of the database.
 pub(super) enum Medium {
-    /// In a file, which may fail, and be opened again.
+    /// A file, which is reopened after a failure.
     File(PathBuf),
-    /// In the process.
+    /// Process memory.
     Memory,
 }
 
-/// How much has been written.
+/// The state that the database already holds.
 #[derive(Default)]
 struct Written {
-    /// The last event.
+    /// The id of the last entry written.
     event: u64,
-    /// The oldest event that was not deleted.
-    oldest: u64,
-    /// Whether all marks are there: not in a database that was made anew.
+    /// Whether the marks are stored. False after the database was recreated.
     marks: bool,
     members: WrittenMembers,
 }
@@ -73,13 +69,14 @@ pub(super) struct Writer {
     identity: Identity,
     kept: Option<Kept>,
     written: Written,
-    /// Up to which entry of the log those who are to be told have calls.
+    /// The id up to which handler deliveries have been queued.
     told: u64,
     marks: Marks,
     count: KeyCount,
     last_token: u64,
     doubt: Option<Doubt>,
     parking: Parking,
+    pruner: Pruner,
     shared: Arc<Shared>,
     /// Failures in a row.
     failing: u32,
@@ -114,6 +111,7 @@ impl Writer {
             last_token: 0,
             doubt: None,
             parking: Parking::default(),
+            pruner: Pruner::default(),
             shared,
             failing: 0,
             retry_at: Instant::now(),
@@ -142,7 +140,7 @@ impl Writer {
                 return;
             }
             if Instant::now() >= self.retry_at {
-                // What fails is noted, and tried again.
+                // Failures are recorded and retried.
                 let _ = self.attempt(Self::save);
             }
             self.shared.settle_ring(false);
@@ -154,7 +152,7 @@ impl Writer {
             Some(Request::Follow { kept, written }) => {
                 self.written.event = written;
                 self.told = written;
-                // What waits for targets that are no more is parked at once.
+                // Park the deliveries of removed handlers immediately.
                 self.sweep_at = Instant::now();
                 self.identity.generation = self.identity.generation.max(kept.generation.0);
                 self.kept = Some(*kept);
@@ -164,6 +162,7 @@ impl Writer {
                 // An error means that nobody waits any more.
                 let _ = done.send(self.attempt(Self::save_identity));
             }
+            Some(Request::Read(read)) => self.read(read),
             Some(Request::Close { done }) => {
                 self.close();
                 let _ = done.send(());
@@ -174,7 +173,7 @@ impl Writer {
         std::ops::ControlFlow::Continue(())
     }
 
-    /// Whether more has come of others than fitted into the last transaction.
+    /// Whether received items are waiting and a write may be attempted.
     fn has_backlog(&self) -> bool {
         Instant::now() >= self.retry_at && self.shared.has_arrivals()
     }
@@ -186,7 +185,7 @@ impl Writer {
         }
     }
 
-    /// Does what was asked for, and answers.
+    /// Commits the queued tasks and received items, then replies.
     fn serve(&mut self, inbox: &mut Inbox) {
         let arrivals = self.shared.take_arrivals();
         if inbox.tasks.is_empty() && arrivals.is_empty() {
@@ -201,10 +200,10 @@ impl Writer {
             self.attempt_work(tasks, arrivals.clone())
         };
         match outcome {
-            Ok(said) => said
+            Ok(output) => output
                 .into_iter()
                 .zip(waiting)
-                .for_each(|(said, waiting)| self.answer(said, waiting)),
+                .for_each(|(output, waiting)| self.answer(output, waiting)),
             Err(reason) => {
                 self.shared.give_back(arrivals);
                 waiting
@@ -217,27 +216,26 @@ impl Writer {
     fn attempt_work(
         &mut self,
         tasks: Vec<Task>,
-        arrivals: Vec<Arrival>,
-    ) -> Result<Vec<Said>, String> {
-        let mut said = Vec::new();
+        arrivals: Vec<Incoming>,
+    ) -> Result<Vec<TaskResult>, String> {
+        let mut output = Vec::new();
         self.attempt(|writer| {
-            said = writer.transact(tasks, arrivals)?;
+            output = writer.transact(tasks, arrivals)?;
             Ok(())
         })?;
-        Ok(said)
+        Ok(output)
     }
 
-    /// One transaction: the transitions that are not written yet, what came of others, and what was
-    /// asked for.
+    /// Commits unsaved member events, received items and tasks in one transaction.
     fn transact(
         &mut self,
         tasks: Vec<Task>,
-        arrivals: Vec<Arrival>,
-    ) -> rusqlite::Result<Vec<Said>> {
+        arrivals: Vec<Incoming>,
+    ) -> rusqlite::Result<Vec<TaskResult>> {
         let (Some(kept), Some(connection)) = (self.kept.clone(), &mut self.connection) else {
             return Err(rusqlite::Error::InvalidQuery);
         };
-        // Nobody else reserves ids of this log.
+        // Only this thread makes reservations.
         let Some(reservation) = kept.events.reserve() else {
             return Err(rusqlite::Error::InvalidQuery);
         };
@@ -247,7 +245,7 @@ impl Writer {
         let targets = self.shared.targets();
         let journal = Journal::new(&transaction, &targets, &kept, self.told);
         journal.catch_up(&kept, self.written.event)?;
-        let scene = Scene {
+        let context = BatchContext {
             journal,
             local: &kept.local,
             generation: Generation(self.identity.generation),
@@ -257,29 +255,24 @@ impl Writer {
             last_token: self.last_token,
             count: self.count,
         };
-        let mut batch = Batch::new(scene);
+        let mut batch = Batch::new(context);
         for arrival in arrivals {
             batch.take(arrival)?;
         }
-        let oldest = kept.events.oldest();
-        if oldest != self.written.oldest {
-            event_rows::delete_before(&transaction, oldest)?;
-        }
-        let said = tasks.into_iter().map(|task| batch.run(task));
-        let said = said.collect::<rusqlite::Result<Vec<Said>>>()?;
+        let output = tasks.into_iter().map(|task| batch.run(task));
+        let output = output.collect::<rusqlite::Result<Vec<TaskResult>>>()?;
         let work = batch.finish()?;
         let committing = Instant::now();
         self.doubt = Some(Doubt::of(&work, reservation.first(), self.doubt.take()));
         transaction.commit()?;
         self.doubt = None;
-        self.written.oldest = oldest;
         self.shared
             .committed(committing - began, committing.elapsed());
         self.publish(work, reservation, &kept);
-        Ok(said)
+        Ok(output)
     }
 
-    /// What is durable is seen, told, and acknowledged.
+    /// Makes committed work visible in the log and confirms it to the node.
     fn publish(&mut self, work: Work, reservation: Reservation, kept: &Kept) {
         work.marks()
             .iter()
@@ -302,27 +295,30 @@ impl Writer {
         }
     }
 
-    fn answer(&mut self, said: Said, waiting: Waiting) {
-        match (said, waiting) {
-            (Said::Accept(result), Waiting::Accept(reply)) => {
+    fn answer(&mut self, output: TaskResult, waiting: Waiting) {
+        match (output, waiting) {
+            (TaskResult::Accept(result), Waiting::Accept(reply)) => {
                 // An error means that the caller has gone, here and below.
                 let _ = reply.send(result);
             }
-            (Said::Outcome(Outcome::Running), Waiting::Begin(keyed, lease, reply)) => {
+            (TaskResult::Outcome(Outcome::Running), Waiting::Begin(keyed, lease, reply)) => {
                 self.parking.park(keyed, lease, reply);
             }
-            (Said::Outcome(Outcome::Begun(token)), Waiting::Begin(keyed, _, reply)) => {
-                // Nobody is left to do the work: the next one may.
+            (TaskResult::Outcome(Outcome::Begun(token)), Waiting::Begin(keyed, _, reply)) => {
+                // Release the key if its claimant has gone.
                 let heard = reply.send(Outcome::Begun(token)).is_ok();
                 if !heard {
                     self.parking.abandon(keyed, token);
                 }
             }
-            (Said::Outcome(outcome), Waiting::Outcome(reply) | Waiting::Begin(_, _, reply)) => {
+            (
+                TaskResult::Outcome(outcome),
+                Waiting::Outcome(reply) | Waiting::Begin(_, _, reply),
+            ) => {
                 let _ = reply.send(outcome);
             }
-            (Said::Told(told), _) => told(),
-            (Said::Settled(keyed, done), waiting) => {
+            (TaskResult::Told(told), _) => told(),
+            (TaskResult::Settled(keyed, done), waiting) => {
                 self.parking.release(&keyed);
                 if let Waiting::Done(reply) = waiting {
                     let _ = reply.send(done);
@@ -341,22 +337,20 @@ impl Writer {
         transaction.commit()
     }
 
-    /// Writes all that is new, and drops what is old.
+    /// Saves new entries and members, and deletes expired rows.
     fn save(&mut self) -> rusqlite::Result<()> {
         let Some(kept) = self.kept.clone() else {
             return Ok(());
         };
         self.save_events(&kept)?;
+        self.prune(&kept)?;
         self.sweep()?;
         let snapshot = kept.snapshot.load();
         self.save_members(&snapshot)
     }
 
     fn save_events(&mut self, kept: &Kept) -> rusqlite::Result<()> {
-        let (head, oldest) = (kept.events.head(), kept.events.oldest());
-        // What has left the log leaves with the next commit, or together.
-        let nothing = head == self.written.event
-            && oldest.saturating_sub(self.written.oldest) < DELETED_TOGETHER;
+        let nothing = kept.events.head() == self.written.event;
         let marks = !self.written.marks;
         let Some(connection) = self.connection.as_mut().filter(|_| !nothing || marks) else {
             return Ok(());
@@ -367,7 +361,6 @@ impl Writer {
         let journal = Journal::new(&transaction, &targets, kept, self.told);
         let written = journal.catch_up(kept, self.written.event)?;
         drop(journal);
-        event_rows::delete_before(&transaction, oldest)?;
         if marks {
             for mark in self.marks.iter() {
                 event_rows::write_mark(&transaction, &mark.upto)?;
@@ -377,11 +370,10 @@ impl Writer {
         self.doubt = None;
         self.written.marks = true;
         self.note_written(written);
-        self.written.oldest = oldest;
         Ok(())
     }
 
-    /// The log is durable up to here, with the calls of those who are to be told.
+    /// Records that the log and its handler deliveries are durable up to `event`.
     fn note_written(&mut self, event: u64) {
         self.written.event = event;
         self.shared.progress().written = event;
@@ -389,6 +381,22 @@ impl Writer {
             self.told = event;
             self.shared.wake_callers();
         }
+    }
+
+    /// Enforces the retention limits, unless the rows of a failed commit have yet to be undone.
+    fn prune(&mut self, kept: &Kept) -> rusqlite::Result<()> {
+        let due = self.doubt.is_none() && self.pruner.is_due(kept.events.head());
+        let Some(connection) = self.connection.as_mut().filter(|_| due) else {
+            return Ok(());
+        };
+        let retention = *self.shared.retention();
+        self.pruner
+            .prune(connection, retention, &kept.events, SystemTime::now())?;
+        if retention.bytes.is_some() {
+            let oldest = retention::oldest_id(connection)?.unwrap_or(self.written.event + 1);
+            self.shared.progress().oldest = Some(oldest);
+        }
+        Ok(())
     }
 
     fn sweep(&mut self) -> rusqlite::Result<()> {

@@ -20,28 +20,29 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::json::EventJson;
+use crate::daemon::store::Unreadable;
 use crate::member::NodeName;
-use crate::node::{EventLog, LogEntry, Logged, Lookup, Page};
+use crate::node::{LogEntry, Logged, Lookup, Page};
 use crate::protocol::DeliveryState;
 
-/// Events of one answer when it does not say, and at most.
+/// Default and maximum page size.
 const LIMIT_DEFAULT: u64 = 100;
 const LIMIT_MAX: u64 = 1000;
-/// How long a read may wait for something new; longer wishes are cut to this.
+/// Upper limit for the `wait` parameter.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// Names the last event that a stream's reader has seen.
+/// The header with which an SSE client resumes.
 const LAST_EVENT_ID: &str = "last-event-id";
 
 /// One page of the log.
 #[derive(Serialize)]
 struct PageJson {
     events: Vec<EventJson>,
-    /// The cursor to go on with.
+    /// The cursor for the next read.
     next: u64,
-    /// The last id given out.
+    /// The id of the newest entry.
     head: u64,
-    /// `gap` or `ahead` where something is missing before the first event.
+    /// `gap` or `ahead` if the cursor has expired or is from another node.
     #[serde(skip_serializing_if = "Option::is_none")]
     reset: Option<&'static str>,
 }
@@ -58,23 +59,23 @@ impl PageJson {
     }
 }
 
-/// The events after a cursor, at once, when there are some, or one by one as they come.
+/// Serves the entries after a cursor as a page, a blocking read or a stream.
 pub(crate) async fn list(
     State(app): State<App>,
     query: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     query.allow(&["after", "limit", "wait", "kind", "name"])?;
-    let wanted = EventFilter::from_query(&query)?;
+    let filter = EventFilter::from_query(&query)?;
     let after = query.integer("after")?;
     let limit = query.integer("limit")?.unwrap_or(LIMIT_DEFAULT);
     let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
     if wants_stream(&headers) {
         let after = last_event_id(&headers)?.or(after).unwrap_or(0);
-        return stream::serve(&app, after, wanted);
+        return stream::serve(&app, after, filter);
     }
     let limit = limit.min(LIMIT_MAX) as usize;
-    let page = newer(&app, after.unwrap_or(0), limit, &wanted, wait).await?;
+    let page = wait_for_page(&app, after.unwrap_or(0), limit, &filter, wait).await?;
     let fresh = [(header::CACHE_CONTROL, "no-store")];
     Ok((fresh, Json(PageJson::new(&page))).into_response())
 }
@@ -88,18 +89,18 @@ pub(crate) async fn one(
     query.allow(&[])?;
     let id = path_id(path, "/v1/events")?;
     let log = app.node.events();
-    match log.get(id) {
+    match app.store.lookup(&log, id).await? {
         Lookup::Found(entry) => Ok(Json(one_json(&app, &entry).await).into_response()),
-        Lookup::Gone => Err(gone(id, &log)),
+        Lookup::Gone => Err(gone(id, app.store.oldest_id(&log))),
         Lookup::Unknown => {
             let head = log.head();
-            let detail = format!("no event {id} yet: the last id given out is {head}");
+            let detail = format!("no event {id} yet: the latest id is {head}");
             Err(Problem::new(StatusCode::NOT_FOUND, detail))
         }
     }
 }
 
-/// An event, and how far it has come where this node knows.
+/// A log entry, with its delivery state if this node sent it.
 #[derive(Serialize)]
 struct OneJson {
     #[serde(flatten)]
@@ -110,9 +111,9 @@ struct OneJson {
 
 #[derive(Serialize)]
 struct DeliveryJson {
-    /// Alive members that have it.
+    /// Alive members that have the event or joined after it.
     delivered: Vec<String>,
-    /// Alive members that have not said so, and dead ones.
+    /// Alive and dead members that have not acknowledged the event.
     owed: Vec<String>,
     complete: bool,
 }
@@ -121,7 +122,7 @@ async fn one_json(app: &App, entry: &LogEntry) -> OneJson {
     let delivery = match &entry.what {
         Logged::User(event) => {
             let delivery = app.node.delivery(event.event_ref()).await;
-            // What a stopped node knew is gone.
+            // A stopped node has no delivery state.
             delivery.unwrap_or_default().map(DeliveryJson::new)
         }
         _ => None,
@@ -147,11 +148,17 @@ impl DeliveryJson {
     }
 }
 
-fn gone(id: u64, log: &EventLog) -> Problem {
-    let oldest = log.oldest();
+impl From<Unreadable> for Problem {
+    fn from(_: Unreadable) -> Self {
+        let detail = "older events cannot be read from the store; check /readyz?verbose and retry";
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+    }
+}
+
+fn gone(id: u64, oldest: u64) -> Problem {
     let detail = match id < oldest {
-        true => format!("event {id} is not kept any more: the oldest is {oldest}"),
-        false => format!("event {id} was never given out, or lost when the agent crashed"),
+        true => format!("event {id} has expired or is from another node; the oldest is {oldest}"),
+        false => format!("event {id} was never assigned, or was lost when the agent crashed"),
     };
     Problem::new(StatusCode::GONE, detail)
 }
@@ -172,7 +179,7 @@ pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem>
     let text = value.to_str().unwrap_or_default().trim();
     match text.parse() {
         Ok(id) => Ok(Some(id)),
-        // What a browser sends that has seen no event yet.
+        // Browsers send an empty value before their first event.
         Err(_) if text.is_empty() => Ok(None),
         Err(_) => {
             let detail = "Last-Event-ID must be the id of an event of this log, an integer";
@@ -181,42 +188,43 @@ pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem>
     }
 }
 
-/// The page as soon as it holds something that is wanted or its cursor is void, or whatever there
-/// is when `wait` is over or the server stops.
-async fn newer(
+/// Waits for a page with a match or a reset. Returns an empty page when `wait` elapses or the
+/// server stops.
+async fn wait_for_page(
     app: &App,
     after: u64,
     limit: usize,
-    wanted: &EventFilter,
+    filter: &EventFilter,
     wait: Duration,
 ) -> Result<Page, Problem> {
     let log = app.node.events();
-    let mut page = wanted.read(&log, after, limit);
-    if settled(&page, limit) || wait.is_zero() {
+    let mut page = filter.read(app, after, limit).await?;
+    if is_ready(&page, limit) || wait.is_zero() {
         return Ok(page);
     }
-    let _place = app
+    let _permit = app
         .blocked
         .try_acquire()
         .map_err(|_| too_many_blocked("wait"))?;
     let grown = async {
         let mut changes = log.changes();
-        while !settled(&page, limit) {
+        while !is_ready(&page, limit) {
             let seen = page.next;
-            // The log outlives this read, so it ends by having grown only.
+            // The log outlives this read, so the wait cannot fail.
             let _ = changes.wait_for(|&head| head != seen).await;
-            page = wanted.read(&log, seen, limit);
+            page = filter.read(app, seen, limit).await?;
         }
+        Ok::<(), Unreadable>(())
     };
     tokio::select! {
-        () = grown => {}
+        result = grown => result?,
         () = tokio::time::sleep(wait) => {}
         () = app.stopping() => {}
     }
     Ok(page)
 }
 
-/// Whether a reader that waits is to be answered.
-fn settled(page: &Page, limit: usize) -> bool {
+/// Whether `page` ends a blocking read.
+fn is_ready(page: &Page, limit: usize) -> bool {
     !page.entries.is_empty() || page.reset.is_some() || (limit == 0 && page.next != page.head)
 }

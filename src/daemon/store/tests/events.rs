@@ -35,7 +35,7 @@ pub(super) fn accepted(fed: &Fed, key: Option<u8>, payload: &str) -> Result<Acce
     answer.blocking_recv().expect("answered")
 }
 
-fn foreign(sequence: u64, key: Option<u8>, unix_ms: u64, payload: &str) -> Arrival {
+pub(super) fn foreign(sequence: u64, key: Option<u8>, unix_ms: u64, payload: &str) -> Arrival {
     Arrival::Event(Arc::new(draft(key, payload).into_event(
         "n2".parse().expect("valid"),
         Generation(9),
@@ -45,7 +45,7 @@ fn foreign(sequence: u64, key: Option<u8>, unix_ms: u64, payload: &str) -> Arriv
 }
 
 /// Hands arrivals over, and waits until they are acknowledged.
-fn receive(fed: &mut Fed, arrivals: Vec<Arrival>) -> Vec<EventRef> {
+pub(super) fn receive(fed: &mut Fed, arrivals: Vec<Arrival>) -> Vec<EventRef> {
     let events = |arrival: &&Arrival| matches!(arrival, Arrival::Event(_));
     let wanted = arrivals.iter().filter(events).count();
     fed.store.receive(arrivals);
@@ -152,7 +152,7 @@ fn an_event_of_another_is_taken_once_also_after_a_restart() {
 }
 
 #[test]
-fn only_the_newest_lives_of_an_origin_keep_their_marks() {
+fn every_generation_of_an_origin_keeps_its_mark() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     for generation in 1..=7 {
@@ -167,7 +167,7 @@ fn only_the_newest_lives_of_an_origin_keep_their_marks() {
         .iter()
         .map(|it| it.upto.generation.0)
         .collect();
-    assert_eq!(lives, [4, 5, 6, 7]);
+    assert_eq!(lives, [1, 2, 3, 4, 5, 6, 7]);
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn many_events_share_commits_and_all_are_there() {
 }
 
 #[test]
-fn large_payloads_leave_the_log_and_the_file() {
+fn a_restart_loads_no_more_payload_than_the_log_holds() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let large = "x".repeat(64 * 1024);

@@ -9,6 +9,7 @@ use rusqlite::config::DbConfig;
 
 use super::super::batch::KeyCount;
 use super::super::files::{self, FileState, OpenFiles};
+use super::super::retention::Pruner;
 use super::super::{database, lock, rows};
 use super::{Medium, Writer, Written};
 
@@ -32,6 +33,14 @@ impl Writer {
                 self.failed(&error, &reason);
                 Err(reason)
             }
+        }
+    }
+
+    /// Runs a query. Success does not clear a write failure, because a full disk is still readable.
+    pub(super) fn read(&mut self, read: impl FnOnce(&Connection) -> rusqlite::Result<()>) {
+        let opened = self.ensure_open();
+        if let Err(error) = opened.and_then(|()| self.connection.as_ref().map_or(Ok(()), read)) {
+            self.failed(&error, &error.to_string());
         }
     }
 
@@ -80,6 +89,7 @@ impl Writer {
     fn set_connection(&mut self, connection: Connection) {
         self.connection = Some(connection);
         self.open_files = self.medium.open_files();
+        self.pruner = Pruner::default();
     }
 
     /// Switches to an empty database, to be refilled from memory. Idempotency keys and pending
@@ -155,7 +165,7 @@ impl Writer {
         self.shared.settle_ring(true);
         let outcome = self.attempt(|writer| {
             writer.written.members.mark_dirty();
-            writer.written.oldest = 0;
+            writer.pruner.schedule();
             writer.save()?;
             let next = writer.kept.as_ref().map(|kept| kept.events.head() + 1);
             let Some(connection) = &mut writer.connection else {

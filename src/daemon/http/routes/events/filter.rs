@@ -1,13 +1,15 @@
-//! Which events a reader asked for.
+//! The `kind` and `name` filters of `GET /v1/events`.
 
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
-use crate::daemon::json::{USER_KIND, kind};
-use crate::node::{EventLog, LogEntry, Logged, Page};
+use crate::daemon::http::state::App;
+use crate::daemon::json::{GAP_KIND, USER_KIND, kind};
+use crate::daemon::store::Unreadable;
+use crate::node::{EVENT_BYTES_MAX, LogEntry, Logged, Page};
 use crate::protocol::EventKind;
 
-/// Entries that are looked at in one piece.
-const PIECE: usize = 1024;
+/// Entries examined per read while filtering.
+const CHUNK: usize = 1024;
 
 /// A conjunction of conditions; empty ones match everything.
 #[derive(Clone, Debug, Default)]
@@ -24,63 +26,89 @@ impl EventFilter {
     pub(crate) fn from_query(query: &Parameters) -> Result<Self, Problem> {
         let words = query.all("kind").flat_map(|list| list.split(','));
         Ok(EventFilter {
-            kinds: words.map(known).collect::<Result<_, _>>()?,
+            kinds: words.map(parse_kind).collect::<Result<_, _>>()?,
             name: query.one("name")?.map(str::to_owned),
         })
     }
 
-    /// Whether `entry` fulfils every condition.
+    /// Whether `entry` meets every condition.
     fn matches(&self, entry: &LogEntry) -> bool {
-        let name = match &entry.what {
-            Logged::User(event) => Some(&event.name),
-            Logged::Conflict(conflict) => Some(&conflict.event.name),
-            _ => None,
+        let named = |wanted: &String| match &entry.what {
+            Logged::User(event) => event.name.as_str() == wanted,
+            Logged::Conflict(conflict) => conflict.event.name.as_str() == wanted,
+            // The lost events may have had any name.
+            Logged::Gap(_) => self.kinds.contains(&GAP_KIND),
+            Logged::Member(_) => false,
         };
-        let named = |wanted: &String| name.is_some_and(|name| name.as_str() == wanted);
         (self.kinds.is_empty() || self.kinds.contains(&kind(&entry.what)))
             && self.name.as_ref().is_none_or(named)
     }
 
-    /// Up to `limit` wanted entries after the cursor `after`; the next cursor is behind all that
-    /// were looked at.
-    pub(crate) fn read(&self, log: &EventLog, after: u64, limit: usize) -> Page {
-        if self.kinds.is_empty() && self.name.is_none() {
-            return log.read(after, limit);
-        }
-        let mut found = log.read(after, 0);
-        found.next = match found.reset {
-            Some(_) => found.next,
-            None => after,
+    fn is_empty(&self) -> bool {
+        self.kinds.is_empty() && self.name.is_none()
+    }
+
+    /// Examines one chunk of the log after `after` and returns up to `limit` matches. The page's
+    /// cursor also moves past entries that do not match.
+    pub(crate) async fn read_chunk(
+        &self,
+        app: &App,
+        after: u64,
+        limit: usize,
+    ) -> Result<Page, Unreadable> {
+        let chunk = if self.is_empty() || limit == 0 {
+            limit
+        } else {
+            CHUNK
         };
-        while found.entries.len() < limit {
-            let page = log.read(found.next, PIECE);
-            if page.entries.is_empty() {
-                found.next = page.next;
+        let mut page = app.store.read_log(&app.node.events(), after, chunk).await?;
+        page.entries.retain(|entry| self.matches(entry));
+        if page.entries.len() >= limit {
+            page.entries.truncate(limit);
+            page.next = page.entries.last().map_or(page.next, |last| last.id);
+        }
+        Ok(page)
+    }
+
+    /// Reads until it has `limit` matches, reaches the head, or holds [`EVENT_BYTES_MAX`] of
+    /// payloads.
+    pub(crate) async fn read(
+        &self,
+        app: &App,
+        after: u64,
+        limit: usize,
+    ) -> Result<Page, Unreadable> {
+        let bytes = |page: &Page| -> usize {
+            page.entries
+                .iter()
+                .map(|entry| entry.what.payload_bytes())
+                .sum()
+        };
+        let mut found = self.read_chunk(app, after, limit).await?;
+        let head = found.head;
+        while found.entries.len() < limit && found.next < head && bytes(&found) < EVENT_BYTES_MAX {
+            let page = self
+                .read_chunk(app, found.next, limit - found.entries.len())
+                .await?;
+            if page.reset.is_some() && !found.entries.is_empty() {
+                // A reset refers to the start of a page, so the next read reports it.
                 break;
             }
-            for entry in page.entries {
-                if found.entries.len() == limit {
-                    break;
-                }
-                found.next = entry.id;
-                if self.matches(&entry) {
-                    found.entries.push(entry);
-                }
-            }
-            found.head = page.head;
+            found.reset = found.reset.or(page.reset);
+            found.entries.extend(page.entries);
+            (found.next, found.head) = (page.next, page.head);
         }
-        found
+        Ok(found)
     }
 }
 
-fn known(word: &str) -> Result<&'static str, Problem> {
-    let mut kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
-    let mut kinds = kinds.by_ref().chain([USER_KIND]);
-    kinds.find(|kind| *kind == word.trim()).ok_or_else(|| {
-        let all: Vec<_> = EventKind::ALL.iter().map(|kind| kind.as_str()).collect();
-        Problem::parameter(
-            "kind",
-            &format!("must be of {}, {USER_KIND}", all.join(", ")),
-        )
-    })
+fn parse_kind(word: &str) -> Result<&'static str, Problem> {
+    let member_kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
+    let kinds: Vec<_> = member_kinds.chain([USER_KIND, GAP_KIND]).collect();
+    let found = kinds
+        .iter()
+        .find(|kind| kind.eq_ignore_ascii_case(word.trim()));
+    found
+        .copied()
+        .ok_or_else(|| Problem::parameter("kind", &format!("must be one of {}", kinds.join(", "))))
 }

@@ -1,8 +1,7 @@
 //! The log as server-sent events.
 //!
-//! A stream keeps a cursor and nothing else: its reader pulls. One that does not read makes its
-//! connection wait, which is cut in time, and whatever it then has missed is announced when it
-//! comes back. Nothing ever waits for a reader.
+//! A stream's only state is its cursor, so a slow client never holds up the node. A client that
+//! stops reading is disconnected, and gets a `reset` on resuming if entries have expired meanwhile.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -20,46 +19,47 @@ use super::filter::EventFilter;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::EventJson;
-use crate::node::{EventLog, Page, Reset};
+use crate::daemon::store::Unreadable;
+use crate::node::{Page, Reset};
 
-/// Streams at a time.
+/// Maximum concurrent streams.
 pub(crate) const STREAMS_MAX: usize = 64;
-/// Events that go out in one piece, and their payloads in bytes, beyond the first one's: what a
-/// reader that does not read holds.
+/// Maximum entries and payload bytes per chunk, which bounds the memory that a stalled client
+/// holds.
 const PAGE: usize = 64;
 const PAGE_BYTES_MAX: usize = 64 * 1024;
-/// An idle stream says this often that it lives.
+/// Interval between keep-alive comments on an idle stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// The first words: how soon a reader that has lost the stream asks again.
-const HEAD: &str = ": rumord events\nretry: 2000\n\n";
+/// The preamble, which sets the client's reconnection delay.
+const PREAMBLE: &str = ": rumord events\nretry: 2000\n\n";
 
-/// A body that is what comes out of a channel.
-struct Pieces(mpsc::Receiver<String>);
+/// A response body fed by a channel.
+struct Chunks(mpsc::Receiver<String>);
 
-impl Stream for Pieces {
+impl Stream for Chunks {
     type Item = Result<String, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(context).map(|piece| piece.map(Ok))
+        self.0.poll_recv(context).map(|chunk| chunk.map(Ok))
     }
 }
 
 /// A stream of the events after `after`.
-pub(crate) fn serve(app: &App, after: u64, wanted: EventFilter) -> Result<Response, Problem> {
-    let place = app.streams.clone().try_acquire_owned();
-    // A stream keeps its connection, as a blocked read does: some are left for everybody else.
+pub(crate) fn serve(app: &App, after: u64, filter: EventFilter) -> Result<Response, Problem> {
+    let permit = app.streams.clone().try_acquire_owned();
+    // Streams count as blocking reads, so that connections remain for other requests.
     let connection = app.blocked.clone().try_acquire_owned();
-    let (Ok(place), Ok(connection)) = (place, connection) else {
+    let (Ok(permit), Ok(connection)) = (permit, connection) else {
         let detail = "too many event streams are open; close one, or read without streaming";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
     };
-    let (pieces, body) = mpsc::channel(1);
+    let (chunks, body) = mpsc::channel(1);
     tokio::spawn(feed(
         app.clone(),
         after,
-        wanted,
-        pieces,
-        [place, connection],
+        filter,
+        chunks,
+        [permit, connection],
     ));
     let head = [
         (
@@ -68,59 +68,60 @@ pub(crate) fn serve(app: &App, after: u64, wanted: EventFilter) -> Result<Respon
         ),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
     ];
-    Ok((head, Body::from_stream(Pieces(body))).into_response())
+    Ok((head, Body::from_stream(Chunks(body))).into_response())
 }
 
 /// Writes until the reader has gone or the server stops.
 async fn feed(
     app: App,
     after: u64,
-    wanted: EventFilter,
-    pieces: mpsc::Sender<String>,
-    _places: [OwnedSemaphorePermit; 2],
+    filter: EventFilter,
+    chunks: mpsc::Sender<String>,
+    _permits: [OwnedSemaphorePermit; 2],
 ) {
     let write = async {
-        let log = app.node.events();
-        let mut changes = log.changes();
+        let mut changes = app.node.events().changes();
         let mut cursor = after;
-        let mut piece = HEAD.to_owned();
+        let mut chunk = PREAMBLE.to_owned();
         // An error means that the reader has gone.
-        while pieces.send(piece).await.is_ok() {
-            let next = next_page(&log, &wanted, &mut cursor, &mut changes);
-            piece = match tokio::time::timeout(KEEP_ALIVE, next).await {
-                Ok(page) => text(&page),
+        while chunks.send(chunk).await.is_ok() {
+            let next = next_page(&app, &filter, &mut cursor, &mut changes);
+            chunk = match tokio::time::timeout(KEEP_ALIVE, next).await {
+                Ok(Ok(page)) => text(&page),
+                // The client reconnects and resumes at its last id.
+                Ok(Err(Unreadable)) => return,
                 Err(_) => ":\n\n".to_owned(),
             };
         }
     };
     tokio::select! {
         () = write => {}
-        () = pieces.closed() => {}
+        () = chunks.closed() => {}
         () = app.stopping() => {}
     }
 }
 
-/// The next entries that are wanted, when there are some.
+/// Waits for the next matching entries. Cancel-safe: `cursor` keeps the progress.
 async fn next_page(
-    log: &EventLog,
-    wanted: &EventFilter,
+    app: &App,
+    filter: &EventFilter,
     cursor: &mut u64,
     changes: &mut watch::Receiver<u64>,
-) -> Page {
+) -> Result<Page, Unreadable> {
     loop {
-        let mut page = wanted.read(log, *cursor, PAGE);
-        cut(&mut page);
+        let mut page = filter.read_chunk(app, *cursor, PAGE).await?;
+        limit_bytes(&mut page);
         *cursor = page.next;
         if !page.entries.is_empty() || page.reset.is_some() {
-            return page;
+            return Ok(page);
         }
         // The log outlives its streams.
         let _ = changes.wait_for(|&head| head != page.next).await;
     }
 }
 
-/// Leaves what goes beyond the bytes of a piece for the next one.
-fn cut(page: &mut Page) {
+/// Truncates a page to [`PAGE_BYTES_MAX`], keeping at least one entry.
+fn limit_bytes(page: &mut Page) {
     let mut bytes = 0;
     let fitting = page.entries.iter().take_while(|entry| {
         let first = bytes == 0;
@@ -155,7 +156,7 @@ fn text(page: &Page) -> String {
     text
 }
 
-/// What a reset is called.
+/// The API name of a reset.
 pub(crate) const fn reason(reset: Reset) -> &'static str {
     match reset {
         Reset::Gap => "gap",
@@ -170,7 +171,7 @@ mod tests {
 
     use super::*;
     use crate::member::{Delivery, EventName, Generation, UserEvent};
-    use crate::node::Logged;
+    use crate::node::{EventLog, Logged};
 
     fn sized(sequence: u64, bytes: usize) -> Logged {
         Logged::User(Arc::new(UserEvent {
@@ -185,21 +186,21 @@ mod tests {
         }))
     }
 
-    /// Readers that do not read hold one piece each: it is bounded in bytes, and none is left out.
+    /// Each stalled client holds one chunk.
     #[test]
-    fn a_piece_is_bounded_in_bytes_and_the_next_goes_on_behind_it() {
+    fn chunks_are_bounded_in_bytes_and_skip_nothing() {
         let log = EventLog::new(Generation(0), Vec::new(), None);
         for (number, bytes) in [10, 60_000, 60_000, 10, 10].into_iter().enumerate() {
             log.append(SystemTime::now(), sized(number as u64 + 1, bytes));
         }
         let mut cursor = 0;
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         while cursor < log.head() {
             let mut page = log.read(cursor, PAGE);
-            cut(&mut page);
-            pieces.push(page.entries.len());
+            limit_bytes(&mut page);
+            chunks.push(page.entries.len());
             cursor = page.next;
         }
-        assert_eq!(pieces, [2, 3]);
+        assert_eq!(chunks, [2, 3]);
     }
 }
