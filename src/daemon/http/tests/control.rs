@@ -187,7 +187,7 @@ async fn what_cannot_be_forgotten_says_why_and_what_to_do() {
         ("n1", 400, "rumord leave"),
         ("running", 409, "it answered a probe 1 s ago"),
         ("busy", 503, "retry"),
-        ("cut-off", 503, "cannot tell whether cut-off runs"),
+        ("cut-off", 503, "cannot tell whether cut-off is running"),
         ("early", 503, "/readyz"),
     ] {
         let detail = forget(&api, name).await.problem(status);
