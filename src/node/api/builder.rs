@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::handle::Node;
 use super::start::{random, start};
-use crate::member::{Generation, Key, Keyring, NodeId, NodeName, Service, Tags};
+use crate::member::{Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, Tags};
 use crate::node::error::StartError;
 use crate::node::events::store::Store;
 use crate::node::options::{Observer, Options};
@@ -42,8 +42,11 @@ impl Builder {
         }
     }
 
-    /// The member's name: 1 to 63 bytes of `A-Z a-z 0-9 . _ -`, in the cluster nobody else's,
-    /// ignoring case. The host's name unless given: several nodes on one host need names.
+    /// Sets the member name: 1 to 253 bytes of `A-Z a-z 0-9 . _ -`, unique in the cluster ignoring
+    /// case. Defaults to the host name, so several nodes on one host each need a name.
+    ///
+    /// A name over 63 bytes is [shortened](NodeName::shorten), and the original is published as
+    /// [`Attribute::FullName`].
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
@@ -162,15 +165,25 @@ impl Builder {
         start(self.into_options()?).await
     }
 
-    fn into_options(self) -> Result<Options, StartError> {
-        let name = match self.name {
-            Some(name) => checked("member", name)?,
-            None => host_name()?,
+    fn into_options(mut self) -> Result<Options, StartError> {
+        let (whose, full_name) = match self.name {
+            Some(name) => ("member", name),
+            None => ("host's", host_name()),
         };
+        let name = NodeName::shorten(&full_name).map_err(|source| StartError::Name {
+            whose,
+            name: full_name.clone(),
+            source,
+        })?;
+        if name.as_str() != full_name {
+            self.options
+                .tags
+                .insert(Attribute::FullName.key().into(), full_name);
+        }
         let services = self.services.into_iter();
         let services: Result<Vec<Service>, StartError> = services
             .map(|(name, port, tags)| {
-                let name = checked("service", name)?;
+                let name = service_name(name)?;
                 Ok(Service { name, port, tags })
             })
             .collect();
@@ -193,10 +206,10 @@ impl Builder {
     }
 }
 
-fn checked(whose: &'static str, name: String) -> Result<NodeName, StartError> {
+fn service_name(name: String) -> Result<NodeName, StartError> {
     let parsed = name.parse();
     parsed.map_err(|source| StartError::Name {
-        whose,
+        whose: "service",
         name,
         source,
     })
@@ -212,15 +225,11 @@ fn this_second() -> Generation {
     Generation(now.unwrap_or_default().as_secs())
 }
 
-/// The host's name as a member name.
-fn host_name() -> Result<NodeName, StartError> {
-    let host = rustix::system::uname();
-    let name = NodeName::from_bytes(host.nodename().to_bytes());
-    name.map_err(|source| StartError::Name {
-        whose: "host's",
-        name: host.nodename().to_string_lossy().into_owned(),
-        source,
-    })
+fn host_name() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
 }
 
 #[cfg(test)]
@@ -264,6 +273,16 @@ mod tests {
         let address = taken.local_addr().expect("bound");
         let error = refused(Node::builder().name("n1").bind(address)).await;
         assert_eq!(error.fault(), Fault::Host, "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_long_name_is_shortened_and_published_in_full() {
+        let full = "gke-production-default-pool-1a2b3c4d-x9z8.europe-west4-a.c.acme1.internal";
+        let node = Node::builder().name(full).spawn().await.expect("starts");
+        let snapshot = node.snapshot();
+        assert_eq!(NodeName::shorten(full).as_ref(), Ok(&snapshot.local));
+        let metadata = snapshot.members[0].metadata.as_ref().expect("own metadata");
+        assert_eq!(metadata.attribute(Attribute::FullName), Some(full));
     }
 
     #[test]
