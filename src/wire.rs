@@ -19,6 +19,7 @@
 //! no list element is empty. Most pings and acks are written and read by hand, to the same bytes.
 //! This module is the only user of bincode; golden bytes in its tests pin the format.
 
+mod checksum;
 mod codec;
 mod event;
 mod exchange;
@@ -37,6 +38,7 @@ mod values;
 
 use crate::member::{Metadata, UserEvent, keyed_hash};
 
+pub use checksum::{add_checksum, has_valid_checksum};
 pub use event::{
     AckHolders, AckSet, EVENT_HEADS_MAX, EVENT_SPANS_MAX, EVENTS_PER_MESSAGE_MAX, EventAcks,
     EventHead, EventHeads, EventPull, EventSpan, EventValues, Events, ToldEvent, ToldWhat,
@@ -155,7 +157,7 @@ pub fn decode(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<Mes
     let &[.., kind] = header else {
         return Err(DecodeError::NotOurs);
     };
-    sealing::check_head(cluster, header)?;
+    sealing::check_head(cluster, bytes)?;
     if sealing::sealed_with(header).is_some() {
         return Err(DecodeError::Sealed);
     }
@@ -211,6 +213,14 @@ pub fn event_head_bytes(head: &EventHead) -> usize {
 #[must_use]
 pub fn holder_bytes(holders: &Holders) -> usize {
     codec::encoded_bytes(holders)
+}
+
+/// The type of an unencrypted frame of `cluster`, without decoding its body.
+#[must_use]
+pub fn peek_kind(cluster: ClusterTag, frame: &[u8]) -> Option<MessageKind> {
+    sealing::check_head(cluster, frame).ok()?;
+    let kind = MessageKind::from_wire(*frame.get(HEADER_BYTES - 1)?);
+    kind.filter(|_| sealing::sealed_with(frame).is_none())
 }
 
 #[cfg(test)]

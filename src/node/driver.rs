@@ -7,16 +7,17 @@ mod events;
 mod metadata;
 mod output;
 mod paths;
+mod peers;
 pub(super) mod publisher;
 pub(super) mod traffic;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::pending;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::net::UdpSocket;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Sleep, sleep};
@@ -29,13 +30,16 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::log::EventLog;
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Store};
+use crate::node::net::checksums::Checksums;
 use crate::node::net::inbound;
 use crate::node::net::rate_limit::Sources;
-use crate::node::net::sockets::{Sockets, drop_waiting};
+use crate::node::net::sockets::Sockets;
 use crate::node::net::stream::StreamInput;
+use crate::node::net::udp::Udp;
 use crate::node::options::{Observer, Options};
 use crate::protocol::{Event, Input, KeyringReport, Node, Outbox, PathsReport, StreamId};
 use crate::time::Instant;
+use crate::wire::ClusterTag;
 use clock::{Clock, WallClock};
 use command::{Command, LeaveReport};
 use publisher::Publisher;
@@ -86,7 +90,10 @@ pub(super) struct Parts {
 pub(super) struct Driver {
     core: Node,
     clock: Clock,
-    udp: Arc<UdpSocket>,
+    udp: Udp,
+    checksums: Checksums,
+    /// Addresses already reported as advertised by several members.
+    shared_addresses: HashSet<SocketAddr>,
     sources: Sources,
     streams: mpsc::Receiver<StreamInput>,
     stream_sender: mpsc::Sender<StreamInput>,
@@ -152,7 +159,9 @@ impl Driver {
         Driver {
             core,
             clock,
-            udp: Arc::new(sockets.udp),
+            udp: sockets.udp,
+            checksums: Checksums::new(ClusterTag::of(&options.cluster)),
+            shared_addresses: HashSet::new(),
             sources: Sources::default(),
             streams,
             stream_sender,
@@ -237,7 +246,10 @@ impl Driver {
             self.look_up_at = self.joins.look_up_again(joined).map(|pause| now + pause);
         }
         if now >= self.core.next_deadline() {
+            let queued = self.outbox.transmits.len();
             self.core.handle(now, Input::Deadline, &mut self.outbox);
+            self.checksums
+                .note_probes(&self.outbox.transmits[queued..], now);
         }
     }
 
@@ -255,11 +267,10 @@ impl Driver {
 
     /// After a long sleep what waits in the sockets is older than all others' tombstones.
     fn drop_backlog(&mut self) {
-        drop_waiting(&self.udp, &mut self.buffer);
+        self.udp.discard_queued(&mut self.buffer);
         while let Ok(input) = self.streams.try_recv() {
             if let StreamInput::Closed { stream } | StreamInput::Request { stream, .. } = input {
-                self.answers.remove(&stream);
-                self.seals.forget_stream(stream);
+                self.forget_stream(stream);
             }
         }
     }
@@ -378,8 +389,7 @@ impl Driver {
                 frame,
             } => self.on_request(stream, from, frame),
             StreamInput::Closed { stream } => {
-                self.answers.remove(&stream);
-                self.seals.forget_stream(stream);
+                self.forget_stream(stream);
                 self.core
                     .handle(now, Input::StreamClosed { stream }, &mut self.outbox);
             }
@@ -395,12 +405,19 @@ impl Driver {
         }
     }
 
+    fn forget_stream(&mut self, stream: StreamId) {
+        self.answers.remove(&stream);
+        self.seals.forget_stream(stream);
+        self.checksums.forget_stream(stream);
+    }
+
     fn receive_batch(&mut self) {
         for _ in 0..RECEIVE_BATCH_MAX {
-            match self.udp.try_recv_from(&mut self.buffer) {
-                Ok((bytes, from)) => {
-                    if self.sources.admit(from, self.clock.now()) {
-                        self.on_datagram(bytes, from);
+            let now = self.clock.now();
+            match self.udp.try_receive(&mut self.buffer, now) {
+                Ok(datagram) => {
+                    if self.sources.admit(datagram.from, now) {
+                        self.on_datagram(datagram, now);
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,

@@ -3,9 +3,13 @@
 pub(super) mod accept_errors;
 pub(super) mod address;
 pub(super) mod advertise;
+pub(super) mod checksums;
 pub(super) mod inbound;
 pub(super) mod interfaces;
 pub(super) mod outbound;
+mod packet_info;
 pub(super) mod rate_limit;
+mod recent;
 pub(super) mod sockets;
 pub(super) mod stream;
+pub(super) mod udp;

@@ -17,6 +17,7 @@ use std::ops::Range;
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{KeyInit, Tag, XChaCha20Poly1305, XNonce};
 
+use super::checksum::{CHECKSUM_VERSION, has_valid_checksum};
 use super::{Carrier, DecodeError, HEADER_BYTES, MAGIC, SEALING_BYTES, VERSION};
 use crate::member::{Key, KeyId};
 
@@ -130,6 +131,12 @@ pub(super) fn check_head(cluster: super::ClusterTag, frame: &[u8]) -> Result<(),
     };
     if [m0, m1] != MAGIC {
         return Err(DecodeError::NotOurs);
+    }
+    if version == CHECKSUM_VERSION {
+        // The checksum covers the cluster tag.
+        return has_valid_checksum(cluster, frame)
+            .then_some(())
+            .ok_or(DecodeError::Malformed);
     }
     if version != VERSION {
         return Err(DecodeError::Version);

@@ -538,6 +538,32 @@ fn every_message_survives_the_wire() {
 /// hashicorp/memberlist#236, hashicorp/serf#339, caio/foca#35: truncated and garbage packets
 /// crashed the process.
 #[test]
+fn golden_bytes_of_the_checksum() {
+    let mut frame = *b"rM\x01\x00\x11\x22\x33\x44\x01body";
+    add_checksum(&mut frame);
+    assert_eq!(&frame, b"rM\x02\x00\xcb\xf5\xf7\xb2\x01body");
+}
+
+#[test]
+fn the_checksum_rejects_every_flipped_bit() {
+    for message in messages() {
+        let mut frame = encode(cluster(), &message);
+        add_checksum(&mut frame);
+        let decoded = |frame: &[u8]| decode(cluster(), frame, Carrier::Stream);
+        assert_eq!(decoded(&frame), Ok(message));
+        assert!(decode(ClusterTag::of("other"), &frame, Carrier::Stream).is_err());
+        for bit in 0..frame.len() * 8 {
+            let mut corrupt = frame.clone();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert!(decoded(&corrupt).is_err(), "bit {bit} of {frame:?}");
+        }
+        assert!((0..frame.len()).all(|length| decoded(&frame[..length]).is_err()));
+        frame[2] = VERSION;
+        assert_eq!(decoded(&frame), Err(DecodeError::Cluster));
+    }
+}
+
+#[test]
 fn truncation_at_every_length_and_trailing_bytes_are_refused() {
     for message in messages() {
         let bytes = encode(cluster(), &message);
@@ -565,7 +591,8 @@ fn frames_of_others_are_told_apart_without_decoding() {
         decode(cluster(), &other, Carrier::Datagram).expect_err("refused")
     };
     assert_eq!(changed(0, b'x'), DecodeError::NotOurs);
-    assert_eq!(changed(2, 2), DecodeError::Version);
+    assert_eq!(changed(2, 2), DecodeError::Malformed);
+    assert_eq!(changed(2, 3), DecodeError::Version);
     assert_eq!(changed(3, 0x80), DecodeError::Sealed);
     assert_eq!(changed(4, !bytes[4]), DecodeError::Cluster);
     assert_eq!(changed(8, 0xee), DecodeError::UnknownType);

@@ -7,23 +7,30 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::member::{Keyring, KeyringChange, KeyringError};
+use crate::node::net::udp::Received;
 use crate::protocol::{Event, ExchangeId, Input, KeyringReport, StreamId};
+use crate::time::Instant;
 
 impl Driver {
     /// Hands a datagram of so many bytes in the buffer to the core, if it can be opened.
-    pub(super) fn on_datagram(&mut self, bytes: usize, from: SocketAddr) {
+    pub(super) fn on_datagram(&mut self, datagram: Received, now: Instant) {
+        let Received { bytes, from, .. } = datagram;
         let payload = &mut self.buffer[..bytes];
+        if !self.checksums.admit(from, payload, now) {
+            return;
+        }
         let expected = self.sources.has_member(from);
         let Some(payload) = self.seals.open_datagram((from, expected), payload) else {
             return;
         };
         let input = Input::Datagram { from, payload };
-        self.core.handle(self.clock.now(), input, &mut self.outbox);
+        self.core.handle(now, input, &mut self.outbox);
     }
 
     /// Hands a frame on the stream of a peer to the core. Where it cannot be opened the peer gets
     /// an answer that it cannot open either, and so learns why.
     pub(super) fn on_request(&mut self, stream: StreamId, from: SocketAddr, mut frame: Vec<u8>) {
+        self.checksums.note_request(stream, &frame);
         if let Some(frame) = self.seals.open_request(stream, &mut frame) {
             let input = Input::Request {
                 stream,
@@ -52,8 +59,7 @@ impl Driver {
         };
         self.core.handle(now, input, &mut self.outbox);
         if let Some(knock) = self.seals.knock(from) {
-            // It is a courtesy: nothing depends on its arrival.
-            let _ = self.udp.try_send_to(&knock, from);
+            self.udp.send(&knock, from, now);
         }
     }
 

@@ -11,6 +11,7 @@ use crate::node::events::store::Arrival;
 use crate::node::net::outbound;
 use crate::node::net::stream::StreamInput;
 use crate::protocol::{Event, Transmit};
+use crate::time::Instant;
 
 impl Driver {
     /// Publishes the table, tells the events, wakes who waits for another table, and sends what is
@@ -36,13 +37,14 @@ impl Driver {
         }
         if let Some(index) = changed {
             self.changed.send_replace(index);
+            self.on_table_changed();
         }
         if grown {
             self.store.wake();
         }
         self.hand_over_arrivals();
         for transmit in outbox.transmits.drain(..) {
-            self.transmit(transmit);
+            self.transmit(transmit, now);
         }
         outbox.clear();
         self.outbox = outbox;
@@ -103,15 +105,16 @@ impl Driver {
         }
     }
 
-    fn transmit(&mut self, transmit: Transmit) {
+    fn transmit(&mut self, transmit: Transmit, now: Instant) {
         match transmit {
             Transmit::Datagram { to, payload } => {
-                let Some(payload) = self.seals.seal_datagram(to, payload) else {
+                let Some(mut payload) = self.seals.seal_datagram(to, payload) else {
                     return;
                 };
-                // A full buffer or an unreachable network loses the datagram, as networks do.
-                if let Err(error) = self.udp.try_send_to(&payload, to) {
-                    tracing::debug!(%to, %error, "sending failed");
+                let copy = self.checksums.protect_datagram(to, &mut payload, now);
+                self.udp.send(&payload, to, now);
+                if let Some(copy) = copy {
+                    self.udp.send(&copy, to, now);
                 }
             }
             Transmit::Open {
@@ -120,7 +123,8 @@ impl Driver {
                 frames,
                 timeout,
             } => {
-                let frames = self.seals.seal_request(to, frames);
+                let mut frames = self.seals.seal_request(to, frames);
+                self.checksums.protect_request(to, &mut frames, now);
                 self.open(outbound::Request {
                     exchange,
                     to,
@@ -129,7 +133,8 @@ impl Driver {
                 });
             }
             Transmit::Answer { stream, frames } => {
-                let frames = self.seals.seal_answer(stream, frames);
+                let mut frames = self.seals.seal_answer(stream, frames);
+                self.checksums.protect_reply(stream, &mut frames);
                 if let Some(reply) = self.answers.remove(&stream) {
                     // An error means that the peer has gone.
                     let _ = reply.send(frames);

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
+use super::udp::Udp;
 use crate::node::error::StartError;
 
 /// Kernel buffer wished for datagrams in each direction; what the system grants is enough.
 const BUFFER_BYTES: usize = 2 * 1024 * 1024;
-/// Datagrams dropped at a time: more than the largest kernel buffer holds.
-const WAITING_MAX: usize = 1 << 20;
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 256;
 /// With port 0, how many free UDP ports are tried until their TCP port is free too.
@@ -20,7 +19,7 @@ const PORT_TRIES: usize = 64;
 /// Both sockets, on the same port.
 #[derive(Debug)]
 pub(in crate::node) struct Sockets {
-    pub(in crate::node) udp: UdpSocket,
+    pub(in crate::node) udp: Udp,
     pub(in crate::node) tcp: TcpListener,
     pub(in crate::node) address: SocketAddr,
 }
@@ -42,21 +41,15 @@ impl Sockets {
     }
 }
 
-/// Drops the datagrams that wait in `udp`.
-pub(in crate::node) fn drop_waiting(udp: &UdpSocket, buffer: &mut [u8]) {
-    for _ in 0..WAITING_MAX {
-        match udp.try_recv_from(buffer) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-            Ok(_) | Err(_) => {}
-        }
-    }
-}
-
 fn bind_pair(address: SocketAddr) -> io::Result<Sockets> {
     let udp = bind_udp(address)?;
     let address = udp.local_addr()?;
     let tcp = bind_tcp(address)?;
-    Ok(Sockets { udp, tcp, address })
+    Ok(Sockets {
+        udp: Udp::new(udp)?,
+        tcp,
+        address,
+    })
 }
 
 /// No address reuse: a second daemon on the port must fail, not share the datagrams.
@@ -105,7 +98,8 @@ mod tests {
     async fn both_sockets_share_a_port_and_a_second_pair_is_refused() {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let first = Sockets::bind(any).expect("a free port");
-        assert_eq!(first.udp.local_addr().ok(), first.tcp.local_addr().ok());
+        assert_eq!(first.tcp.local_addr().ok(), Some(first.address));
+        assert!(std::net::UdpSocket::bind(first.address).is_err());
         let error = Sockets::bind(first.address).expect_err("taken").to_string();
         assert!(error.contains(&first.address.to_string()), "{error}");
     }

@@ -1,0 +1,104 @@
+//! The gossip UDP socket, which replies from the address that a peer contacted.
+//!
+//! On a wildcard socket the kernel picks the source address by route. If the peer contacted another
+//! address of this host, its firewall or NAT would not recognise such a reply.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use tokio::net::UdpSocket;
+
+use super::packet_info;
+use super::recent::Recent;
+use crate::time::Instant;
+
+/// Maximum datagrams discarded at a time; more than the largest kernel buffer holds.
+const DISCARD_MAX: usize = 1 << 20;
+
+/// The length and addresses of a received datagram.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) struct Received {
+    pub(in crate::node) bytes: usize,
+    pub(in crate::node) from: SocketAddr,
+    /// The local address it was sent to. Known only on a wildcard socket.
+    pub(in crate::node) to: Option<IpAddr>,
+}
+
+/// A non-blocking UDP socket. Callers never see IPv4-mapped addresses.
+#[derive(Debug)]
+pub(in crate::node) struct Udp {
+    socket: UdpSocket,
+    is_ipv6: bool,
+    /// The local address that each peer last contacted.
+    contacted: Recent<IpAddr>,
+}
+
+impl Udp {
+    pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
+        let address = socket.local_addr()?;
+        if address.ip().is_unspecified()
+            && let Err(error) = packet_info::enable(&socket)
+        {
+            tracing::warn!(%error, "cannot choose the source address of UDP replies");
+        }
+        Ok(Udp {
+            socket,
+            is_ipv6: address.is_ipv6(),
+            contacted: Recent::new(),
+        })
+    }
+
+    pub(in crate::node) async fn readable(&self) -> io::Result<()> {
+        self.socket.readable().await
+    }
+
+    pub(in crate::node) fn try_receive(
+        &mut self,
+        buffer: &mut [u8],
+        now: Instant,
+    ) -> io::Result<Received> {
+        let (bytes, from, to) = packet_info::try_receive(&self.socket, buffer)?;
+        let from = canonical(from);
+        if let Some(to) = to {
+            self.contacted.insert(from, to, now);
+        }
+        Ok(Received {
+            bytes,
+            from,
+            to: to.map(|ip| ip.to_canonical()),
+        })
+    }
+
+    /// Sends a datagram. A full buffer or a missing route counts as packet loss.
+    pub(in crate::node) fn send(&self, payload: &[u8], to: SocketAddr, now: Instant) {
+        let destination = match to {
+            SocketAddr::V4(v4) if self.is_ipv6 => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
+            _ => to,
+        };
+        // This fails if the host has lost the address since; then the kernel chooses.
+        if let Some(source) = self.contacted.get(to, now)
+            && packet_info::try_send(&self.socket, payload, source, destination).is_ok()
+        {
+            return;
+        }
+        if let Err(error) = self.socket.try_send_to(payload, destination) {
+            tracing::debug!(%to, %error, "UDP send failed");
+        }
+    }
+
+    /// Discards the datagrams queued in the kernel.
+    pub(in crate::node) fn discard_queued(&self, buffer: &mut [u8]) {
+        for _ in 0..DISCARD_MAX {
+            match self.socket.try_recv_from(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                Ok(_) | Err(_) => {}
+            }
+        }
+    }
+}
+
+/// Unmaps the address of an IPv4 peer of a dual-stack socket, so that a member has one address.
+pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
