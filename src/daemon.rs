@@ -37,7 +37,7 @@ use self::process::shutdown::Serving;
 use self::process::signals::Requests;
 use self::process::supervisor::{self, Supervisor};
 use self::ready::Ready;
-use self::settings::Settings;
+use self::settings::{AgentConfig, Loader, Settings};
 use self::store::{SqliteStore, StoreError};
 use self::telemetry::{LoggingError, Metrics, Telemetry};
 use crate::member::{Generation, Keyring, NodeId};
@@ -137,8 +137,20 @@ pub async fn run(
     stdin: StdinRole,
     (hangups, reread): (Hangups, Reread),
 ) -> Result<(), RunError> {
+    let reread = Arc::new(move || reread().map(AgentConfig::from));
+    run_configured(settings.into(), stdin, hangups, reread).await
+}
+
+/// Like [`run`], including the settings that [`Settings`] has no field for.
+pub(crate) async fn run_configured(
+    settings: AgentConfig,
+    stdin: StdinRole,
+    hangups: Hangups,
+    reread: Loader,
+) -> Result<(), RunError> {
     let mut requests = Requests::listen(stdin, hangups).map_err(RunError::System)?;
     let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
+    settings.log_warnings();
     let supervisor = Arc::new(Supervisor::of_environment());
     let writes = decide_writes(&settings)?;
     let credentials = Arc::new(Credentials::load(&settings.http_security)?);

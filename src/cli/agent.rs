@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::{EXIT_FAILED, Failure};
-use crate::daemon::settings::{Flags, Settings};
+use crate::daemon::settings::{AgentConfig, Flags, Phase};
 use crate::daemon::{self, Hangups, RunError, StdinRole};
 
 /// The protocol is one task; the second thread keeps HTTP from standing in its way.
@@ -41,9 +41,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Hangups::listen().map_err(RunError::System)?
     };
     let flags = arguments.flags.clone();
-    let settings = Settings::load(&flags, |name| std::env::var_os(name))?;
-    let reread = Arc::new(move || Settings::load_again(&flags, |name| std::env::var_os(name)));
-    let outcome = runtime.block_on(daemon::run(settings, stdin, (hangups, reread)));
+    let load = move |phase| AgentConfig::load(phase, &flags, |name| std::env::var_os(name));
+    let config = load(Phase::Startup)?;
+    let reload = Arc::new(move || load(Phase::Reload));
+    let outcome = runtime.block_on(daemon::run_configured(config, stdin, hangups, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     Ok(outcome?)
 }

@@ -1,35 +1,44 @@
-//! `rumord config`: checks a settings file, prints the defaults.
+//! `rumord config`: validates configuration files and prints the defaults.
 
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::settings::{check_file, default_file};
+use crate::daemon::settings::{AgentConfig, default_file};
 
+use super::output::{complain, visible};
 use super::{Failure, print};
 
-/// What to do with settings.
+/// Subcommands of `rumord config`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Check a settings file; exits with 78 and names the line if it is wrong.
+    /// Validate configuration files
+    ///
+    /// Exits with code 78 and prints the file and line of the first error. Likely mistakes, and
+    /// key files or handler programs that are missing on this host, are only warnings.
+    #[command(visible_alias = "validate")]
     Check {
-        /// The file.
-        #[arg(value_hint = ValueHint::FilePath)]
-        file: PathBuf,
+        /// Files or directories, merged in order as by `rumord agent --config`
+        #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
+        paths: Vec<PathBuf>,
     },
-    /// Print a settings file with every key at its default.
+    /// Print a configuration file with every setting commented out
     Default,
 }
 
 /// Runs `rumord config`.
 ///
 /// # Errors
-/// 78 with the first wrong line; 1 where standard output cannot be written.
+/// Exit code 78 for an invalid file, or 1 if stdout cannot be written.
 pub fn run(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::Check { file } => {
-            check_file(file)?;
-            print(&format!("{}: ok\n", file.display()))
+        Command::Check { paths } => {
+            for warning in AgentConfig::check(paths)?.warnings {
+                complain(&format!("warning: {}", visible(&warning)));
+            }
+            paths
+                .iter()
+                .try_for_each(|path| print(&format!("{}: ok\n", path.display())))
         }
         Command::Default => print(&default_file()),
     }

@@ -11,10 +11,13 @@ use super::output::{Format, show, visible};
 use super::progress::Progress;
 use super::table::align;
 use super::{EXIT_FAILED, Failure};
-use crate::daemon::settings::join_address;
+use crate::daemon::settings::join_addresses;
 
 /// How long the daemon may take to hear from every address.
 const JOIN_WAIT: Duration = Duration::from_secs(90);
+
+/// The addresses in one argument.
+type AddressList = Vec<String>;
 
 /// Arguments of `rumord join`.
 #[derive(Args, Debug)]
@@ -23,8 +26,8 @@ pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
     /// Members to join through, HOST[:PORT] or _SRV name; one that answers is enough
-    #[arg(required = true, value_name = "ADDRESS", value_parser = join_address)]
-    addresses: Vec<String>,
+    #[arg(required = true, value_name = "ADDRESS", value_parser = join_addresses)]
+    addresses: Vec<AddressList>,
     /// How to print the answer
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -40,7 +43,7 @@ struct JoinResult {
 
 /// Joins and prints how each address answered.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let body = json!({ "addresses": arguments.addresses });
+    let body = json!({ "addresses": arguments.addresses.concat() });
     let client = arguments.target.client()?;
     let progress = Progress::begin("waiting for the members to answer");
     let answer = client.post("/v1/join", &body, JOIN_WAIT)?;

@@ -1,95 +1,98 @@
-//! The agent's settings, from one definition.
+//! The agent's settings.
 //!
-//! A table of keys ([`keys`]) says once what can be set. Flags, environment variables, the file,
-//! the commented default file and the text of `--help` are all read off that table, so that none
-//! can lack a key or describe another default. A flag wins over an environment variable, that
-//! over the file, and that over the default. The profile is applied before the protocol keys,
-//! whatever source they come from.
+//! One table ([`keys()`]) defines every setting. The flags, environment variables, file keys,
+//! default file and `--help` text are all derived from it. Flags override environment variables,
+//! which override files, which override the defaults. The profile is always applied before the
+//! individual protocol settings, whichever source they come from.
 
-mod check;
+mod addresses;
 mod choices;
-mod differing;
+mod diff;
 mod environment;
 mod error;
 mod file;
 mod flags;
-mod given;
 mod keys;
+mod metadata;
 mod render;
 mod security;
+mod sources;
 mod suggest;
 mod targets;
+mod validate;
 mod values;
+mod warnings;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{NodeName, Service, Tags};
+use crate::member::{Attribute, NodeName, Service, Tags};
 use crate::node::DEFAULT_GOSSIP_PORT;
 use crate::protocol::Config;
 
 use super::dns::Zone;
 use super::outbox::Target;
 
+pub(crate) use addresses::{DEFAULT_HTTP_PORT, join_addresses};
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use error::SettingsError;
 pub use flags::Flags;
 pub use keys::{Key, Kind, all as keys};
+pub(crate) use metadata::{split_tag, tag_list_warning};
 pub use render::default_file;
 pub use security::HttpSecurity;
-pub(crate) use values::{has_possible_port, join_address};
+pub(crate) use values::{has_possible_port, parse_member_name};
 
-use given::Given;
+use sources::RawSettings;
 
-/// Port of the HTTP interface where nothing else is said.
-const DEFAULT_HTTP_PORT: u16 = 7481;
-
-/// Everything the agent is told by its operator, checked.
+/// Validated settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// The file that was read.
+    /// The last configuration file or directory that was read.
     pub config: Option<PathBuf>,
     /// The member's name.
     pub name: NodeName,
-    /// The cluster's name, by the rules of member names.
+    /// The cluster's name. It follows the rules for member names.
     pub cluster: String,
-    /// Where gossip listens, UDP and TCP on the same port; port 0 takes any free one.
+    /// Gossip listen address, for both UDP and TCP. Port 0 selects a free port.
     pub bind: SocketAddr,
-    /// What other members are told; detected where absent.
+    /// Gossip address advertised to other members; `None` to detect it.
     pub advertise: Option<SocketAddr>,
-    /// Addresses or DNS names to join through, each `host[:port]` or the `_name` of a service.
+    /// Addresses to join: each is `host[:port]` or an SRV name starting with `_`.
     pub join: Vec<String>,
-    /// Where HTTP listens; absent when it is off.
+    /// HTTP listen address; `None` if HTTP is disabled.
     pub http: Option<SocketAddr>,
-    /// Where DNS listens, UDP and TCP on the same port; absent when it is off.
+    /// DNS listen address, for both UDP and TCP; `None` if DNS is disabled.
     pub dns: Option<SocketAddr>,
-    /// The zone that DNS answers for.
+    /// The zone served over DNS.
     pub dns_zone: Zone,
-    /// Whether HTTP may change anything.
+    /// Whether the HTTP API accepts writes.
     pub http_writes: HttpWrites,
-    /// What clients of HTTP prove who they are with.
+    /// TLS and authentication for the HTTP API.
     pub http_security: HttpSecurity,
-    /// Where state is kept; absent: in memory only.
+    /// Directory for persistent state; `None` keeps all state in memory.
     pub data_dir: Option<PathBuf>,
-    /// The keys that seal gossip; without them it is not sealed.
+    /// File of gossip encryption keys.
     pub key_file: Option<PathBuf>,
-    /// How strictly, where there are keys.
+    /// Gossip encryption mode. It has no effect without keys.
     pub sealing: Sealing,
     /// The preset that `protocol` started from.
     pub profile: Profile,
-    /// Labels of this member.
+    /// Tags of this member.
     pub tags: Tags,
     /// Services of this member, sorted by name.
     pub services: Vec<Service>,
-    /// How log lines look.
+    /// Log output format.
     pub log_format: LogFormat,
     /// Directives of the log filter, such as `info` or `info,rumord::node=debug`.
     pub log_level: String,
-    /// How long leaving may take. At most 10 minutes.
+    /// Maximum duration of a graceful leave, up to 10 minutes.
     pub leave_timeout: Duration,
-    /// Who is told of events.
+    /// Event handlers and webhooks.
     pub targets: Vec<Target>,
     /// Parameters of the protocol core.
     pub protocol: Config,
@@ -124,80 +127,155 @@ impl Settings {
         }
     }
 
-    /// Reads flags, environment (`env` looks a variable up) and the file that they name, and
-    /// checks the sum.
+    /// Loads and validates settings from `flags`, the environment (looked up through `env`) and
+    /// the configuration files that either of them names.
     ///
     /// # Errors
-    /// The first wrong value of the environment, else of the file, else the first contradiction
-    /// between values. A flag's value was checked when it was parsed.
+    /// The first invalid value in the environment, then in the files, then the first conflict
+    /// between values. Flags were already validated when they were parsed.
     pub fn load(
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Settings, SettingsError> {
-        Self::load_by(file::read, flags, env)
+        Ok(AgentConfig::load(Phase::Startup, flags, env)?.settings)
     }
 
-    /// As [`Settings::load`], while the node runs: the file must be one that can be read again, and
-    /// not be empty.
+    /// Like [`Settings::load`], for reloading a running agent.
     ///
     /// # Errors
-    /// As there.
+    /// As for [`Settings::load`], and if a configuration file is empty or not a regular file.
     pub fn load_again(
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Settings, SettingsError> {
-        Self::load_by(file::read_again, flags, env)
+        Ok(AgentConfig::load(Phase::Reload, flags, env)?.settings)
     }
 
-    fn load_by(
-        read: fn(&Path) -> Result<Given, SettingsError>,
+    /// Sets the member name. A name too long for the wire is shortened, and gossiped in full as
+    /// an attribute.
+    fn set_name(&mut self, name: &str) -> Result<(), String> {
+        self.name = parse_member_name(name)?;
+        if self.name.as_str() != name {
+            self.tags
+                .insert(Attribute::FullName.key().into(), name.into());
+        }
+        Ok(())
+    }
+}
+
+/// The complete configuration of an agent.
+///
+/// Adding a field to [`Settings`] would break programs that construct it, so new settings are
+/// fields of this type.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct AgentConfig {
+    pub(crate) settings: Settings,
+    /// Values that are valid but probably not what the operator meant.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Loads the configuration again from the sources used at startup.
+pub(crate) type Loader = Arc<dyn Fn() -> Result<AgentConfig, SettingsError> + Send + Sync>;
+
+/// Whether settings are loaded for a starting agent or a running one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Startup,
+    Reload,
+}
+
+impl From<Settings> for AgentConfig {
+    fn from(settings: Settings) -> Self {
+        AgentConfig {
+            settings,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+impl Deref for AgentConfig {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.settings
+    }
+}
+
+impl DerefMut for AgentConfig {
+    fn deref_mut(&mut self) -> &mut Settings {
+        &mut self.settings
+    }
+}
+
+impl AgentConfig {
+    fn preset(profile: Profile) -> Self {
+        Settings::preset(profile).into()
+    }
+
+    /// See [`Settings::load`].
+    pub(crate) fn load(
+        phase: Phase,
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
-    ) -> Result<Settings, SettingsError> {
-        let given = environment::read(env)?.overridden_by(flags.given()?);
-        let given = match given.first("config") {
-            Some(path) => read(Path::new(&path.text))?.overridden_by(given),
-            None => given,
-        };
-        let mut settings = assemble(&given)?;
-        if given.first("name").is_none() {
-            settings.name = host_name()?;
+    ) -> Result<Self, SettingsError> {
+        let overrides = environment::read(env)?.overridden_by(flags.raw()?);
+        let paths = overrides.all("config").iter().map(|path| &path.text);
+        let raw = file::read(paths, phase)?.overridden_by(overrides);
+        let mut config = raw.apply()?;
+        addresses::resolve_listeners(&mut config, &raw)?;
+        let mut config = config.validated(&raw)?;
+        if raw.last("name").is_none() {
+            let host = rustix::system::uname();
+            config
+                .set_name(&host.nodename().to_string_lossy())
+                .map_err(SettingsError::host)?;
         }
-        Ok(settings)
+        Ok(config)
+    }
+
+    /// Validates files without flags or environment. The warnings include referenced files and
+    /// programs that are missing on this host.
+    pub(crate) fn check(paths: &[PathBuf]) -> Result<Self, SettingsError> {
+        let raw = file::read(paths, Phase::Startup)?;
+        let mut config = raw.apply()?.validated(&raw)?;
+        config.warnings.extend(warnings::missing_files(&raw));
+        Ok(config)
+    }
+
+    fn validated(mut self, raw: &RawSettings) -> Result<Self, SettingsError> {
+        validate::all(&self, raw)?;
+        self.warnings = warnings::suspicious_values(&self, raw);
+        Ok(self)
+    }
+
+    pub(crate) fn log_warnings(&self) {
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
     }
 }
 
-/// Reads the file at `path` alone, and checks it. The name of a file that gives none is a
-/// placeholder, so that a file can be checked on another machine than the one it is for.
+/// Reads and validates one configuration file or directory, ignoring the environment. The result is
+/// the same on every host: a missing member name becomes a placeholder, and interface and host
+/// names are not resolved.
 ///
 /// # Errors
-/// The first wrong line, or the first contradiction between values.
+/// The first invalid line, or the first conflict between values.
 pub fn check_file(path: impl AsRef<Path>) -> Result<Settings, SettingsError> {
-    assemble(&file::read(path.as_ref())?)
+    assemble(&file::read([path], Phase::Startup)?)
 }
 
-/// As [`check_file`], of the text of a file. For fuzzing.
+/// Like [`check_file`], for the contents of a file. Used for fuzzing.
 ///
 /// # Errors
-/// As there.
+/// As for [`check_file`].
 #[doc(hidden)]
 pub fn check_text(text: &str) -> Result<Settings, SettingsError> {
     assemble(&file::parse(Path::new("rumord.toml"), text)?)
 }
 
-fn assemble(given: &Given) -> Result<Settings, SettingsError> {
-    let settings = given.apply()?;
-    check::sum(&settings, given)?;
-    Ok(settings)
-}
-
-/// The host's name as a member name.
-fn host_name() -> Result<NodeName, SettingsError> {
-    let text = std::fs::read_to_string("/proc/sys/kernel/hostname")
-        .map_err(|error| SettingsError::host(format!("the host name cannot be read ({error})")))?;
-    let text = text.trim_end();
-    text.parse()
-        .map_err(|_| SettingsError::host(format!("the host name {text:?} is no member name")))
+fn assemble(raw: &RawSettings) -> Result<Settings, SettingsError> {
+    Ok(raw.apply()?.validated(raw)?.settings)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use self::keys::KeyFile;
 use super::supervisor::Supervisor;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::Callers;
-use crate::daemon::settings::{Settings, SettingsError};
+use crate::daemon::settings::{AgentConfig, Loader, Settings, SettingsError};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::LogLevel;
 use crate::node::Node;
@@ -28,7 +28,7 @@ const TAKEN_OVER: [&str; 5] = ["join", "tag", "service", "sealing", "log_level"]
 
 /// What a reload deals with.
 pub(in crate::daemon) struct Reloader {
-    pub(in crate::daemon) reread: Reread,
+    pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) node: Node,
     pub(in crate::daemon) log: LogLevel,
     pub(in crate::daemon) store: Arc<SqliteStore>,
@@ -39,7 +39,7 @@ pub(in crate::daemon) struct Reloader {
 
 impl Reloader {
     /// Reloads each time that it is `asked`; `settings` are those in force.
-    pub(in crate::daemon) async fn serve(mut self, settings: Settings, asked: Arc<Notify>) {
+    pub(in crate::daemon) async fn serve(mut self, settings: AgentConfig, asked: Arc<Notify>) {
         let mut settings = settings;
         let mut keys = KeyFile::of(&settings, &self.node);
         loop {
@@ -58,7 +58,7 @@ impl Reloader {
     }
 
     /// None, and logged, where they cannot be used.
-    async fn read(&self) -> Option<Settings> {
+    async fn read(&self) -> Option<AgentConfig> {
         let reread = Arc::clone(&self.reread);
         // A file system may hang.
         match tokio::task::spawn_blocking(move || reread()).await {
@@ -75,7 +75,8 @@ impl Reloader {
     }
 
     /// Puts in force what can change, and says what has changed and cannot.
-    async fn take_over(&mut self, settings: &mut Settings, read: Settings) {
+    async fn take_over(&mut self, settings: &mut AgentConfig, read: AgentConfig) {
+        read.log_warnings();
         let differing = settings.differing(&read);
         let (changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()

@@ -1,9 +1,9 @@
-//! Settings that are one of a few words.
+//! Settings with a fixed set of values.
 
 use crate::protocol::Config;
 use crate::wire::SealingMode;
 
-/// Declares an enum with the word that each variant is written as.
+/// Declares an enum together with the text form of each variant.
 macro_rules! choice {
     (
         $(#[$doc:meta])*
@@ -14,16 +14,16 @@ macro_rules! choice {
         pub enum $name { $($(#[$variant_doc])* $variant,)+ }
 
         impl $name {
-            /// Every choice, as written.
+            /// The text form of every variant.
             pub const WORDS: &'static [&'static str] = &[$($word,)+];
 
-            /// The word of this choice.
+            /// The text form of this variant.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $($name::$variant => $word,)+ }
             }
 
-            /// The choice that `word` stands for.
+            /// Parses the exact text form of a variant.
             #[must_use]
             pub fn from_word(word: &str) -> Option<Self> {
                 match word { $($word => Some($name::$variant),)+ _ => None }
@@ -35,63 +35,63 @@ macro_rules! choice {
 choice! {
     /// A set of protocol defaults.
     Profile {
-        /// One machine: quick verdicts, eager pushes.
+        /// One machine: fast failure detection and higher gossip rates.
         Local = "local",
         /// One data centre.
         Lan = "lan",
-        /// Between sites.
+        /// Several sites with high latency between them.
         Wan = "wan",
     }
 }
 
 choice! {
-    /// Whether the HTTP interface may change anything.
+    /// Whether the HTTP API accepts writes.
     HttpWrites {
-        /// On a loopback address, or where clients prove who they are.
+        /// Allow writes on a loopback address, or from authenticated clients.
         Auto = "auto",
-        /// They are, or the agent does not start.
+        /// Like `Auto`, but refuse to start if that would disable writes.
         On = "on",
-        /// Never.
+        /// Reject all writes.
         Off = "off",
     }
 }
 
 choice! {
-    /// How strictly gossip is sealed, where there are keys.
+    /// Gossip encryption mode. It has no effect without keys.
     Sealing {
-        /// Sealed messages are opened, plain ones accepted, and none is sealed.
+        /// Send plaintext; accept both encrypted and plaintext messages.
         Accept = "accept",
-        /// Messages are sealed; plain ones are accepted.
+        /// Send encrypted messages; accept both kinds.
         Send = "send",
-        /// Messages are sealed, and plain ones refused.
+        /// Send encrypted messages; reject plaintext.
         Require = "require",
     }
 }
 
 choice! {
-    /// Whether a TLS client must have a certificate, where an authority for them is given.
+    /// Whether TLS clients must present a certificate when a client CA is configured.
     TlsClientAuth {
-        /// Without one there is no connection.
+        /// Reject connections without a client certificate.
         Required = "required",
-        /// Without one a client may read.
+        /// Allow reads without a client certificate.
         Optional = "optional",
     }
 }
 
 choice! {
-    /// How log lines look.
+    /// Log output format.
     LogFormat {
-        /// Text on a terminal, else JSON.
+        /// Text on a terminal, otherwise JSON.
         Auto = "auto",
-        /// For people.
+        /// Human-readable text.
         Text = "text",
-        /// One JSON object a line.
+        /// One JSON object per line.
         Json = "json",
     }
 }
 
 impl Sealing {
-    /// What it means to the node.
+    /// The corresponding wire-level mode.
     #[must_use]
     pub const fn mode(self) -> SealingMode {
         match self {

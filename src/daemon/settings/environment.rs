@@ -3,40 +3,50 @@
 use std::ffi::OsString;
 
 use super::error::{Place, SettingsError};
-use super::given::{Given, Value};
 use super::keys::{self, Key, Kind};
+use super::sources::{RawSettings, Value};
 
-/// Looks every key's variable up. An empty variable counts as absent: that is what a deployment
-/// leaves behind for an option that was not filled in.
-pub(super) fn read(env: impl Fn(&str) -> Option<OsString>) -> Result<Given, SettingsError> {
-    let mut given = Given::default();
+/// Reads the variable of every setting. An empty variable counts as unset, because deployment
+/// templates produce one for each option left blank.
+pub(super) fn read(env: impl Fn(&str) -> Option<OsString>) -> Result<RawSettings, SettingsError> {
+    let mut raw = RawSettings::default();
     for key in keys::all() {
         match env(&key.variable()) {
-            Some(text) if !text.is_empty() => add(&mut given, key, text)?,
+            Some(text) if !text.is_empty() => add(&mut raw, key, text)?,
             _ => {}
         }
     }
-    Ok(given)
+    Ok(raw)
 }
 
-fn add(given: &mut Given, key: &'static Key, text: OsString) -> Result<(), SettingsError> {
+fn add(raw: &mut RawSettings, key: &'static Key, text: OsString) -> Result<(), SettingsError> {
     let place = Place::Variable(key.variable());
-    let text = text.into_string().map_err(|text| {
-        SettingsError::at(&place, format!("{text:?} is not UTF-8; write it in UTF-8"))
-    })?;
+    let text = text
+        .into_string()
+        .map_err(|text| SettingsError::at(&place, format!("{text:?} is not valid UTF-8")))?;
     if !matches!(key.kind, Kind::List(_)) {
-        return given.add(key, Value { text, place });
+        return raw.add(key, Value { text, place });
     }
+    let mut previous = "";
     for item in text
         .split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty())
     {
+        // `roles=web,db` could be one tag or two.
+        if key.name == "tag" && previous.contains('=') && !item.contains('=') {
+            let problem = format!(
+                "{item:?} after {previous:?} is ambiguous; write \"{item}=\" for a tag without a \
+                 value, or use --tag for a value that contains a comma"
+            );
+            return Err(SettingsError::at(&place, problem));
+        }
+        previous = item;
         let value = Value {
             text: item.into(),
             place: place.clone(),
         };
-        given.add(key, value)?;
+        raw.add(key, value)?;
     }
     Ok(())
 }

@@ -1,16 +1,16 @@
-//! What is wrong with the settings, and where.
+//! Configuration errors and their locations.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use super::keys::Key;
 
-/// Exit code of a wrong command line.
+/// Exit code for an invalid command line.
 const USAGE: u8 = 2;
-/// Exit code of a wrong environment variable or file.
+/// Exit code for an invalid environment variable or file.
 const BAD_CONFIGURATION: u8 = 78;
 
-/// Where a value was given.
+/// The source of a value, ordered by increasing precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
     /// In a file, at a line counted from 1.
@@ -21,8 +21,7 @@ pub(super) enum Place {
     Flag(String),
 }
 
-/// A setting that cannot be used, by the operator's mistake. Displays as one line that says where,
-/// what and the remedy.
+/// An invalid setting. Displays as one line with the location, the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsError {
     origin: Origin,
@@ -32,31 +31,31 @@ pub struct SettingsError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Origin {
     Value(Place),
-    /// A value that is right by itself, and wrong beside another.
-    Sum(Place),
+    /// A value that is valid by itself but conflicts with another.
+    Conflict(Place),
     WholeFile(PathBuf),
     Host,
 }
 
 impl SettingsError {
-    /// A wrong `text` for `key`: `reason` says what is wrong and the remedy.
-    pub(super) fn value(place: &Place, key: &Key, text: &str, reason: &str) -> Self {
+    /// An invalid value for `key`.
+    pub(super) fn value(place: &Place, key: &Key, reason: &str) -> Self {
         match place {
-            // The place is the flag's or the variable's name already.
-            Place::Flag(_) | Place::Variable(_) => Self::at(place, format!("{text:?}: {reason}")),
-            Place::Line(..) => Self::at(place, format!("{} = {text:?}: {reason}", key.file_key())),
+            // The flag or variable already identifies the setting.
+            Place::Flag(_) | Place::Variable(_) => Self::at(place, reason.into()),
+            Place::Line(..) => Self::at(place, format!("{}: {reason}", key.file_key())),
         }
     }
 
-    /// Something wrong at `place`.
+    /// An error at `place`.
     pub(super) fn at(place: &Place, problem: String) -> Self {
         Self::new(Origin::Value(place.clone()), &problem)
     }
 
-    /// The same, but what is wrong is what several values add up to: no single flag.
-    pub(super) fn of_sum(self) -> Self {
+    /// Marks the error as a conflict between values rather than one invalid flag.
+    pub(super) fn into_conflict(self) -> Self {
         let origin = match self.origin {
-            Origin::Value(place) => Origin::Sum(place),
+            Origin::Value(place) => Origin::Conflict(place),
             other => other,
         };
         SettingsError { origin, ..self }
@@ -67,19 +66,19 @@ impl SettingsError {
         Self::new(Origin::WholeFile(path), problem)
     }
 
-    /// No usable name of this host.
+    /// The host name is not a valid member name.
     pub(super) fn host(problem: String) -> Self {
         Self::new(Origin::Host, &problem)
     }
 
     fn new(origin: Origin, problem: &str) -> Self {
-        // Control characters of a file's text must not break the line apart.
+        // Keep the message on one line, whatever the input contained.
         let problem = problem.replace(char::is_control, " ");
         SettingsError { origin, problem }
     }
 
-    /// The process's exit code: 2 for a wrong flag, 78 for a wrong variable or file, and for values
-    /// that do not go together, wherever they were given.
+    /// The process exit code: 2 for an invalid flag; 78 for an invalid variable or file, and for
+    /// conflicting values from any source.
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self.origin {
@@ -102,9 +101,9 @@ impl fmt::Display for SettingsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let problem = &self.problem;
         match &self.origin {
-            Origin::Value(place) | Origin::Sum(place) => write!(f, "{place}: {problem}"),
+            Origin::Value(place) | Origin::Conflict(place) => write!(f, "{place}: {problem}"),
             Origin::WholeFile(path) => write!(f, "{}: {problem}", path.display()),
-            Origin::Host => write!(f, "{problem}; give the member a name with --name"),
+            Origin::Host => write!(f, "cannot use the host name: {problem}; set --name"),
         }
     }
 }

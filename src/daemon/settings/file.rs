@@ -1,101 +1,127 @@
-//! Settings from a TOML file, each with its line.
+//! Settings from TOML files and directories of them.
 
 use std::fs;
+use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
-use toml::de::{DeArray, DeTable, DeValue};
+use toml::de::{DeTable, DeValue};
 
 use super::error::{Place, SettingsError};
-use super::given::{Given, Value};
 use super::keys::{self, Key, Kind};
-use super::suggest;
-use super::targets;
+use super::sources::{RawSettings, Value};
+use super::{Phase, Profile, suggest, targets};
 
-/// Reads the file at `path`. Its values are checked one by one, in the order of their lines.
-pub(super) fn read(path: &Path) -> Result<Given, SettingsError> {
-    let bytes = fs::read(path).map_err(|error| {
-        let problem = format!("cannot be read ({error}); check the path and its permissions");
-        SettingsError::file(path.into(), &problem)
-    })?;
-    parse(path, decode(path, &bytes)?)
+/// Maximum size of one file, so that a wrong path cannot exhaust memory.
+const FILE_BYTES_MAX: usize = 16 << 20;
+
+/// Reads and merges `paths` in order. A directory stands for its `*.toml` files.
+pub(super) fn read(
+    paths: impl IntoIterator<Item = impl AsRef<Path>>,
+    phase: Phase,
+) -> Result<RawSettings, SettingsError> {
+    let mut raw = RawSettings::default();
+    for path in paths {
+        let path = path.as_ref();
+        let files = expand(path).map_err(|error| unreadable(path, &error))?;
+        if files.is_empty() {
+            let path = path.display();
+            raw.warnings
+                .push(format!("{path}: directory has no *.toml files"));
+        }
+        for path in &files {
+            let bytes = contents(path, phase)?;
+            let text = decode(path, &bytes)?;
+            File { path, text }.merge_into(&mut raw)?;
+        }
+    }
+    Ok(raw)
 }
 
-/// The text of a file that has these bytes.
+/// Parses `text` as if it were the file at `path`.
+pub(super) fn parse(path: &Path, text: &str) -> Result<RawSettings, SettingsError> {
+    let mut raw = RawSettings::default();
+    File { path, text }.merge_into(&mut raw)?;
+    Ok(raw)
+}
+
+/// Lists a directory's files by name. Hidden files, such as editors' lock files, are skipped.
+fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.into()]);
+    }
+    let mut files = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
+        if name.ends_with(".toml") && !name.starts_with('.') && !entry.path().is_dir() {
+            files.push(entry.path());
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// On reload, a pipe is already drained and a file may be empty because it is being rewritten.
+/// Neither should reset every setting to its default.
+fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsError> {
+    let reject = |problem| Err(SettingsError::file(path.into(), problem));
+    if phase == Phase::Reload && fs::metadata(path).is_ok_and(|file| !file.is_file()) {
+        return reject("only regular files can be reloaded; restart the agent");
+    }
+    let mut bytes = Vec::new();
+    fs::File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| unreadable(path, &error))?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return reject("file is larger than 16 MiB; check the path");
+    }
+    if phase == Phase::Reload && bytes.is_empty() {
+        return reject("file is empty; finish writing it, or add a comment, and reload again");
+    }
+    Ok(bytes)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> SettingsError {
+    let problem = format!("cannot be read ({error}); check the path and its permissions");
+    SettingsError::file(path.into(), &problem)
+}
+
 pub(super) fn decode<'a>(path: &Path, bytes: &'a [u8]) -> Result<&'a str, SettingsError> {
     std::str::from_utf8(bytes).map_err(|error| {
         let place = Place::Line(path.into(), line_of(bytes, error.valid_up_to()));
-        SettingsError::at(&place, "is not UTF-8; write it in UTF-8".to_owned())
+        SettingsError::at(
+            &place,
+            "invalid encoding; save the file as UTF-8".to_owned(),
+        )
     })
 }
 
-/// As [`read`], while the node runs. A pipe has given what it had, and a file that is being written
-/// may be empty for a moment: neither means that every setting is to go.
-pub(super) fn read_again(path: &Path) -> Result<Given, SettingsError> {
-    let regular = fs::metadata(path).map_or(Ok(()), |file| match (file.is_file(), file.len()) {
-        (true, 1..) => Ok(()),
-        (true, 0) => Err("is empty; write it whole before the agent is told to read it"),
-        (false, _) => Err("is no regular file, and cannot be read again; restart the agent"),
-    });
-    regular.map_err(|problem| SettingsError::file(path.into(), problem))?;
-    read(path)
-}
-
-/// As [`read`], of a text that would stand at `path`.
-pub(super) fn parse(path: &Path, text: &str) -> Result<Given, SettingsError> {
-    let file = File { path, text };
-    let table = DeTable::parse(text).map_err(|error| {
-        let place = file.place(error.span().unwrap_or_default());
-        let remedy = "write each setting as key = value";
-        SettingsError::at(
-            &place,
-            format!("is no TOML ({}); {remedy}", error.message()),
-        )
-    })?;
-    let mut entries: Vec<_> = table.get_ref().iter().collect();
-    entries.sort_by_key(|(name, _)| name.span().start);
-    let mut given = Given::default();
-    for (name, value) in entries {
-        let place = file.place(name.span());
-        if targets::describes(name.get_ref()) {
-            let source = targets::Source {
-                kind: name.get_ref(),
-                place: |span| file.place(span),
-            };
-            source.read(value, &mut given.targets)?;
-            continue;
-        }
-        let key = find(name.get_ref()).map_err(|problem| SettingsError::at(&place, problem))?;
-        file.add(&mut given, key, value)?;
-    }
-    Ok(given)
-}
-
-/// The key called `name` in a file.
+/// Looks up a setting by its name in a file.
 fn find(name: &str) -> Result<&'static Key, String> {
-    let key = keys::all().find(|key| key.file_key() == name);
-    match key {
+    match keys::all().find(|key| key.file_key() == name) {
         Some(key) if key.kind != Kind::OutsideFiles => Ok(key),
-        Some(_) => Err(format!(
-            "{name} is for flags and variables; remove it from the file"
+        Some(key) => Err(format!(
+            "{name} cannot be set in a file; use {}",
+            key.flag()
         )),
         None => Err(unknown(name)),
     }
 }
 
 fn unknown(name: &str) -> String {
-    let singular = keys::all().find(|key| key.name == name).map(Key::file_key);
-    let in_files = keys::all()
+    let known = keys::all()
         .filter(|key| key.kind != Kind::OutsideFiles)
-        .map(Key::file_key);
-    match singular.or_else(|| suggest::nearest(name, in_files)) {
+        .map(Key::file_key)
+        .chain(["handler", "webhook"]);
+    match suggest::nearest(name, known) {
         Some(near) => format!("unknown key {name:?}; did you mean {near}?"),
         None => format!("unknown key {name:?}; `rumord config default` lists all keys"),
     }
 }
 
-/// The line that has the byte at `offset`, counted from 1.
+/// The 1-based number of the line that contains `offset`.
 fn line_of(text: &[u8], offset: usize) -> usize {
     let before = text.get(..offset).unwrap_or(text);
     1 + before.iter().filter(|&&byte| byte == b'\n').count()
@@ -107,73 +133,122 @@ struct File<'a> {
 }
 
 impl File<'_> {
-    fn place(&self, span: Range<usize>) -> Place {
-        let line = line_of(self.text.as_bytes(), span.start);
-        Place::Line(PathBuf::from(self.path), line)
+    /// Validates the values in line order and merges them into those of earlier files.
+    fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
+        let table = DeTable::parse(self.text).map_err(|error| {
+            let place = self.place(error.span().unwrap_or_default());
+            SettingsError::at(&place, format!("invalid TOML: {}", error.message()))
+        })?;
+        let mut entries: Vec<_> = table.get_ref().iter().collect();
+        entries.sort_by_key(|(name, _)| name.span().start);
+        for (name, value) in entries {
+            if targets::describes(name.get_ref()) {
+                let source = targets::Source {
+                    kind: name.get_ref(),
+                    place: |span| self.place(span),
+                };
+                source.read(value, &mut raw.targets)?;
+                continue;
+            }
+            let key = find(name.get_ref())
+                .map_err(|problem| SettingsError::at(&self.place(name.span()), problem))?;
+            let values = self.values(key, value)?;
+            let before = self.text.get(..name.span().start).unwrap_or_default();
+            if before.trim_end_matches(' ').ends_with('[') {
+                raw.warnings.extend(
+                    values
+                        .iter()
+                        .filter_map(|value| misplaced_setting(key, value)),
+                );
+            }
+            raw.merge(key, values)?;
+        }
+        Ok(())
     }
 
-    fn add(
-        &self,
-        given: &mut Given,
-        key: &'static Key,
-        value: &Spanned<DeValue<'_>>,
-    ) -> Result<(), SettingsError> {
+    fn place(&self, span: Range<usize>) -> Place {
+        Place::Line(self.path.into(), line_of(self.text.as_bytes(), span.start))
+    }
+
+    /// Converts a TOML value to the equivalent flag values.
+    fn values(&self, key: &Key, value: &Spanned<DeValue<'_>>) -> Result<Vec<Value>, SettingsError> {
         match (key.kind, value.get_ref()) {
-            (Kind::List(_), DeValue::Array(items)) => self.add_items(given, key, items),
-            (Kind::List(_), _) => Err(self.wrong_type(key, value)),
-            _ => self.add_one(given, key, value),
+            (Kind::List(_), DeValue::Array(items)) => {
+                items.iter().map(|item| self.scalar(key, item)).collect()
+            }
+            (Kind::List(_), DeValue::Table(table)) if key.takes_pairs() => {
+                self.pairs(key, "", table)
+            }
+            _ => Ok(vec![self.scalar(key, value)?]),
         }
     }
 
-    fn add_items(
-        &self,
-        given: &mut Given,
-        key: &'static Key,
-        items: &DeArray<'_>,
-    ) -> Result<(), SettingsError> {
-        given.add_empty(key);
-        items
-            .iter()
-            .try_for_each(|item| self.add_one(given, key, item))
+    fn scalar(&self, key: &Key, value: &Spanned<DeValue<'_>>) -> Result<Value, SettingsError> {
+        let text = match (value.get_ref(), key.kind) {
+            (DeValue::String(text), _) => text.to_string(),
+            (DeValue::Integer(number), Kind::Number) => decimal(number),
+            (DeValue::Float(number), Kind::Number) => number.as_str().into(),
+            (DeValue::Integer(_) | DeValue::Float(_), Kind::Text) => self.literal(value),
+            (DeValue::Boolean(_), Kind::Choice(_)) => self.literal(value),
+            (DeValue::Boolean(false), _) if matches!(key.name, "http" | "dns") => "off".into(),
+            _ => return Err(self.wrong_type(key, value)),
+        };
+        Ok(Value {
+            text,
+            place: self.place(value.span()),
+        })
     }
 
-    fn add_one(
+    /// Converts a table to `KEY=VALUE` items. TOML parses `app.version = 2` as a nested table, so
+    /// nested keys are joined with dots again.
+    fn pairs(
         &self,
-        given: &mut Given,
-        key: &'static Key,
-        value: &Spanned<DeValue<'_>>,
-    ) -> Result<(), SettingsError> {
-        let text = text_of(key, value.get_ref()).ok_or_else(|| self.wrong_type(key, value))?;
-        given.add(
-            key,
-            Value {
-                text,
-                place: self.place(value.span()),
-            },
-        )
+        key: &Key,
+        prefix: &str,
+        table: &DeTable<'_>,
+    ) -> Result<Vec<Value>, SettingsError> {
+        let mut pairs = Vec::new();
+        for (name, value) in table {
+            let place = self.place(name.span());
+            let name = format!("{prefix}{}", name.get_ref());
+            if name.contains('=') {
+                let reason = format!("invalid key {name:?}: it must not contain \"=\"");
+                return Err(SettingsError::value(&place, key, &reason));
+            }
+            let text = match value.get_ref() {
+                DeValue::Table(nested) if key.name == "tag" => {
+                    pairs.extend(self.pairs(key, &format!("{name}."), nested)?);
+                    continue;
+                }
+                DeValue::Table(_) | DeValue::Array(_) => return Err(self.wrong_type(key, value)),
+                DeValue::String(text) => format!("{name}={text}"),
+                _ => format!("{name}={}", self.literal(value)),
+            };
+            pairs.push(Value { text, place });
+        }
+        Ok(pairs)
+    }
+
+    /// An unquoted value exactly as written, so that `1.10` does not become `1.1`.
+    fn literal(&self, value: &Spanned<DeValue<'_>>) -> String {
+        self.text.get(value.span()).unwrap_or_default().into()
     }
 
     fn wrong_type(&self, key: &Key, value: &Spanned<DeValue<'_>>) -> SettingsError {
-        let name = key.file_key();
-        let kind = value.get_ref().type_str();
-        let sample = sample(key);
-        let problem = format!("{name} cannot be of type {kind}; write it like {name} = {sample}");
-        SettingsError::at(&self.place(value.span()), problem)
+        let (name, kind) = (key.file_key(), value.get_ref().type_str());
+        let reason = format!("unexpected {kind}; write it like {name} = {}", sample(key));
+        SettingsError::value(&self.place(value.span()), key, &reason)
     }
 }
 
-/// The value as a flag would give it; none if its type does not suit the key.
-fn text_of(key: &Key, value: &DeValue<'_>) -> Option<String> {
-    match (value, key.kind) {
-        (DeValue::String(text), _) => Some(text.to_string()),
-        (DeValue::Integer(number), Kind::Number) => Some(decimal(number)),
-        (DeValue::Float(number), Kind::Number) => Some(number.as_str().into()),
-        (DeValue::Boolean(yes), Kind::Choice(words)) => {
-            let word = if *yes { "on" } else { "off" };
-            words.contains(&word).then(|| word.into())
-        }
-        _ => None,
-    }
+/// Warns of a setting written below a header such as `[tags]`, where TOML makes it a tag.
+fn misplaced_setting(table: &Key, value: &Value) -> Option<String> {
+    let name = find(value.item_key()).ok()?.file_key();
+    let (place, table) = (&value.place, table.file_key());
+    Some(format!(
+        "{place}: {name} is part of [{table}], not a setting; move it above [{table}], or write \
+         {table} = {{ ... }} if this is intended"
+    ))
 }
 
 /// TOML also has hexadecimal, octal and binary numbers.
@@ -182,18 +257,14 @@ fn decimal(number: &toml::de::DeInteger<'_>) -> String {
         .map_or_else(|_| number.to_string(), |value| value.to_string())
 }
 
-/// A right value of `key`, as written in a file.
-fn sample(key: &Key) -> String {
-    let default = key.default_text(super::Profile::Lan);
-    in_toml(key, default.as_deref().unwrap_or(key.example))
-}
-
-/// Writes `text`, a value of `key`, as TOML.
-pub(super) fn in_toml(key: &Key, text: &str) -> String {
-    let quoted = || toml::Value::from(text).to_string();
+/// The default of `key` in TOML syntax, or an example if it has no default.
+pub(super) fn sample(key: &Key) -> String {
+    let text = key
+        .default_text(Profile::Lan)
+        .unwrap_or_else(|| key.example.into());
     match key.kind {
-        Kind::Number => text.into(),
-        Kind::List(_) => format!("[{}]", quoted()),
-        _ => quoted(),
+        Kind::Number => text,
+        Kind::List(_) => format!("[{}]", toml::Value::from(text)),
+        _ => toml::Value::from(text).to_string(),
     }
 }

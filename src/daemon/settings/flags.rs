@@ -1,32 +1,34 @@
 //! Settings from the command line: the table of keys as clap arguments.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 
-use clap::builder::{PossibleValuesParser, ValueParser};
+use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueHint};
 
 use super::Profile;
 use super::error::{Place, SettingsError};
-use super::given::{Given, Value};
 use super::keys::{self, Key, Kind};
+use super::sources::{RawSettings, Value};
 
-/// The flags that were given, as text that their keys have accepted.
+/// The flags of `rumord agent`. Each value has been validated on its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags(BTreeMap<&'static str, Vec<String>>);
 
 impl Flags {
-    pub(super) fn given(&self) -> Result<Given, SettingsError> {
-        let mut given = Given::default();
+    pub(super) fn raw(&self) -> Result<RawSettings, SettingsError> {
+        let mut raw = RawSettings::default();
         for key in keys::all() {
             for text in self.0.get(key.name).into_iter().flatten() {
                 let value = Value {
                     text: text.clone(),
                     place: Place::Flag(key.flag()),
                 };
-                given.add(key, value)?;
+                raw.add(key, value)?;
             }
         }
-        Ok(given)
+        Ok(raw)
     }
 }
 
@@ -59,7 +61,7 @@ impl FromArgMatches for Flags {
 
 fn arg(key: &'static Key) -> Arg {
     let action = match key.kind {
-        Kind::List(_) => ArgAction::Append,
+        Kind::List(_) | Kind::OutsideFiles => ArgAction::Append,
         _ => ArgAction::Set,
     };
     Arg::new(key.name)
@@ -68,20 +70,43 @@ fn arg(key: &'static Key) -> Arg {
         .help(help(key))
         .help_heading(key.heading)
         .action(action)
-        .value_parser(value_parser(key))
+        .value_parser(KeyParser(key))
         .value_hint(value_hint(key))
 }
 
-fn value_parser(key: &'static Key) -> ValueParser {
-    match key.kind {
-        Kind::Choice(words) => PossibleValuesParser::new(words).into(),
-        _ => ValueParser::new(move |text: &str| key.check(text).map(|()| text.to_owned())),
+/// Validates a flag with the same parser, and the same messages, as variables and files.
+#[derive(Clone)]
+struct KeyParser(&'static Key);
+
+impl TypedValueParser for KeyParser {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<String, clap::Error> {
+        let text = StringValueParser::new().parse_ref(command, arg, value)?;
+        self.0.check(&text).map_err(|reason| {
+            let message = format!("{}: {reason}", self.0.flag());
+            clap::Error::raw(ErrorKind::ValueValidation, message)
+        })?;
+        Ok(text)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        match self.0.kind {
+            Kind::Choice(words) => Some(Box::new(words.iter().map(PossibleValue::new))),
+            _ => None,
+        }
     }
 }
 
 fn value_hint(key: &Key) -> ValueHint {
     match key.value_name {
         "FILE" => ValueHint::FilePath,
+        "PATH" => ValueHint::AnyPath,
         "DIR" => ValueHint::DirPath,
         _ => ValueHint::Other,
     }
@@ -89,6 +114,9 @@ fn value_hint(key: &Key) -> ValueHint {
 
 fn help(key: &Key) -> String {
     let mut text = key.help.to_owned();
+    if matches!(key.kind, Kind::List(_)) {
+        text += ". May be repeated";
+    }
     if let Some(default) = key.default_text(Profile::Lan) {
         let others = key.other_defaults().map(|others| format!("; {others}"));
         text += &format!(" [default: {default}{}]", others.unwrap_or_default());

@@ -1,46 +1,46 @@
-//! The table of everything that can be set.
+//! The table of all settings.
 
 mod agent;
-mod sealing;
+mod encryption;
 mod security;
 mod tuning;
 
-use super::{Profile, Settings};
+use super::{AgentConfig, Profile};
 
-/// One setting: what it is called, what it means, and how it is stored.
+/// The definition of one setting.
 #[derive(Debug)]
 pub struct Key {
-    /// Its name, in `snake_case`; flag and variable are spelt after it.
+    /// The name in `snake_case`, from which the flag and the variable are derived.
     pub name: &'static str,
-    /// Stands for the value in help texts.
+    /// The placeholder for the value in help text.
     pub value_name: &'static str,
-    /// The group that it is listed under.
+    /// The section that lists the setting.
     pub heading: &'static str,
-    /// What it means, in one line.
+    /// The description, without a final full stop.
     pub help: &'static str,
-    /// How its value is written.
+    /// The type of the value.
     pub kind: Kind,
-    /// A value to show where there is no default.
+    /// An example, shown if there is no default.
     pub example: &'static str,
-    /// The default, as found in settings made from a profile; none where absence means something.
-    pub(super) default: fn(&Settings) -> Option<String>,
-    /// Stores a value, or adds one to a list. The error says what is wrong and the remedy.
-    pub(super) set: fn(&mut Settings, &str) -> Result<(), String>,
+    /// Formats the current value, which for a preset is the default. `None` if there is no default.
+    pub(super) default: fn(&AgentConfig) -> Option<String>,
+    /// Parses and stores a value, or appends it to a list. The error quotes the value and says what
+    /// was expected.
+    pub(super) set: fn(&mut AgentConfig, &str) -> Result<(), String>,
 }
 
-/// How the value of a key is written.
+/// The type of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Text, in quotes in a file.
+    /// A string.
     Text,
-    /// A path; not accepted in a file, which cannot name another.
+    /// A configuration path, accepted only as a flag or variable: files cannot include other files.
     OutsideFiles,
-    /// A number, without quotes in a file.
+    /// A number or a size in bytes.
     Number,
     /// One of these words.
     Choice(&'static [&'static str]),
-    /// Any number of texts: a repeated flag, a variable with commas, an array of this name in a
-    /// file.
+    /// A list: a repeated flag, a comma-separated variable, or an array with this name in a file.
     List(&'static str),
 }
 
@@ -62,7 +62,7 @@ impl Key {
         format!("RUMORD_{}", self.name.to_ascii_uppercase())
     }
 
-    /// The key in a file, such as `probe_period`; lists have a plural here.
+    /// The key in a file, such as `probe_period`. Lists may use a plural, such as `tags`.
     #[must_use]
     pub fn file_key(&self) -> &'static str {
         match self.kind {
@@ -74,7 +74,7 @@ impl Key {
     /// The default under `profile`, as text.
     #[must_use]
     pub fn default_text(&self, profile: Profile) -> Option<String> {
-        (self.default)(&Settings::preset(profile))
+        (self.default)(&AgentConfig::preset(profile))
     }
 
     /// The profiles whose default differs from that of `lan`, such as `local: 2s, wan: 10s`; none
@@ -91,17 +91,22 @@ impl Key {
         (!text.is_empty() && self.name != "profile").then_some(text)
     }
 
-    /// Whether the key accepts `text` by itself.
+    /// Whether the values are `KEY=VALUE` pairs, which a file may write as a table.
+    pub(super) fn takes_pairs(&self) -> bool {
+        self.value_name.contains('=')
+    }
+
+    /// Validates `text` without regard to other settings.
     pub(super) fn check(&self, text: &str) -> Result<(), String> {
-        (self.set)(&mut Settings::preset(Profile::Lan), text)
+        (self.set)(&mut AgentConfig::preset(Profile::Lan), text)
     }
 }
 
-/// Every key, in the order of listings. The profile stands before the keys that it presets.
+/// All settings in display order. The profile precedes the settings that it presets.
 pub fn all() -> impl Iterator<Item = &'static Key> {
     agent::KEYS
         .iter()
         .chain(security::KEYS)
-        .chain(sealing::KEYS)
+        .chain(encryption::KEYS)
         .chain(tuning::KEYS)
 }

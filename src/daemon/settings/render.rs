@@ -1,20 +1,24 @@
 //! The commented default file.
 
 use super::Profile;
-use super::file::in_toml;
+use super::file::sample;
 use super::keys::{self, Key, Kind};
 use super::targets;
 
 const HEAD: &str = "\
-# Settings of the rumord agent, at their defaults: profile lan, one data centre.
+# Configuration of the rumord agent.
 #
-# Each key is also a flag (probe_period: --probe-period, tags: --tag) and an environment variable
-# (RUMORD_PROBE_PERIOD, RUMORD_TAG). A flag wins over a variable, a variable over this file.
-# `rumord config check FILE` checks a file.
+# Every setting is commented out and shows its default for the lan profile, or an example if it
+# has no default. Uncomment only what you want to change: a value set here overrides the profile.
+#
+# Each setting is also a flag (--probe-period, --tag) and an environment variable
+# (RUMORD_PROBE_PERIOD, RUMORD_TAG). Flags override variables, and variables override this file.
+# Validate your changes with `rumord config check FILE`.
 ";
 
-/// A settings file with every key and its default, each with a comment. Keys that have none are
-/// commented out.
+const LINE_WIDTH: usize = 100;
+
+/// A configuration file that describes every setting, with all values commented out.
 #[must_use]
 pub fn default_file() -> String {
     let mut text = HEAD.to_owned();
@@ -30,28 +34,24 @@ pub fn default_file() -> String {
 }
 
 fn entry(key: &Key) -> String {
-    let others = key
-        .other_defaults()
-        .map(|others| format!("# Other profiles have {others}.\n"));
-    let default = key.default_text(Profile::Lan);
-    let mark = if default.is_none() { "# " } else { "" };
-    let value = in_toml(key, default.as_deref().unwrap_or(key.example));
-    format!(
-        "\n# {}.\n{}{note}{mark}{} = {value}\n",
-        key.help,
-        others.unwrap_or_default(),
-        key.file_key(),
-        note = note(key),
-    )
+    let mut text = comment(&format!("{}.", key.help));
+    if let Some(others) = key.other_defaults() {
+        text += &comment(&format!("Differs by profile ({others})."));
+    }
+    if key.default_text(Profile::Lan).is_none() {
+        text += "# Example:\n";
+    }
+    format!("\n{text}# {} = {}\n", key.file_key(), sample(key))
 }
 
-/// What someone who edits the file must know on top of the help.
-fn note(key: &Key) -> &'static str {
-    match key.name {
-        "profile" => {
-            "# What this file sets below wins over the profile: with another profile, delete the\n\
-             # keys below that you do not want to fix.\n"
+/// Wraps `text` into comment lines.
+fn comment(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < LINE_WIDTH => *line += &format!(" {word}"),
+            _ => lines.push(format!("# {word}")),
         }
-        _ => "",
     }
+    lines.join("\n") + "\n"
 }

@@ -1,37 +1,35 @@
-//! What clients of the HTTP interface prove who they are with.
+//! TLS and authentication settings of the HTTP API.
 
 use std::path::PathBuf;
 
 use super::TlsClientAuth;
 
-/// How the URL of a server begins that encrypts.
 pub(super) const HTTPS: &str = "https://";
 
-/// Files with tokens, certificates and keys; none where nothing is demanded. They are named here,
-/// and read when the agent starts.
+/// Paths of the token, certificate and key files, which the agent reads at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpSecurity {
     /// Bearer tokens: `name:token` on each line.
     pub tokens: Option<PathBuf>,
-    /// The server's certificate, and those between it and its authority (PEM).
+    /// The server certificate and its intermediates (PEM).
     pub certificate: Option<PathBuf>,
     /// The private key of the certificate (PEM).
     pub key: Option<PathBuf>,
-    /// The authorities of clients' certificates (PEM).
+    /// CA certificates for verifying clients (PEM).
     pub client_ca: Option<PathBuf>,
-    /// Whether a client must have one.
+    /// Whether clients must present a certificate.
     pub client_auth: TlsClientAuth,
 }
 
 impl HttpSecurity {
-    /// Whether clients can prove who they are.
+    /// Whether any form of client authentication is configured.
     #[must_use]
     pub const fn authenticates(&self) -> bool {
         self.tokens.is_some() || self.client_ca.is_some()
     }
 
-    /// A key that is given, and one that it needs and is not.
-    pub(super) fn lacking(&self) -> Option<(&'static str, &'static str)> {
+    /// Finds a setting that is set without another that it requires, and returns both names.
+    pub(super) fn missing_dependency(&self) -> Option<(&'static str, &'static str)> {
         let (certificate, key) = (self.certificate.is_some(), self.key.is_some());
         let (ca, optional) = (
             self.client_ca.is_some(),
@@ -43,15 +41,14 @@ impl HttpSecurity {
             (ca, certificate, ("tls_client_ca", "tls_cert")),
             (optional, ca, ("tls_client_auth", "tls_client_ca")),
         ];
-        let mut lacking = needs
+        let mut missing = needs
             .into_iter()
             .filter(|(given, needed, _)| *given && !needed);
-        lacking.next().map(|(_, _, names)| names)
+        missing.next().map(|(_, _, names)| names)
     }
 }
 
 impl Default for TlsClientAuth {
-    /// Mutual TLS is what its name says.
     fn default() -> Self {
         TlsClientAuth::Required
     }

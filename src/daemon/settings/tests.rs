@@ -46,18 +46,18 @@ fn the_default_file_holds_the_defaults() {
 fn every_default_and_every_example_is_accepted() {
     for profile in [Profile::Local, Profile::Lan, Profile::Wan] {
         for key in keys() {
-            let mut settings = Settings::preset(profile);
+            let mut settings = AgentConfig::preset(profile);
             let text = key.default_text(profile).unwrap_or(key.example.into());
             (key.set)(&mut settings, &text).expect(key.name);
             if key.default_text(profile).is_some() {
-                assert_eq!(settings, Settings::preset(profile), "{}", key.name);
+                assert_eq!(settings, AgentConfig::preset(profile), "{}", key.name);
             }
         }
     }
 }
 
 #[test]
-fn key_names_are_unique_and_the_profile_stands_before_what_it_presets() {
+fn key_names_are_unique_and_the_profile_comes_first() {
     let names: Vec<_> = keys().map(|key| key.name).collect();
     let mut unique = names.clone();
     unique.sort_unstable();
@@ -82,7 +82,7 @@ fn a_single_key_overrides_the_profile_whatever_its_source() {
 }
 
 #[test]
-fn a_stronger_source_replaces_a_whole_list() {
+fn a_flag_replaces_a_whole_list() {
     let environment = [("RUMORD_JOIN", "a, b:1 ,"), ("RUMORD_TAG", "x=1,y=2")];
     let settings = loaded(&["--join", "c"], &environment);
     assert_eq!(settings.join, ["c"]);
@@ -98,7 +98,7 @@ fn an_empty_variable_counts_as_absent() {
 }
 
 #[test]
-fn services_are_sorted_and_labels_are_unique() {
+fn services_are_sorted_and_duplicates_are_rejected() {
     let settings = loaded(&["--service", "web=80", "--service", "db=5432"], &[]);
     let names: Vec<_> = settings
         .services
@@ -110,7 +110,7 @@ fn services_are_sorted_and_labels_are_unique() {
     assert_eq!(error.exit_code(), 2);
     assert_eq!(
         error.to_string(),
-        "--tag: \"a=2\": tag a is given twice; keep one"
+        "--tag: duplicate tag \"a\"; set it only once"
     );
     let error = load(&[], &[("RUMORD_SERVICE", "a=1,a=2")]).expect_err("twice");
     assert_eq!(error.exit_code(), 78);
@@ -130,7 +130,7 @@ fn metadata_that_does_not_fit_is_refused_with_the_limit() {
     let error = load(&[], &[("RUMORD_TAG", &many.join(","))])
         .expect_err("too many")
         .to_string();
-    assert!(error.contains("at most 256"), "{error}");
+    assert!(error.contains("limit of 256"), "{error}");
 }
 
 #[test]
@@ -147,19 +147,20 @@ fn files_take_numbers_booleans_and_lists_as_such() {
 }
 
 #[test]
-fn a_wrong_line_is_named_with_its_value_and_remedy() {
+fn errors_report_line_value_and_remedy() {
     assert_eq!(
         file_problem("# a comment\n\nprobe_period = \"5\"\n"),
-        "x.toml:3: probe_period = \"5\": time unit needed, for example 5sec or 5ms; write a number \
-         and a unit, such as 500ms or 5s"
+        "x.toml:3: probe_period: invalid duration \"5\": expected a number with a unit, such as \
+         500ms or 5s"
     );
     assert_eq!(
-        file_problem("probe_period = 5"),
-        "x.toml:1: probe_period cannot be of type integer; write it like probe_period = \"1s\""
+        file_problem("probe_period = [5]"),
+        "x.toml:1: probe_period: unexpected array; write it like probe_period = \"1s\""
     );
     assert_eq!(
-        file_problem("tags = [\n \"a=1\",\n \"b\",\n]"),
-        "x.toml:3: tags = \"b\": is not KEY=VALUE; write it as zone=a"
+        file_problem("tags = [\n \"a=1\",\n \"b:1\",\n]"),
+        "x.toml:3: tags: invalid tag \"b:1\": expected KEY or KEY=VALUE, with a key of 1-64 \
+         characters from A-Z a-z 0-9 . _ -"
     );
     assert_eq!(
         file_problem("name = \"a\"\nname = \"b\"\n")
@@ -174,8 +175,11 @@ fn a_wrong_line_is_named_with_its_value_and_remedy() {
 fn a_line_in_another_encoding_is_named() {
     let latin1 = b"name = 'a'\ntags = ['owner=J\xfcrgen']\n";
     let error = file::decode(Path::new("x.toml"), latin1).expect_err("it is wrong");
-    let said = error.to_string();
-    assert_eq!(said, "x.toml:2: is not UTF-8; write it in UTF-8");
+    let message = error.to_string();
+    assert_eq!(
+        message,
+        "x.toml:2: invalid encoding; save the file as UTF-8"
+    );
 }
 
 #[test]
@@ -187,20 +191,21 @@ fn unknown_keys_are_refused_and_the_nearest_is_named() {
     );
     assert!(near("tag").ends_with("did you mean tags?"));
     assert!(near("encryption").ends_with("`rumord config default` lists all keys"));
-    assert!(near("config").contains("remove it from the file"));
+    assert!(near("config").contains("use --config"));
 }
 
 /// The first wrong line is reported, not the first in the order of the alphabet.
 #[test]
 fn the_first_wrong_line_is_reported() {
-    assert!(file_problem("relays = \"x\"\nbind = \"x\"\n").starts_with("x.toml:1: relays"));
+    assert!(file_problem("relays = \"x\"\nbind = \"x y\"\n").starts_with("x.toml:1: relays"));
 }
 
 #[test]
-fn contradictions_blame_the_key_that_made_them() {
+fn conflicts_are_reported_at_the_key_that_caused_them() {
     assert_eq!(
         file_problem("name = \"a\"\nprofile = \"wan\"\nprobe_period = \"500ms\"\n"),
-        "x.toml:3: probe_period = \"500ms\": ack_timeout = 200ms is out of range; it must be 1ms \
+        "x.toml:3: probe_period: with the value \"500ms\", ack_timeout = 200ms is out of range; \
+         it must be 1ms \
          to 125ms"
     );
     assert_eq!(
@@ -231,40 +236,34 @@ fn writes_beyond_loopback_are_refused() {
     assert!(load(&wide, &[]).is_ok(), "auto does not write there");
     assert!(load(&["--http-writes", "on", "--http", "[::1]:1"], &[]).is_ok());
     assert!(load(&["--http-writes", "on", "--http", "off"], &[]).is_ok());
-    let proven = [
+    let authentication = [
         &["--http-token-file", "t"][..],
         &["--tls-cert", "c", "--tls-key", "k", "--tls-client-ca", "a"],
     ];
-    for proof in proven {
-        let flags = [&wide[..], &["--http-writes", "on"], proof].concat();
-        assert!(load(&flags, &[]).is_ok(), "{proof:?}");
+    for method in authentication {
+        let flags = [&wide[..], &["--http-writes", "on"], method].concat();
+        assert!(load(&flags, &[]).is_ok(), "{method:?}");
     }
-    let hidden = [
+    let tls_only = [
         &wide[..],
         &["--http-writes", "on", "--tls-cert", "c", "--tls-key", "k"],
     ];
-    let error = load(&hidden.concat(), &[]).expect_err("TLS alone proves nothing of a client");
+    let error = load(&tls_only.concat(), &[]).expect_err("TLS alone proves nothing of a client");
     assert_eq!(error.exit_code(), 78);
 }
 
 #[test]
-fn files_that_need_each_other_are_given_together() {
+fn tls_settings_require_each_other() {
     for (flags, expected) in [
         (
             &["--tls-cert", "c"][..],
-            "--tls-cert: tls_cert is of no use without tls_key",
+            "--tls-cert: tls_cert requires tls_key",
         ),
-        (
-            &["--tls-key", "k"],
-            "--tls-key: tls_key is of no use without tls_cert",
-        ),
-        (
-            &["--tls-client-ca", "a"],
-            "tls_client_ca is of no use without tls_cert",
-        ),
+        (&["--tls-key", "k"], "--tls-key: tls_key requires tls_cert"),
+        (&["--tls-client-ca", "a"], "tls_client_ca requires tls_cert"),
         (
             &["--tls-client-auth", "optional"],
-            "tls_client_auth is of no use without tls_client_ca",
+            "tls_client_auth requires tls_client_ca",
         ),
     ] {
         let error = load(flags, &[]).expect_err("half of it");
@@ -277,7 +276,7 @@ fn files_that_need_each_other_are_given_together() {
 }
 
 #[test]
-fn the_clients_form_of_the_http_variable_is_understood() {
+fn the_http_variable_accepts_a_url() {
     let expected = Some(([127, 0, 0, 1], 9000).into());
     for url in [
         "http://127.0.0.1:9000/",
@@ -291,15 +290,15 @@ fn the_clients_form_of_the_http_variable_is_understood() {
     assert_eq!(loaded(&files, &encrypted).http, expected);
     let error = load(&[], &encrypted).expect_err("its clients would speak TLS");
     assert_eq!(error.exit_code(), 78);
-    assert!(error.to_string().contains("give tls_cert"), "{error}");
+    assert!(error.to_string().contains("set tls_cert"), "{error}");
 }
 
 #[test]
-fn no_two_listeners_have_one_port() {
+fn listeners_cannot_share_a_port() {
     for (text, expected) in [
         (
             "http = \"0.0.0.0:7480\"",
-            "x.toml:1: bind and http cannot both have port 7480",
+            "x.toml:1: bind and http cannot both use port 7480",
         ),
         (
             "dns = \"10.0.0.1:7480\"",
@@ -348,4 +347,152 @@ fn conditions_on_fields_are_refused_and_not_compiled() {
     let dots = ".".repeat(300);
     let message = file_problem(&format!("log_level = \"info,[span{{field={dots}}}]=warn\""));
     assert!(message.contains("TARGET=LEVEL"), "{message}");
+}
+
+fn warnings_for(text: &str) -> Vec<String> {
+    let raw = file::parse(Path::new("x.toml"), text).expect(text);
+    raw.apply()
+        .expect(text)
+        .validated(&raw)
+        .expect(text)
+        .warnings
+}
+
+#[test]
+fn flags_accept_common_spellings() {
+    for (typed, canonical) in [
+        ("--join a,b:1,", "--join a --join b:1"),
+        ("--log-level WARNING", "--log-level warn"),
+        (
+            "--log-level err,rumord=warning",
+            "--log-level error,rumord=warn",
+        ),
+        ("--push-rate 32KiB", "--push-rate 32768"),
+        ("--push-rate 32kB/s", "--push-rate 32000"),
+        ("--push-burst 1.5mib", "--push-burst 1572864"),
+        ("--probe-period 1.5s", "--probe-period 1500ms"),
+        ("--tag primary", "--tag primary="),
+        ("--service web:80,db=1", "--service web=80 --service db=1"),
+        ("--http localhost", "--http 127.0.0.1:7481"),
+        ("--http 9000", "--http 127.0.0.1:9000"),
+        ("--http :9000", "--http 0.0.0.0:9000"),
+        ("--http 127.0.0.0/8", "--http 127.0.0.1:7481"),
+        ("--http HTTP://[::1]/", "--http [::1]:7481"),
+        ("--http OFF", "--http off"),
+        ("--dns 127.0.0.1", "--dns 127.0.0.1:8600"),
+        (
+            "--join [10.9.0.5]:7,[::1],:7",
+            "--join 10.9.0.5:7,::1,127.0.0.1:7",
+        ),
+        ("--profile WAN", "--profile wan"),
+        ("--schedule round_robin", "--schedule round-robin"),
+        ("--http-writes false", "--http-writes off"),
+    ] {
+        let settings = |line: &str| loaded(&line.split(' ').collect::<Vec<_>>(), &[]);
+        assert_eq!(settings(typed), settings(canonical), "{typed}");
+    }
+}
+
+#[test]
+fn files_accept_common_spellings() {
+    for (typed, canonical) in [
+        ("join = 'host'", "join = ['host']"),
+        ("join = 'a, b c'", "join = ['a', 'b', 'c']"),
+        (
+            "tags = { zone = 'a', rack = 7 }",
+            "tags = ['zone=a', 'rack=7']",
+        ),
+        (
+            "[tags]\napp.v = 1.10\nssd = true",
+            "tags = ['app.v=1.10', 'ssd=true']",
+        ),
+        ("tags = 'primary'", "tags = ['primary=']"),
+        ("services = { web = 80 }", "services = ['web=80']"),
+        ("push_rate = '32 KiB'", "push_rate = 32768"),
+        ("http = false", "http = 'off'"),
+        ("name = 17", "name = '17'"),
+        ("\u{feff}relays = '4'\r\n", "relays = 4"),
+    ] {
+        assert_eq!(
+            parsed(typed),
+            Ok(parsed(canonical).expect(canonical)),
+            "{typed}"
+        );
+    }
+}
+
+#[test]
+fn ambiguous_and_invalid_values_are_rejected() {
+    for (text, expected) in [
+        (
+            "push_rate = '64KiBs'",
+            "invalid size \"64KiBs\": expected bytes, such as 65536 or 64KiB",
+        ),
+        ("push_rate = '5GiB'", "less than 4GiB"),
+        ("probe_period = 5", "a number with a unit"),
+        ("join = ','", "invalid address"),
+        ("tags = { 'a=b' = 1 }", "invalid key"),
+        ("tags = { a = [1] }", "unexpected array"),
+        ("tags = ['_rumord.name=x']", "reserved"),
+        ("services = { web = { port = 80 } }", "unexpected table"),
+        ("[[handlers]]", "did you mean handler?"),
+    ] {
+        let problem = file_problem(text);
+        assert!(problem.contains(expected), "{problem}");
+    }
+    let error = load(&[], &[("RUMORD_TAG", "roles=web,db")]).expect_err("one tag or two");
+    assert!(error.to_string().contains("ambiguous"), "{error}");
+    assert_eq!(loaded(&[], &[("RUMORD_TAG", "primary,a=1")]).tags.len(), 2);
+}
+
+#[test]
+fn the_default_file_lets_the_profile_take_effect() {
+    let text = default_file().replace("# profile = \"lan\"", "profile = \"wan\"");
+    assert_eq!(parsed(&text), Ok(Settings::preset(Profile::Wan)));
+    assert!(warnings_for(&text).is_empty());
+}
+
+#[test]
+fn likely_mistakes_produce_warnings() {
+    for (text, expected) in [
+        (
+            "profile = 'wan'\npause_tolerance = '5000ms'\nack_timeout = '20ms'",
+            ":2: profile \"wan\" is overridden by lan defaults for pause_tolerance, ack_timeout;",
+        ),
+        (
+            "pause_tolerance = '2s'\npush_rate = 262144\npush_burst = 524288",
+            "overridden by local defaults",
+        ),
+        (
+            "tags = 'zone=a,rack=7'",
+            "one tag with the value \"a,rack=7\"",
+        ),
+        (
+            "[tags]\nzone = 'a'\njoin = 'b'",
+            ":3: join is part of [tags]",
+        ),
+        ("data_dir = '~/data'", "not expanded"),
+    ] {
+        let warnings = warnings_for(text);
+        assert!(
+            matches!(&warnings[..], [one] if one.contains(expected)),
+            "{warnings:?}"
+        );
+    }
+    for intended in [
+        "pause_tolerance = '10s'",
+        "profile = 'wan'\npause_tolerance = '7s'",
+        "tags = { cluster = 'a', roles = 'web,db' }",
+    ] {
+        assert!(warnings_for(intended).is_empty(), "{intended}");
+    }
+}
+
+#[test]
+fn a_long_name_is_shortened_and_kept_as_an_attribute() {
+    let name = "n".repeat(73);
+    let settings = loaded(&["--name", &name], &[]);
+    assert_eq!(Ok(settings.name), NodeName::shorten(&name));
+    assert_eq!(settings.tags[Attribute::FullName.key()], name);
+    assert!(loaded(&["--name", &name[..63]], &[]).tags.is_empty());
 }

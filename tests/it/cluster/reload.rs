@@ -132,7 +132,7 @@ fn a_wrong_file_changes_nothing_and_is_named() {
     let mode = Mode::RUSR | Mode::WUSR;
     mkfifoat(CWD, &node.settings, mode).expect("a free name");
     node.agent.signal(Signal::HUP);
-    node.wait_for_log("no regular file");
+    node.wait_for_log("only regular files");
     fs::remove_file(&node.settings).expect("it is there");
     node.reload("tags = [\"zone=c\"]\n");
     node.wait_for("/tags", &json(r#"{"zone": "c"}"#));

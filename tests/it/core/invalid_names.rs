@@ -41,6 +41,12 @@ const NAMES: [(&[u8], bool); 21] = [
     (b"a\xff", false),
 ];
 
+/// An agent also accepts names of up to 253 bytes, which it shortens.
+fn agent_names() -> impl Iterator<Item = (&'static [u8], bool)> {
+    let names = NAMES.map(|(name, good)| (name, good || name.starts_with(LONGEST)));
+    names.into_iter().chain([(&[b'x'; 254][..], false)])
+}
+
 fn text(name: &[u8]) -> Option<&str> {
     std::str::from_utf8(name).ok()
 }
@@ -54,7 +60,7 @@ fn as_a_value() {
 
 #[test]
 fn in_a_configuration_file() {
-    for (name, good) in NAMES {
+    for (name, good) in agent_names() {
         let Some(text) = text(name) else { continue };
         // What JSON escapes, TOML escapes in the same way.
         let quoted = serde_json::to_string(text).expect("text is JSON");
@@ -68,7 +74,7 @@ fn in_a_configuration_file() {
 
 #[test]
 fn on_the_command_line() {
-    for (name, good) in NAMES {
+    for (name, good) in agent_names() {
         // No argument holds a zero byte.
         if name.contains(&0) {
             continue;

@@ -1,16 +1,15 @@
-//! Keys of the agent itself: who it is, where it listens, what it tells of itself.
+//! Settings for the agent's identity, listeners, metadata and logging.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
-use crate::daemon::settings::security::HTTPS;
-use crate::daemon::settings::values::{Text, join_address, log_directives, put, write_duration};
+use crate::daemon::settings::metadata;
+use crate::daemon::settings::values::{Text, invalid, log_directives, put, write_duration};
 use crate::member::{NodeName, is_advertisable};
 
 use super::{Key, Kind};
-
-mod labels;
 
 const NODE: &str = "Node";
 const NETWORK: &str = "Network";
@@ -19,15 +18,15 @@ const DNS: &str = "DNS";
 const METADATA: &str = "Metadata";
 const LOGGING: &str = "Logging";
 
-/// Longest time that leaving may take.
 const LEAVE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 pub(super) static KEYS: &[Key] = &[
     Key {
         name: "config",
-        value_name: "FILE",
+        value_name: "PATH",
         heading: NODE,
-        help: "Settings file in TOML; `rumord config default` prints one",
+        help: "TOML configuration file, or a directory of *.toml files. Repeat to merge several \
+               in order",
         kind: Kind::OutsideFiles,
         example: "/etc/rumord/rumord.toml",
         default: |_| None,
@@ -37,17 +36,18 @@ pub(super) static KEYS: &[Key] = &[
         name: "name",
         value_name: "NAME",
         heading: NODE,
-        help: "Member name, 1-63 bytes of A-Z a-z 0-9 . _ -; the host's name unless given",
+        help: "Member name, unique in the cluster: up to 253 letters, digits, dots, hyphens and \
+               underscores. Defaults to the host name",
         kind: Kind::Text,
         example: "n1",
         default: |_| None,
-        set: |settings, text| put(&mut settings.name, text),
+        set: |settings, text| settings.set_name(text),
     },
     Key {
         name: "cluster",
         value_name: "NAME",
         heading: NODE,
-        help: "Cluster name, spelt like a member name; nodes of another cluster are refused",
+        help: "Cluster name. Messages from other clusters are rejected",
         kind: Kind::Text,
         example: "default",
         default: |settings| Some(settings.cluster.clone()),
@@ -60,7 +60,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "data_dir",
         value_name: "DIR",
         heading: NODE,
-        help: "Where identity, members and events are kept; without it all is in memory",
+        help: "Directory that stores the node's identity, known members and events across \
+               restarts. Without it, state is kept in memory",
         kind: Kind::Text,
         example: "/var/lib/rumord",
         default: |_| None,
@@ -70,14 +71,14 @@ pub(super) static KEYS: &[Key] = &[
         name: "leave_timeout",
         value_name: "DURATION",
         heading: NODE,
-        help: "How long leaving may wait for acknowledgements, at most 10m",
+        help: "Maximum time to wait for acknowledgements when leaving the cluster, up to 10m",
         kind: Kind::Text,
         example: "5s",
         default: |settings| Some(write_duration(&settings.leave_timeout)),
         set: |settings, text| {
             let timeout = Duration::read(text)?;
             if timeout > LEAVE_TIMEOUT_MAX {
-                return Err("is longer than 10m; give 10m or less".into());
+                return Err(invalid("timeout", text, "at most 10m"));
             }
             settings.leave_timeout = timeout;
             Ok(())
@@ -87,7 +88,7 @@ pub(super) static KEYS: &[Key] = &[
         name: "bind",
         value_name: "ADDR:PORT",
         heading: NETWORK,
-        help: "Where gossip listens, UDP and TCP on the same port; port 0 takes any free one",
+        help: "Address to listen on for gossip (UDP and TCP). Port 0 selects a free port",
         kind: Kind::Text,
         example: "0.0.0.0:7480",
         default: |settings| Some(settings.bind.to_string()),
@@ -97,14 +98,14 @@ pub(super) static KEYS: &[Key] = &[
         name: "advertise",
         value_name: "ADDR:PORT",
         heading: NETWORK,
-        help: "The gossip address that other members are told; detected unless given",
+        help: "Gossip address that other members use to reach this node. Detected by default",
         kind: Kind::Text,
         example: "192.0.2.7:7480",
         default: |_| None,
         set: |settings, text| {
             let address = SocketAddr::read(text)?;
             if !is_advertisable(address) {
-                return Err("cannot be reached by others; give an address of this host".into());
+                return Err(invalid("address", text, "one that other members can reach"));
             }
             settings.advertise = Some(address);
             Ok(())
@@ -114,25 +115,26 @@ pub(super) static KEYS: &[Key] = &[
         name: "join",
         value_name: "ADDR[:PORT]",
         heading: NETWORK,
-        help: "Member to join through: address, DNS or _SRV name; retried for ever; repeatable",
+        help: "Members to join, separated by commas: IP addresses, host names or SRV names \
+               (starting with an underscore). Retried indefinitely",
         kind: Kind::List("join"),
         example: "n1.example.net:7480",
         default: |_| None,
         set: |settings, text| {
-            settings.join.push(join_address(text)?);
+            settings.join.extend(join_addresses(text)?);
             Ok(())
         },
     },
     Key {
         name: "http",
-        value_name: "ADDR:PORT",
+        value_name: "ADDR[:PORT]",
         heading: HTTP,
-        help: "Where HTTP listens; port 0 takes any free one; `off` disables it",
+        help: "Address of the HTTP API and web UI, or `off`. Port 0 selects a free port",
         kind: Kind::Text,
         example: "127.0.0.1:7481",
         default: |settings| settings.http.map(|address| address.to_string()),
         set: |settings, text| {
-            settings.http = http_address(text)?;
+            settings.http = addresses::HTTP.literal(text)?;
             Ok(())
         },
     },
@@ -140,7 +142,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_writes",
         value_name: "WHEN",
         heading: HTTP,
-        help: "Whether HTTP may change anything; auto: on loopback, or for proven clients",
+        help: "Allow changes through the HTTP API. `auto` allows them on a loopback address or \
+               with authentication; `on` also refuses to start if neither applies",
         kind: Kind::Choice(HttpWrites::WORDS),
         example: "auto",
         default: |settings| Some(settings.http_writes.as_str().into()),
@@ -148,9 +151,9 @@ pub(super) static KEYS: &[Key] = &[
     },
     Key {
         name: "dns",
-        value_name: "ADDR:PORT",
+        value_name: "ADDR[:PORT]",
         heading: DNS,
-        help: "Where DNS listens, UDP and TCP; port 0 takes any free one; `off` disables it",
+        help: "Address of the DNS server (UDP and TCP), or `off`. The default port is 8600",
         kind: Kind::Text,
         example: "127.0.0.1:8600",
         default: |settings| {
@@ -158,7 +161,7 @@ pub(super) static KEYS: &[Key] = &[
             Some(address.unwrap_or_else(|| "off".into()))
         },
         set: |settings, text| {
-            settings.dns = dns_address(text)?;
+            settings.dns = addresses::DNS.literal(text)?;
             Ok(())
         },
     },
@@ -166,7 +169,7 @@ pub(super) static KEYS: &[Key] = &[
         name: "dns_zone",
         value_name: "NAME",
         heading: DNS,
-        help: "The zone that DNS answers for: members and services have names below it",
+        help: "DNS domain under which members and services are published",
         kind: Kind::Text,
         example: "rumord.",
         default: |settings| Some(settings.dns_zone.to_string()),
@@ -174,29 +177,29 @@ pub(super) static KEYS: &[Key] = &[
     },
     Key {
         name: "tag",
-        value_name: "K=V",
+        value_name: "KEY[=VALUE]",
         heading: METADATA,
-        help: "Label of this member; repeatable",
+        help: "Tag to attach to this member, such as zone=a or primary",
         kind: Kind::List("tags"),
         example: "zone=a",
         default: |_| None,
-        set: |settings, text| labels::add_tag(&mut settings.tags, text),
+        set: |settings, text| metadata::add_tag(&mut settings.tags, text),
     },
     Key {
         name: "service",
         value_name: "NAME=PORT",
         heading: METADATA,
-        help: "Service that this member offers; repeatable",
+        help: "Service to register on this member, such as web=8080",
         kind: Kind::List("services"),
         example: "web=8080",
         default: |_| None,
-        set: |settings, text| labels::add_service(&mut settings.services, text),
+        set: |settings, text| metadata::add_services(&mut settings.services, text),
     },
     Key {
         name: "log_format",
         value_name: "FORMAT",
         heading: LOGGING,
-        help: "How log lines look; auto: text on a terminal, else json",
+        help: "Log format. `auto` selects text on a terminal and JSON otherwise",
         kind: Kind::Choice(LogFormat::WORDS),
         example: "auto",
         default: |settings| Some(settings.log_format.as_str().into()),
@@ -206,7 +209,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "log_level",
         value_name: "LEVEL",
         heading: LOGGING,
-        help: "What is logged: a level, or levels by target such as info,rumord::node=debug",
+        help: "Log level: error, warn, info, debug, trace or off. Accepts per-module levels, such \
+               as info,rumord::node=debug",
         kind: Kind::Text,
         example: "info",
         default: |settings| Some(settings.log_level.clone()),
@@ -216,32 +220,3 @@ pub(super) static KEYS: &[Key] = &[
         },
     },
 ];
-
-/// Reads an address or `off`. The client commands read a URL from the same variable, so that form
-/// is understood as well.
-fn http_address(text: &str) -> Result<Option<SocketAddr>, String> {
-    if text == "off" {
-        return Ok(None);
-    }
-    let url = text.strip_prefix("http://");
-    let address = url
-        .or_else(|| text.strip_prefix(HTTPS))
-        .map_or(text, |rest| rest.trim_end_matches('/'));
-    let address = match address.strip_prefix("localhost:") {
-        Some(port) => format!("127.0.0.1:{port}"),
-        None => address.to_owned(),
-    };
-    SocketAddr::read(&address)
-        .map(Some)
-        .map_err(|_| "is no IP address with a port; write it as 127.0.0.1:7481, or off".into())
-}
-
-/// Reads an address or `off`.
-fn dns_address(text: &str) -> Result<Option<SocketAddr>, String> {
-    if text == "off" {
-        return Ok(None);
-    }
-    SocketAddr::read(text)
-        .map(Some)
-        .map_err(|_| "is no IP address with a port; write it as 127.0.0.1:8600, or off".into())
-}

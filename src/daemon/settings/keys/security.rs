@@ -1,4 +1,4 @@
-//! Keys of what clients of the HTTP interface prove who they are with.
+//! Settings for TLS and authentication on the HTTP API.
 
 use crate::daemon::settings::choices::TlsClientAuth;
 use crate::daemon::settings::values::put;
@@ -12,7 +12,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_token_file",
         value_name: "FILE",
         heading: HEADING,
-        help: "Bearer tokens, NAME:TOKEN a line, mode 0600; with it every change needs one",
+        help: "File of bearer tokens, one NAME:TOKEN per line, with mode 0600. When set, writes \
+               require authentication",
         kind: Kind::Text,
         example: "/etc/rumord/http-tokens",
         default: |_| None,
@@ -22,7 +23,7 @@ pub(super) static KEYS: &[Key] = &[
         name: "tls_cert",
         value_name: "FILE",
         heading: HEADING,
-        help: "Certificate chain of this server in PEM; HTTP is then served as HTTPS",
+        help: "Server certificate chain (PEM). Enables HTTPS",
         kind: Kind::Text,
         example: "/etc/rumord/http.crt",
         default: |_| None,
@@ -32,7 +33,7 @@ pub(super) static KEYS: &[Key] = &[
         name: "tls_key",
         value_name: "FILE",
         heading: HEADING,
-        help: "Private key of the certificate in PEM, without a passphrase",
+        help: "Unencrypted private key for the server certificate (PEM)",
         kind: Kind::Text,
         example: "/etc/rumord/http.key",
         default: |_| None,
@@ -42,7 +43,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "tls_client_ca",
         value_name: "FILE",
         heading: HEADING,
-        help: "Authorities of client certificates in PEM; who has one may change things",
+        help: "CA certificates for verifying clients (PEM). Clients with a valid certificate may \
+               write",
         kind: Kind::Text,
         example: "/etc/rumord/clients-ca.crt",
         default: |_| None,
@@ -52,7 +54,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "tls_client_auth",
         value_name: "WHEN",
         heading: HEADING,
-        help: "With tls_client_ca: whether reads, too, need a client certificate",
+        help: "Whether clients must present a certificate when a client CA is set. `optional` \
+               allows reads without one",
         kind: Kind::Choice(TlsClientAuth::WORDS),
         example: "required",
         default: |settings| Some(settings.http_security.client_auth.as_str().into()),

@@ -1,19 +1,19 @@
-//! Keys of the protocol: the profile, and what an operator may tune on top of it.
+//! Protocol settings: the profile and the parameters that override it.
 
 use crate::daemon::settings::choices::Profile;
-use crate::daemon::settings::values::{Text, put, write_duration, write_number};
+use crate::daemon::settings::values::{Text, parse_size, put, write_duration, write_number};
 use crate::protocol::Schedule;
 
 use super::{Key, Kind};
 
-const DETECTION: &str = "Failure detection (preset by the profile)";
-const SPREADING: &str = "Spreading (preset by the profile)";
+const DETECTION: &str = "Failure detection (defaults depend on the profile)";
+const GOSSIP: &str = "Gossip (defaults depend on the profile)";
 
-/// A key for a field of the protocol's configuration: its default is what the profile puts there.
+/// Defines the setting for a field of the protocol configuration. The profile supplies its default.
 macro_rules! field {
     (
         $field:ident: $kind:ident($value_name:literal), $heading:expr,
-        $write:expr, $help:literal $(,)?
+        $parse:expr, $write:expr, $help:literal $(,)?
     ) => {
         Key {
             name: stringify!($field),
@@ -23,20 +23,26 @@ macro_rules! field {
             kind: Kind::$kind,
             example: "",
             default: |settings| Some($write(&settings.protocol.$field)),
-            set: |settings, text| put(&mut settings.protocol.$field, text),
+            set: |settings, text| $parse(text).map(|value| settings.protocol.$field = value),
         }
     };
 }
 
-macro_rules! length {
+macro_rules! duration {
     ($field:ident, $heading:expr, $help:literal) => {
-        field!($field: Text("DURATION"), $heading, write_duration, $help)
+        field!($field: Text("DURATION"), $heading, Text::read, write_duration, $help)
     };
 }
 
 macro_rules! number {
     ($field:ident, $value_name:literal, $heading:expr, $help:literal) => {
-        field!($field: Number($value_name), $heading, write_number, $help)
+        field!($field: Number($value_name), $heading, Text::read, write_number, $help)
+    };
+}
+
+macro_rules! size {
+    ($field:ident, $heading:expr, $help:literal) => {
+        field!($field: Number("BYTES"), $heading, parse_size, write_number, $help)
     };
 }
 
@@ -45,7 +51,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "profile",
         value_name: "PROFILE",
         heading: "Protocol",
-        help: "Set of protocol defaults: one machine, one data centre, or between sites",
+        help: "Protocol defaults for one machine (local), one data centre (lan) or several sites \
+               (wan)",
         kind: Kind::Choice(Profile::WORDS),
         example: "lan",
         default: |settings| Some(settings.profile.as_str().into()),
@@ -59,116 +66,116 @@ pub(super) static KEYS: &[Key] = &[
         name: "schedule",
         value_name: "SCHEDULE",
         heading: DETECTION,
-        help: "Who probes whom: observers in turn, or SWIM's shuffled round-robin",
+        help: "Probe schedule. `slots` probes every member once per period; `round-robin` uses \
+               SWIM's shuffled order",
         kind: Kind::Choice(Schedule::WORDS),
         example: "slots",
         default: |settings| Some(settings.protocol.schedule.as_str().into()),
         set: |settings, text| put(&mut settings.protocol.schedule, text),
     },
-    length!(
+    duration!(
         probe_period,
         DETECTION,
-        "Recurrence of probes: each node pings one member per period"
+        "Interval between the probes that each node sends, 100ms to 1m"
     ),
-    length!(
+    duration!(
         pause_tolerance,
         DETECTION,
-        "How long a healthy process may stand still and not be dead"
+        "Time a member may be unresponsive before it is declared dead, from one probe period to 10m"
     ),
     number!(
         pause_tolerance_factor_max,
         "FACTOR",
         DETECTION,
-        "Longest tolerance of a member that survived being declared dead, in pause tolerances, 1-64"
+        "Maximum multiplier for the pause tolerance of a member that was wrongly declared dead, 1 \
+         to 64"
     ),
-    length!(
+    duration!(
         ack_timeout,
         DETECTION,
-        "Least wait for the answer to a ping; adapts upwards to a member"
+        "Minimum time to wait for a probe's ack, from 1ms to a quarter of the probe period. Grows \
+         for slow members"
     ),
-    length!(
+    duration!(
         relay_timeout,
         DETECTION,
-        "How long relays may take before more of them are asked"
+        "Time to wait for indirect probes before sending more, from the ack timeout to half the \
+         probe period"
     ),
     number!(
         relays,
         "COUNT",
         DETECTION,
-        "Relays asked for an unanswered ping at first; more at each further stage, 1-16"
+        "Number of indirect probes after a missed ack, 1 to 16. Later rounds use more"
     ),
     number!(
         phi_suspect,
-        "DECADES",
+        "PHI",
         DETECTION,
-        "Evidence that makes a member suspect, 1-50"
+        "Phi threshold for marking a member suspect, 1 to 50"
     ),
     number!(
         phi_late,
-        "DECADES",
+        "PHI",
         DETECTION,
-        "Evidence needed after the pause tolerance, 0.1-50"
+        "Phi that must accrue after the pause tolerance before a member is declared dead, 0.1 to 50"
     ),
     number!(
         phi_dead,
-        "DECADES",
+        "PHI",
         DETECTION,
-        "Least evidence for death, 1-50; grows with the cluster"
+        "Minimum phi threshold for declaring a member dead, from the suspect threshold to 50. \
+         Grows with cluster size"
     ),
-    number!(
+    size!(
         push_rate,
-        "BYTES",
-        SPREADING,
-        "Bytes of news pushed per second, sustained"
+        GOSSIP,
+        "Rate limit for membership updates in bytes per second, at least 4KiB"
     ),
-    number!(
+    size!(
         push_burst,
-        "BYTES",
-        SPREADING,
-        "Bytes of news that may be pushed at once"
+        GOSSIP,
+        "Burst size for membership updates, at least the push rate"
     ),
-    length!(
+    duration!(
         push_gap,
-        SPREADING,
-        "Time between the rounds in which one update is pushed"
+        GOSSIP,
+        "Interval between retransmissions of an update, up to 10s"
     ),
-    number!(
+    size!(
         event_rate,
-        "BYTES",
-        SPREADING,
-        "Bytes of user events told per second, sustained, beside the news"
+        GOSSIP,
+        "Rate limit for user events in bytes per second, at least 4KiB"
     ),
-    number!(
+    size!(
         event_burst,
-        "BYTES",
-        SPREADING,
-        "Bytes of user events that may be told at once"
+        GOSSIP,
+        "Burst size for user events, at least the event rate"
     ),
-    length!(
+    duration!(
         event_retention,
-        SPREADING,
-        "How long user events are kept for members that lack them"
+        GOSSIP,
+        "Time to keep user events for members that missed them, 1m to 10000h"
     ),
-    number!(
+    size!(
         datagram_bytes_max,
-        "BYTES",
-        SPREADING,
-        "Largest datagram without IP and UDP headers"
+        GOSSIP,
+        "Maximum UDP payload, 1232 to 65000 bytes"
     ),
     number!(
         heartbeats_per_message,
         "COUNT",
-        SPREADING,
-        "Heartbeats of other members on each ping of the schedule, 0-32"
+        GOSSIP,
+        "Number of other members' heartbeats piggybacked on each scheduled probe, 0 to 32"
     ),
-    length!(
+    duration!(
         join_retry,
-        SPREADING,
-        "Pause before a join address is tried again; doubles up to 30s"
+        GOSSIP,
+        "Initial delay before retrying a join address, 10ms to 1m. Doubles up to 30s"
     ),
-    length!(
+    duration!(
         dead_retention,
-        SPREADING,
-        "How long dead and left members are listed and told"
+        GOSSIP,
+        "Time to keep dead and departed members in the member list, 1m to 10000h"
     ),
 ];

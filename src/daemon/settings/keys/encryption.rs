@@ -1,18 +1,19 @@
-//! Keys about sealing what members send each other.
+//! Settings for gossip encryption.
 
 use crate::daemon::settings::values::put;
 
 use super::{Key, Kind};
 use crate::daemon::settings::choices::Sealing;
 
-const SEALING: &str = "Sealing";
+const HEADING: &str = "Gossip encryption";
 
 pub(super) static KEYS: &[Key] = &[
     Key {
         name: "key_file",
         value_name: "FILE",
-        heading: SEALING,
-        help: "Keys that seal gossip, one a line, the one in use first; see `rumord keygen`",
+        heading: HEADING,
+        help: "File of keys that encrypt gossip, one per line with the primary key first. \
+               Generate a key with `rumord keygen`",
         kind: Kind::Text,
         example: "/etc/rumord/keys",
         default: |_| None,
@@ -21,8 +22,9 @@ pub(super) static KEYS: &[Key] = &[
     Key {
         name: "sealing",
         value_name: "MODE",
-        heading: SEALING,
-        help: "With keys: require sealed gossip, or on the way there send it, or accept it",
+        heading: HEADING,
+        help: "Gossip encryption mode; use accept, then send, then require to enable it on a \
+               running cluster. Has no effect without keys",
         kind: Kind::Choice(Sealing::WORDS),
         example: "require",
         default: |settings| Some(settings.sealing.as_str().into()),

@@ -1,13 +1,20 @@
-//! What differs between two readings of the settings.
+//! Comparison of two configurations, for reloading.
 
-use super::Settings;
 use super::keys::{self, Key};
+use super::{AgentConfig, Settings};
 
 impl Settings {
-    /// The names of the keys whose values differ in `other`, in the order of listings. The path of
-    /// the settings file is not looked at, nor are handlers and webhooks, which have no key.
+    /// The names of the settings whose values differ in `other`, in table order. Configuration
+    /// file paths, handlers and webhooks are not compared.
     #[must_use]
     pub fn differing(&self, other: &Settings) -> Vec<&'static str> {
+        AgentConfig::from(self.clone()).differing(&other.clone().into())
+    }
+}
+
+impl AgentConfig {
+    /// See [`Settings::differing`].
+    pub(crate) fn differing(&self, other: &AgentConfig) -> Vec<&'static str> {
         keys::all()
             .filter(|key| !is_same(key, self, other))
             .map(|key| key.name)
@@ -15,9 +22,9 @@ impl Settings {
     }
 }
 
-/// Most keys show their value as their default under other settings; those without one are looked
-/// at here.
-fn is_same(key: &Key, one: &Settings, other: &Settings) -> bool {
+/// `Key::default` formats the current value of most settings. Those without a default are compared
+/// directly.
+fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
     let (security, others) = (&one.http_security, &other.http_security);
     match key.name {
         "config" => true,
@@ -41,7 +48,7 @@ mod tests {
     use super::*;
     use crate::daemon::settings::{Kind, Profile};
 
-    /// Values that some key accepts and that are no default.
+    /// Non-default values, at least one of which suits each key.
     const VALUES: [&str; 9] = [
         "127.0.0.1:9",
         "a=1",
@@ -54,12 +61,12 @@ mod tests {
         "debug",
     ];
 
-    fn changed(key: &Key) -> Settings {
+    fn changed(key: &Key) -> AgentConfig {
         let words: &[&str] = match key.kind {
             Kind::Choice(words) => words,
             _ => &VALUES,
         };
-        let preset = Settings::preset(Profile::Lan);
+        let preset = AgentConfig::preset(Profile::Lan);
         let other = words.iter().chain([&key.example]).find_map(|text| {
             let mut settings = preset.clone();
             (key.set)(&mut settings, text).ok()?;
@@ -68,10 +75,10 @@ mod tests {
         other.unwrap_or_else(|| panic!("no other value of {} is known here", key.name))
     }
 
-    /// A reload names what it cannot take over, so no key may be missed.
+    /// A reload reports the settings that need a restart, so it must notice every change.
     #[test]
     fn a_change_of_any_key_is_found() {
-        let preset = Settings::preset(Profile::Lan);
+        let preset = AgentConfig::preset(Profile::Lan);
         assert!(preset.differing(&preset).is_empty());
         for key in keys::all().filter(|key| key.name != "config") {
             let found = preset.differing(&changed(key));

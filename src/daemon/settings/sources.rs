@@ -1,0 +1,93 @@
+//! Unparsed values from flags, variables and files, and the rules for merging them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::error::{Place, SettingsError};
+use super::keys::{self, Key, Kind};
+use super::{AgentConfig, Profile, Target};
+
+/// One value as it was written.
+#[derive(Clone, Debug)]
+pub(super) struct Value {
+    pub text: String,
+    pub place: Place,
+}
+
+impl Value {
+    /// The part of a list item that identifies it: the key of `KEY=VALUE`, or all of it.
+    pub fn item_key(&self) -> &str {
+        super::split_tag(&self.text).0
+    }
+}
+
+/// Values by setting name. Each has been validated on its own.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RawSettings {
+    values: BTreeMap<&'static str, Vec<Value>>,
+    /// Handlers and webhooks, which only files can define.
+    pub(super) targets: Vec<Target>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl RawSettings {
+    /// Adds a value of `key`.
+    ///
+    /// # Errors
+    /// The key does not accept it.
+    pub fn add(&mut self, key: &'static Key, value: Value) -> Result<(), SettingsError> {
+        key.check(&value.text)
+            .map_err(|reason| SettingsError::value(&value.place, key, &reason))?;
+        self.values.entry(key.name).or_default().push(value);
+        Ok(())
+    }
+
+    /// Adds one file's values for `key`. A scalar replaces that of an earlier file. List items
+    /// are appended, and replace earlier items with the same key.
+    pub fn merge(&mut self, key: &'static Key, values: Vec<Value>) -> Result<(), SettingsError> {
+        let is_list = matches!(key.kind, Kind::List(_));
+        let replaced: BTreeSet<_> = values.iter().map(Value::item_key).collect();
+        let earlier = self.values.entry(key.name).or_default();
+        earlier.retain(|value| is_list && !replaced.contains(value.item_key()));
+        values
+            .into_iter()
+            .try_for_each(|value| self.add(key, value))
+    }
+
+    /// Replaces every setting that `overrides` has, including whole lists.
+    pub fn overridden_by(mut self, overrides: RawSettings) -> RawSettings {
+        self.values.extend(overrides.values);
+        self
+    }
+
+    /// All values of the key named `name`.
+    pub fn all(&self, name: &str) -> &[Value] {
+        self.values.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The last value of the key named `name`.
+    pub fn last(&self, name: &str) -> Option<&Value> {
+        self.values.get(name)?.last()
+    }
+
+    /// Applies the values to the defaults in table order, which puts the profile before the
+    /// settings that it presets.
+    ///
+    /// # Errors
+    /// A value that clashes with an earlier one of the same key.
+    pub fn apply(&self) -> Result<AgentConfig, SettingsError> {
+        self.apply_except(None)
+    }
+
+    /// Like [`Self::apply`], leaving out the key named `skipped`.
+    pub fn apply_except(&self, skipped: Option<&str>) -> Result<AgentConfig, SettingsError> {
+        let mut settings = AgentConfig::preset(Profile::Lan);
+        for key in keys::all().filter(|key| Some(key.name) != skipped) {
+            for Value { text, place } in self.all(key.name) {
+                (key.set)(&mut settings, text)
+                    .map_err(|reason| SettingsError::value(place, key, &reason))?;
+            }
+        }
+        settings.targets.clone_from(&self.targets);
+        Ok(settings)
+    }
+}

@@ -1,0 +1,135 @@
+//! Validation that involves several settings.
+
+use std::net::SocketAddr;
+
+use crate::protocol::ConfigError;
+
+use super::error::{Place, SettingsError};
+use super::security::HTTPS;
+use super::sources::{RawSettings, Value};
+use super::{AgentConfig, HttpWrites, Settings, keys, metadata};
+
+/// Validates the merged settings. An error points at the value that caused the conflict.
+pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+    protocol(settings, raw)?;
+    metadata(settings, raw)?;
+    ports(settings, raw)?;
+    security(settings, raw)?;
+    scheme(settings, raw)?;
+    writes(settings, raw)
+}
+
+fn protocol(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+    let Err(error) = settings.protocol.check() else {
+        return Ok(());
+    };
+    let problem = error.to_string();
+    if let Some(value) = raw.last(error.key) {
+        return Err(SettingsError::at(&value.place, problem));
+    }
+    // The profile comes first in the table, so an individual setting is reported in preference.
+    let culprit = keys::all()
+        .filter(|key| is_cause(key.name, &error, raw))
+        .last()
+        .and_then(|key| Some((key, raw.last(key.name)?)));
+    Err(match culprit {
+        Some((key, value)) => {
+            let reason = format!("with the value {:?}, {problem}", value.text);
+            SettingsError::value(&value.place, key, &reason)
+        }
+        None => SettingsError::at(&Place::Flag(error.key.into()), problem),
+    })
+}
+
+/// Whether `error` goes away, or changes, without the key named `name`.
+fn is_cause(name: &str, error: &ConfigError, raw: &RawSettings) -> bool {
+    raw.last(name).is_some()
+        && raw
+            .apply_except(Some(name))
+            .is_ok_and(|without| without.protocol.check().as_ref() != Err(error))
+}
+
+fn metadata(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+    metadata::check(settings.tags.clone(), settings.services.clone())
+        .map_err(|problem| blame(raw, ["tag", "service"], problem))
+}
+
+/// Gossip, HTTP and DNS all listen on TCP, so they need different ports.
+fn ports(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+    let (bind, http, dns) = (Some(settings.bind), settings.http, settings.dns);
+    for (names, pair) in [
+        (["bind", "http"], bind.zip(http)),
+        (["bind", "dns"], bind.zip(dns)),
+        (["http", "dns"], http.zip(dns)),
+    ] {
+        if let Some((one, _)) = pair.filter(|&(one, other)| overlaps(one, other)) {
+            let ([first, second], port) = (names, one.port());
+            let problem =
+                format!("{first} and {second} cannot both use port {port}; change one of them");
+            return Err(blame(raw, names, problem).into_conflict());
+        }
+    }
+    Ok(())
+}
+
+fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {
+    let covers_all = one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() == other.port()
+        // Port 0 selects a free port.
+        && one.port() != 0
+        && one.is_ipv4() == other.is_ipv4()
+        && (one.ip() == other.ip() || covers_all)
+}
+
+/// Writes on a non-loopback address require authentication.
+fn writes(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+    match settings.http {
+        Some(http)
+            if settings.http_writes == HttpWrites::On
+                && !http.ip().is_loopback()
+                && !settings.http_security.authenticates() =>
+        {
+            let problem = format!(
+                "http_writes = on would allow unauthenticated writes on {http}; set \
+                 http_token_file or tls_client_ca, bind http to a loopback address, or set \
+                 http_writes to auto"
+            );
+            Err(blame(raw, ["http_writes", "http"], problem).into_conflict())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Some TLS settings require others.
+fn security(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+    let Some((name, required)) = settings.http_security.missing_dependency() else {
+        return Ok(());
+    };
+    let problem = format!("{name} requires {required}; set both or neither");
+    Err(blame(raw, [name, required], problem).into_conflict())
+}
+
+/// Client commands share `RUMORD_HTTP` with the agent, and would use TLS for an HTTPS URL.
+fn scheme(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
+    let url = raw
+        .last("http")
+        .filter(|url| url.text.to_ascii_lowercase().starts_with(HTTPS));
+    match url {
+        Some(Value { text, place }) if settings.http_security.certificate.is_none() => {
+            let problem =
+                format!("{text:?} needs a certificate; set tls_cert and tls_key, or use http://");
+            Err(SettingsError::at(place, problem).into_conflict())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Reports `problem` at whichever of `names` came from the source with higher precedence.
+fn blame(raw: &RawSettings, names: [&'static str; 2], problem: String) -> SettingsError {
+    let places = names
+        .iter()
+        .filter_map(|name| raw.last(name))
+        .map(|Value { place, .. }| place);
+    let culprit = places.max().cloned();
+    SettingsError::at(&culprit.unwrap_or(Place::Flag(names[0].into())), problem)
+}

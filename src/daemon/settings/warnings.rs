@@ -1,0 +1,106 @@
+//! Warnings about settings that are valid but probably unintended.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use super::error::Place;
+use super::keys::{self, Key};
+use super::sources::{RawSettings, Value};
+use super::{AgentConfig, Profile, tag_list_warning};
+use crate::daemon::handlers::Action;
+
+/// Warnings that depend only on the values, not on this host.
+pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<String> {
+    let mut warnings = raw.warnings.clone();
+    let mut profiles = [Profile::Lan, Profile::Wan, Profile::Local].into_iter();
+    warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
+    for Value { text, place } in raw.all("tag") {
+        warnings.extend(tag_list_warning(text).map(|warning| format!("{place}: {warning}")));
+    }
+    for (_, Value { text, place }) in paths(raw, "FILE").chain(paths(raw, "DIR")) {
+        if text.starts_with(['~', '$']) {
+            warnings.push(format!(
+                "{place}: {text:?} is not expanded; use an absolute path"
+            ));
+        }
+    }
+    warnings
+}
+
+/// Detects files that pin the defaults of `other` although a different profile is selected.
+///
+/// Any pinned LAN default is reported, since it probably comes from the default file. A single
+/// value that matches another profile is ordinary tuning, so there all of them must match.
+fn cancelled_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) -> Option<String> {
+    let differs = |key: &Key, profile| key.default_text(other) != key.default_text(profile);
+    let distinctive = || {
+        keys::all()
+            .filter(|key| key.name != "profile" && differs(key, config.profile))
+            .filter(|key| other == Profile::Lan || differs(key, Profile::Lan))
+    };
+    let (names, places): (Vec<_>, Vec<_>) = distinctive()
+        .filter(|key| (key.default)(config) == key.default_text(other))
+        .filter_map(|key| Some((key.name, &raw.last(key.name)?.place)))
+        .filter(|(_, place)| matches!(place, Place::Line(..)))
+        .unzip();
+    let place = places.first()?;
+    (other == Profile::Lan || names.len() == distinctive().count()).then(|| {
+        format!(
+            "{place}: profile {:?} is overridden by {} defaults for {}; remove those lines to \
+             use the profile's values",
+            config.profile.as_str(),
+            other.as_str(),
+            names.join(", "),
+        )
+    })
+}
+
+/// Referenced files and programs that this host lacks. They are not errors, because a
+/// configuration is often checked on a different host than it runs on.
+pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
+    let files = paths(raw, "FILE").filter_map(|(key, Value { text, place })| {
+        let problem = match fs::metadata(text) {
+            Ok(file) if file.is_dir() => "it is a directory".into(),
+            Ok(file) if file.is_file() => fs::File::open(text).err()?.to_string(),
+            // Opening a pipe could block.
+            Ok(_) => return None,
+            Err(error) => error.to_string(),
+        };
+        Some(format!(
+            "{place}: cannot read {} {text:?}: {problem}",
+            key.name
+        ))
+    });
+    let programs = raw.targets.iter().filter_map(|target| {
+        let Action::Program { command } = &target.action else {
+            return None;
+        };
+        let (name, program) = (&target.name, command.first()?);
+        (!is_runnable(program))
+            .then(|| format!("handler {name:?}: program {program:?} is missing or not executable"))
+    });
+    files.chain(programs).collect()
+}
+
+/// The values of the settings whose placeholder is `value_name`.
+fn paths<'a>(
+    raw: &'a RawSettings,
+    value_name: &'a str,
+) -> impl Iterator<Item = (&'static Key, &'a Value)> {
+    keys::all()
+        .filter(move |key| key.value_name == value_name)
+        .filter_map(|key| Some((key, raw.last(key.name)?)))
+}
+
+fn is_runnable(program: &str) -> bool {
+    let is_executable = |path: &Path| {
+        fs::metadata(path)
+            .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
+    if program.contains('/') {
+        return is_executable(Path::new(program));
+    }
+    let path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
+    std::env::split_paths(&path).any(|dir| is_executable(&dir.join(program)))
+}
