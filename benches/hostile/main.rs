@@ -11,20 +11,19 @@
 //!   `net.core.rmem_max`);
 //! - HTTP p99 latency stays within 200 ms.
 
-#[path = "../support/agent.rs"]
+#[path = "../../tests/support/agent.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
 mod agent;
-#[path = "../support/captured.rs"]
+#[path = "../../tests/support/captured.rs"]
 mod captured;
 #[path = "../../fuzz/src/lib.rs"]
 #[allow(dead_code, reason = "shared with fuzzing, which uses more of it")]
 mod cases;
-#[path = "../support/flags.rs"]
+#[path = "../../tests/support/flags.rs"]
 #[allow(dead_code, reason = "each benchmark uses some of it")]
 mod flags;
-#[path = "../support/flood.rs"]
+#[path = "../../tests/support/flood.rs"]
 mod flood;
-#[path = "hostile/trial.rs"]
 mod trial;
 
 use std::fs;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const TUTORIAL: &str = include_str!("../../src/embedding.md");
+const TUTORIAL: &str = include_str!("../src/embedding.md");
 const REPOSITORY: &str = env!("CARGO_MANIFEST_DIR");
 const TOKIO_ALONE: &str = r#"
 #[tokio::main]

@@ -9,29 +9,29 @@
 //! `--profile dev` before `--` to skip the release build.
 
 #[cfg(target_os = "linux")]
-#[path = "../support/agent.rs"]
+#[path = "../tests/support/agent.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
 mod agent;
 #[cfg(target_os = "linux")]
-#[path = "../netns/chaos/chaos.rs"]
+#[path = "../tests/netns/chaos/chaos.rs"]
 mod chaos;
 #[cfg(target_os = "linux")]
-#[path = "../netns/dir.rs"]
+#[path = "../tests/netns/dir.rs"]
 mod dir;
 #[cfg(target_os = "linux")]
-#[path = "../support/flags.rs"]
+#[path = "../tests/support/flags.rs"]
 #[allow(dead_code, reason = "each benchmark uses some of it")]
 mod flags;
 #[cfg(target_os = "linux")]
-#[path = "../netns/host.rs"]
+#[path = "../tests/netns/host.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
 mod host;
 #[cfg(target_os = "linux")]
-#[path = "../netns/lab.rs"]
+#[path = "../tests/netns/lab.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
 mod lab;
 #[cfg(target_os = "linux")]
-#[path = "../netns/tools.rs"]
+#[path = "../tests/netns/tools.rs"]
 mod tools;
 
 #[cfg(target_os = "linux")]

@@ -8,13 +8,12 @@
 //! The exit code is 1 unless 99.5 % of the rate is reached, p99 latency is within 10 ms and no
 //! member is suspected.
 
-#[path = "../support/agent.rs"]
+#[path = "../../tests/support/agent.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
 mod agent;
-#[path = "../support/flags.rs"]
+#[path = "../../tests/support/flags.rs"]
 #[allow(dead_code, reason = "each benchmark uses some of it")]
 mod flags;
-#[path = "reads/load.rs"]
 mod load;
 
 use std::process::ExitCode;

@@ -1,0 +1,228 @@
+//! A cluster of agent processes, and the trials that are timed on it.
+
+use std::collections::BTreeSet;
+use std::io::{self, BufRead, BufReader};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{self, Child, Stdio};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::program::{Change, Program, gossip_address};
+use crate::usage::Usage;
+
+/// Long enough for several anti-entropy rounds. Reaching it fails the benchmark.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// Time for gossip and open suspicions to finish.
+const SETTLE: Duration = Duration::from_secs(3);
+/// A member that is alive again is logged as joined or, if it has restarted, as updated.
+const ALIVE: &[Change] = &[Change::Joined, Change::Updated];
+
+/// A log line in which `observer` reported a change to `member`.
+struct Observation {
+    at: Instant,
+    observer: usize,
+    member: usize,
+    change: Change,
+}
+
+/// Running agents of one program. They are killed on drop.
+pub struct Cluster {
+    program: Program,
+    profile: String,
+    directory: PathBuf,
+    agents: Vec<Child>,
+    trial: usize,
+    sender: Sender<Observation>,
+    observations: Receiver<Observation>,
+}
+
+impl Cluster {
+    /// Starts a seed, then launches the other agents and times how long it takes until every
+    /// agent lists all others.
+    pub fn start(program: Program, nodes: usize, profile: &str) -> (Self, Duration) {
+        let directory = std::env::temp_dir().join(format!("rumord-bench-{}", process::id()));
+        fs::create_dir(&directory).expect("a temporary directory");
+        let (sender, observations) = mpsc::channel();
+        let mut cluster = Cluster {
+            program,
+            profile: profile.to_owned(),
+            directory,
+            agents: Vec::new(),
+            trial: 0,
+            sender,
+            observations,
+        };
+        cluster.agents.push(cluster.spawn(0));
+        while TcpStream::connect(gossip_address(0)).is_err() {
+            let exit = cluster.agents[0].try_wait().expect("a child process");
+            assert_eq!(exit, None, "the {program} seed did not start");
+            thread::sleep(Duration::from_millis(100));
+        }
+        let start = Instant::now();
+        for index in 1..nodes {
+            cluster.agents.push(cluster.spawn(index));
+        }
+        let elapsed = cluster.wait(start, 0..nodes, ALIVE);
+        thread::sleep(SETTLE);
+        (cluster, elapsed)
+    }
+
+    /// Times a tag change, made by reloading an agent's settings.
+    pub fn change_tag(&mut self) -> Duration {
+        let member = self.next_trial();
+        self.write_settings(member);
+        self.wait(
+            self.signal(member, Signal::HUP),
+            [member],
+            &[Change::Updated],
+        )
+    }
+
+    /// Times an immediate restart after a crash. The agent returns with a new tag, because Serf
+    /// would otherwise log nothing.
+    pub fn restart(&mut self) -> Duration {
+        let member = self.next_trial();
+        self.respawn(member)
+    }
+
+    /// Times a graceful leave, then restarts the agent.
+    pub fn leave(&mut self) -> Duration {
+        self.remove(Signal::INT, Change::Left)
+    }
+
+    /// Times the detection of a crash, then restarts the agent.
+    pub fn kill(&mut self) -> Duration {
+        self.remove(Signal::KILL, Change::Dead)
+    }
+
+    /// Suspends an agent for `length`. Returns the number of members wrongly declared dead.
+    pub fn pause(&mut self, length: Duration) -> usize {
+        let member = self.next_trial();
+        let start = self.signal(member, Signal::STOP);
+        thread::sleep(length);
+        self.signal(member, Signal::CONT);
+        thread::sleep(SETTLE);
+        let logged = self.observations.try_iter();
+        let deaths = logged.filter(|seen| seen.at >= start && seen.change == Change::Dead);
+        deaths
+            .map(|seen| seen.member)
+            .collect::<BTreeSet<_>>()
+            .len()
+    }
+
+    /// Measures the idle cluster for `length`.
+    pub fn idle(&self, length: Duration) -> Usage {
+        thread::sleep(SETTLE);
+        Usage::measure(&self.agents, length)
+    }
+
+    /// Picks the next agent other than the seed, after a delay that varies over one probe period.
+    fn next_trial(&mut self) -> usize {
+        self.trial += 1;
+        thread::sleep(Duration::from_millis(500 + self.trial as u64 * 382 % 1000));
+        1 + self.trial % (self.agents.len() - 1)
+    }
+
+    fn remove(&mut self, signal: Signal, expected: Change) -> Duration {
+        let member = self.next_trial();
+        let elapsed = self.wait(self.signal(member, signal), [member], &[expected]);
+        self.respawn(member);
+        elapsed
+    }
+
+    fn respawn(&mut self, member: usize) -> Duration {
+        stop(&mut self.agents[member]);
+        let start = Instant::now();
+        self.agents[member] = self.spawn(member);
+        self.wait(start, [member], ALIVE)
+    }
+
+    /// Sends a signal and returns the time just before.
+    fn signal(&self, member: usize, signal: Signal) -> Instant {
+        let now = Instant::now();
+        kill_process(Pid::from_child(&self.agents[member]), signal).expect("the agent is running");
+        now
+    }
+
+    /// The time from `start` until, for each of `members`, every other agent has logged one of
+    /// the `expected` changes.
+    fn wait(
+        &self,
+        start: Instant,
+        members: impl IntoIterator<Item = usize>,
+        expected: &[Change],
+    ) -> Duration {
+        let mut pending: BTreeSet<_> = members
+            .into_iter()
+            .flat_map(|member| (0..self.agents.len()).map(move |observer| (observer, member)))
+            .filter(|(observer, member)| observer != member)
+            .collect();
+        let mut end = start;
+        while !pending.is_empty() {
+            let remaining = TIMEOUT.saturating_sub(start.elapsed());
+            let Ok(seen) = self.observations.recv_timeout(remaining) else {
+                panic!(
+                    "trial {} timed out for (observer, member) {pending:?}",
+                    self.trial
+                );
+            };
+            if seen.at >= start
+                && expected.contains(&seen.change)
+                && pending.remove(&(seen.observer, seen.member))
+            {
+                end = end.max(seen.at);
+            }
+        }
+        end - start
+    }
+
+    fn write_settings(&self, index: usize) -> PathBuf {
+        let path = self.directory.join(format!("n{index}.conf"));
+        fs::write(&path, self.program.settings(self.trial)).expect("a writable directory");
+        path
+    }
+
+    /// Starts an agent, and a thread that timestamps its log lines.
+    fn spawn(&self, observer: usize) -> Child {
+        let (log, output) = io::pipe().expect("a pipe");
+        let (program, sender) = (self.program, self.sender.clone());
+        thread::spawn(move || {
+            for line in BufReader::new(log).lines().map_while(Result::ok) {
+                let at = Instant::now();
+                if let Some((member, change)) = program.parse(&line) {
+                    // This fails only after the cluster was dropped.
+                    let _ = sender.send(Observation {
+                        at,
+                        observer,
+                        member,
+                        change,
+                    });
+                }
+            }
+        });
+        program
+            .command(observer, &self.profile, &self.write_settings(observer))
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().expect("a file descriptor"))
+            .stderr(output)
+            .spawn()
+            .expect("the agent starts")
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.agents.iter_mut().for_each(stop);
+        let _ = fs::remove_dir_all(&self.directory);
+    }
+}
+
+/// Kills and reaps an agent, which may have exited already.
+fn stop(agent: &mut Child) {
+    let _ = agent.kill();
+    let _ = agent.wait();
+}

@@ -1,0 +1,120 @@
+//! Compares clusters of real rumord and Serf agents on loopback, and prints a Markdown table.
+//!
+//! ```text
+//! cargo bench --bench agents -- --nodes 20,100
+//! ```
+//!
+//! Both programs go through the same code: they are controlled by signals and observed through
+//! their logs and `/proc`. `docs/benchmarks.md` describes the method and the options.
+
+mod cluster;
+#[path = "../../tests/support/flags.rs"]
+mod flags;
+mod program;
+mod report;
+mod usage;
+
+use std::os::unix::process::CommandExt;
+use std::process::{self, Command};
+use std::time::Duration;
+
+use rumord::protocol::Config;
+
+use cluster::Cluster;
+use flags::{Flags, number};
+use program::Program;
+use report::Results;
+
+/// Passed to the copy of this program that runs in the network namespace.
+const IN_NAMESPACE: &str = "--in-namespace";
+
+/// Benchmark parameters.
+struct Plan {
+    sizes: Vec<usize>,
+    profile: String,
+    kills: usize,
+    restarts: usize,
+    changes: usize,
+    pauses: usize,
+    /// Just under rumord's pause tolerance.
+    pause: Duration,
+    idle: Duration,
+}
+
+impl Plan {
+    fn from(flags: &Flags) -> Self {
+        let sizes = flags.value("--nodes").unwrap_or("20").split(',');
+        let size = |text| number::<usize>("--nodes", text).max(3);
+        let profile = flags.value("--profile").unwrap_or("lan");
+        let config = match profile {
+            "local" => Config::local(),
+            "lan" => Config::lan(),
+            "wan" => Config::wan(),
+            _ => fail("--profile must be local, lan or wan"),
+        };
+        Plan {
+            sizes: sizes.map(size).collect(),
+            profile: profile.to_owned(),
+            kills: flags.number("--kills", 5).max(1),
+            restarts: flags.number("--restarts", 3).max(1),
+            changes: flags.number("--changes", 9).max(1),
+            pauses: flags.number("--pauses", 1).max(1),
+            pause: config.pause_tolerance - Duration::from_millis(500),
+            idle: Duration::from_secs(flags.number("--idle", 15).max(1)),
+        }
+    }
+
+    fn measure(&self, program: Program, nodes: usize) -> Results {
+        let title = format!("{program}, {nodes} agents");
+        eprintln!("measuring {title}");
+        let (mut cluster, join) = Cluster::start(program, nodes, &self.profile);
+        Results {
+            title,
+            join,
+            tags: (0..self.changes).map(|_| cluster.change_tag()).collect(),
+            restarts: (0..self.restarts).map(|_| cluster.restart()).collect(),
+            leaves: (0..self.restarts).map(|_| cluster.leave()).collect(),
+            kills: (0..self.kills).map(|_| cluster.kill()).collect(),
+            false_deaths: (0..self.pauses).map(|_| cluster.pause(self.pause)).sum(),
+            // Last, so that the gossip of startup has ended and all periodic timers are running.
+            idle: cluster.idle(self.idle),
+        }
+    }
+}
+
+fn main() {
+    let flags = Flags::given();
+    let plan = Plan::from(&flags);
+    if !flags.has(IN_NAMESPACE) {
+        enter_namespace();
+    }
+    let mut programs = vec![Program::Rumord];
+    if Command::new("serf").arg("version").output().is_ok() {
+        programs.push(Program::Serf);
+    } else {
+        eprintln!("serf is not installed (apt-get install serf); measuring only rumord");
+    }
+    let mut results = Vec::new();
+    for &nodes in &plan.sizes {
+        results.extend(programs.iter().map(|&program| plan.measure(program, nodes)));
+    }
+    report::print(&results, plan.pause);
+}
+
+/// Re-executes this program in a private network namespace, where every port is free and the
+/// loopback counters include only the agents' traffic.
+fn enter_namespace() -> ! {
+    let error = Command::new("unshare")
+        .args(["--map-root-user", "--net", "sh", "-c"])
+        .args([r#"ip link set lo up && exec "$@""#, "sh"])
+        .arg(std::env::current_exe().expect("this program has a path"))
+        .args(std::env::args_os().skip(1))
+        .arg(IN_NAMESPACE)
+        .exec();
+    fail(&format!("cannot run unshare (from util-linux): {error}"))
+}
+
+fn fail(message: &str) -> ! {
+    eprintln!("{message}");
+    process::exit(2)
+}
