@@ -10,12 +10,14 @@
 
 mod accrual;
 mod acknowledging;
+mod address;
 mod admitting;
 mod agreeing;
 mod agreement;
 mod asking;
 mod case;
 mod cases;
+mod command;
 mod config;
 mod conflict;
 mod contacts;
@@ -90,6 +92,8 @@ mod stats;
 mod stream_watch;
 mod streams;
 mod table;
+#[cfg(test)]
+mod tests;
 mod timers;
 mod traffic;
 mod trial;
@@ -109,6 +113,7 @@ use crate::wire::ClusterTag;
 
 pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
 pub use agreeing::{AgreementState, Laggard};
+pub use command::{Command, Effects, Notification};
 pub use config::{Config, ConfigError, Schedule, Spreading};
 pub use conflict::Rival;
 use contacts::Contacts;
@@ -377,6 +382,21 @@ impl Node {
             Input::AwaitAgreement { length, pause } => self.on_await_agreement(length, pause),
         }
         self.arm_timers();
+    }
+
+    /// Executes `command` at `now` and appends its consequences to `effects`.
+    pub fn handle_command(&mut self, now: Instant, command: Command<'_>, effects: &mut Effects) {
+        match command {
+            Command::Input(input) => self.handle(now, input, &mut effects.outbox),
+            Command::SetAddress(address) => {
+                self.advance(now, &mut effects.outbox);
+                let outcome = self.set_address(address, &mut effects.outbox);
+                effects
+                    .notifications
+                    .push(Notification::AddressSet(outcome));
+                self.arm_timers();
+            }
+        }
     }
 
     fn advance(&mut self, now: Instant, outbox: &mut Outbox) {

@@ -44,6 +44,7 @@ impl Node {
             };
             self.refuse(stream, code, None, out);
         } else if member == self.local.hash {
+            self.local.self_join |= self.is_own_process(&joiner.record);
             self.refuse(stream, RefusalCode::NAME_CONFLICT, Some(member), out);
         } else if self.life == Life::Leaving {
             self.refuse(stream, RefusalCode::UNAVAILABLE, None, out);

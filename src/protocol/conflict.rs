@@ -93,7 +93,10 @@ impl Node {
         if own_life != life {
             return Some(life.cmp(&own_life));
         }
-        // No process changes its address in one life: at another one is a copy of it.
+        if self.predates_address(told) {
+            return None;
+        }
+        // The same identity at another address is a copy of this process.
         let (own, told) = (own.current_metadata()?, told.current_metadata()?);
         (told.address != own.address).then(|| match told.cmp(own) {
             Ordering::Greater => Ordering::Greater,

@@ -1,6 +1,7 @@
 //! What this node says of itself, and the maintenances that members announce.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::dissemination::{Form, Urgency};
 use super::{Event, MetadataChange, MetadataOutcome, Node, Outbox};
@@ -35,13 +36,26 @@ impl Node {
         ) {
             return Ok(outcome);
         }
-        metadata.version = metadata.version.saturating_add(1);
-        metadata.check()?;
+
         let lease_left = match (change, &metadata.maintenance) {
             (MetadataChange::BeginMaintenance(lease), _) => lease.length,
             (_, Some(_)) => self.metadata.leases.left(own, self.now),
             (_, None) => Default::default(),
         };
+        self.replace_own_metadata(metadata, lease_left, out)?;
+        Ok(outcome)
+    }
+
+    /// Publishes `metadata` as the next version of the local metadata and returns that version.
+    pub(super) fn replace_own_metadata(
+        &mut self,
+        mut metadata: Metadata,
+        lease_left: Duration,
+        out: &mut Outbox,
+    ) -> Result<u32, MetadataError> {
+        let (own, version) = (self.local.hash, metadata.version.saturating_add(1));
+        metadata.version = version;
+        metadata.check()?;
         self.bump_version();
         let told = RecordUpdate {
             record: Record {
@@ -59,7 +73,7 @@ impl Node {
             self.news.publish(own, Form::Record, Urgency::Normal, due);
             self.emit_change(own, &change, None, out);
         }
-        Ok(outcome)
+        Ok(version)
     }
 
     /// What this node has said of itself last; it travels under this version.

@@ -75,6 +75,12 @@ impl Node {
             .set(Timer::Trial(member), self.now, trial::ROUND);
     }
 
+    /// Discards all running packet-loss tests.
+    pub(super) fn abort_trials(&mut self) {
+        self.evictions.trials.clear();
+        self.evictions.closed.clear();
+    }
+
     /// The member has gone, or lives anew.
     pub(super) fn drop_trial(&mut self, member: NameHash) {
         if self.evictions.trials.remove(&member).is_some() {

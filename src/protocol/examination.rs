@@ -101,6 +101,11 @@ impl Examination {
         self.running.is_some()
     }
 
+    /// Discards the running diagnosis. Returns whether there was one.
+    pub fn abort(&mut self) -> bool {
+        self.running.take().is_some()
+    }
+
     /// Begins one of the `active` members, which are sorted, as soon as that may be; returns when.
     pub fn begin(&mut self, now: Instant, active: &[NameHash]) -> Instant {
         let begins = self.next_begins.map_or(now, |next| next.max(now));

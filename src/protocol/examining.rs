@@ -204,6 +204,17 @@ impl Node {
         true
     }
 
+    /// Ends a running diagnosis with an empty report: partial findings would look like faults.
+    pub(super) fn abort_examination(&mut self, out: &mut Outbox) {
+        if self.examination.abort() {
+            out.events.push(Event::Examined(PathsReport {
+                paths: Vec::new(),
+                others: self.table.active().len(),
+                datagram_bytes: self.datagram_budget(),
+            }));
+        }
+    }
+
     /// None for a member that is gone meanwhile.
     fn path_report(&self, member: NameHash, findings: Findings) -> Option<PathReport> {
         Some(PathReport {

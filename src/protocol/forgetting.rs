@@ -14,6 +14,7 @@ use super::health::Punctuality;
 use super::probe::Purpose;
 use super::updates::{Source, restated};
 use super::{Event, EventKind, Life, MemberEvent, Node, Outbox, Queue, Timer};
+use super::{JoinOutcome, RefusalReason};
 use crate::member::{Generation, NameHash, NodeName, Standing, Status};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
@@ -396,6 +397,10 @@ impl Node {
         let left = from.with_status(Status::Left);
         self.start_over(out);
         self.life = Life::Forgotten;
+        self.evictions.quarantine = None;
+        for address in self.joins.pending() {
+            self.tell_join(address, JoinOutcome::Refused(RefusalReason::Forgotten), out);
+        }
         self.local.fence = fence.max(self.local.generation);
         if let Some(entry) = self.table.get(self.local.hash) {
             let told = restated(entry, left);

@@ -241,6 +241,16 @@ impl JoinBook {
         }
     }
 
+    /// Addresses whose current attempt has not been reported yet.
+    pub fn pending(&self) -> Vec<SocketAddr> {
+        let pending = self.addresses.iter().filter(|(_, held)| match held.state {
+            JoinState::Asking(_) => true,
+            JoinState::Waiting(_) => held.tries == 0,
+            JoinState::Joined(_) | JoinState::Itself => false,
+        });
+        pending.map(|(&address, _)| address).collect()
+    }
+
     /// Addresses that have admitted this node, and the members that did.
     pub fn joined(&self) -> impl Iterator<Item = (SocketAddr, NameHash)> {
         self.addresses

@@ -129,7 +129,7 @@ impl Node {
         }
     }
 
-    fn tell_join(&self, address: SocketAddr, outcome: JoinOutcome, out: &mut Outbox) {
+    pub(super) fn tell_join(&self, address: SocketAddr, outcome: JoinOutcome, out: &mut Outbox) {
         out.events.push(Event::Join { address, outcome });
     }
 
@@ -193,6 +193,10 @@ impl Node {
         }
         let itself = |holder: &RecordUpdate| self.is_own_process(&holder.record);
         if refused.holder.iter().any(itself) {
+            // A peer also names this node as the holder if it still answers at its old address.
+            if !std::mem::take(&mut self.local.self_join) && self.has_moved() {
+                return self.retry_after_move(address, asked, out);
+            }
             if asked != address {
                 return self.on_join_failed(address, out);
             }
@@ -242,7 +246,7 @@ impl Node {
     /// through to anybody.
     pub(super) fn on_superseded(
         &mut self,
-        address: SocketAddr,
+        (address, asked): (SocketAddr, SocketAddr),
         generation: Generation,
         out: &mut Outbox,
     ) {
@@ -253,6 +257,9 @@ impl Node {
             return;
         }
         if !self.may_raise_past(generation) {
+            if self.has_moved() && generation == self.local.generation {
+                return self.retry_after_move(address, asked, out);
+            }
             self.on_join_refused(address, RefusalReason::NameConflict, out);
             return;
         }
@@ -271,7 +278,7 @@ impl Node {
     /// falls silent; one that asks for the first time takes a later generation.
     fn on_removed(&mut self, address: SocketAddr, fence: Generation, out: &mut Outbox) {
         if fence < self.local.generation || self.may_raise_past(fence) {
-            self.on_superseded(address, fence, out);
+            self.on_superseded((address, address), fence, out);
         } else {
             self.on_join_refused(address, RefusalReason::Forgotten, out);
             self.become_forgotten(fence, out);

@@ -146,6 +146,13 @@ impl KeyBook {
         Some((poll.answers, poll.silent))
     }
 
+    /// Makes the running poll time out at `now`.
+    pub fn expire_poll(&mut self, now: Instant) {
+        if let Some(poll) = &mut self.poll {
+            poll.until = now;
+        }
+    }
+
     /// Whether a poll is under way.
     #[must_use]
     pub fn is_polling(&self) -> bool {

@@ -26,6 +26,10 @@ pub struct Local {
     pub periods: u64,
     /// The heartbeat version.
     pub version: u64,
+    /// The metadata version that introduced the current address; 0 if it never changed.
+    pub address_version: u32,
+    /// Whether this node has received its own join request and not yet the answer.
+    pub self_join: bool,
 }
 
 impl Local {
@@ -48,6 +52,8 @@ impl Local {
             first_period,
             periods: 0,
             version: 1,
+            address_version: 0,
+            self_join: false,
         }
     }
 }

@@ -79,6 +79,12 @@ impl Node {
         }
     }
 
+    /// Ends a running poll and reports the members that have not answered as silent.
+    pub(super) fn abort_poll(&mut self, out: &mut Outbox) {
+        self.keys.expire_poll(self.now);
+        self.end_poll(out);
+    }
+
     /// Reports a poll that is over; whether it was.
     fn end_poll(&mut self, out: &mut Outbox) -> bool {
         let ended = self.keys.take_ended(self.now);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::exchanging::AnsweredBy;
 use super::join_book::JoinState;
+use super::life::Life;
 use super::serving::{Asked, Parts};
 use super::updates::Source;
 use super::{ExchangeId, Node, Outbox, Queue, Rejection, StreamId, Transmit, Transport};
@@ -29,6 +30,8 @@ pub(super) enum Exchange {
     },
     /// A question of an exchange of tables.
     Tables,
+    /// The local record, pushed after an address change.
+    Announce,
     /// Asking for the metadata of this member.
     Pull {
         /// Whose.
@@ -181,13 +184,14 @@ impl Node {
                 self.exchanges.remove(&exchange);
                 self.on_join_busy(address, &busy, out);
             }
-            (Exchange::Join { address, .. }, Message::Superseded(superseded)) => {
+            (Exchange::Join { address, asked }, Message::Superseded(superseded)) => {
                 self.exchanges.remove(&exchange);
-                self.on_superseded(address, superseded.generation, out);
+                self.on_superseded((address, asked), superseded.generation, out);
             }
             (Exchange::Tables, Message::Difference(answer)) => {
                 self.on_difference(AnsweredBy::Stream(exchange), &answer, out);
             }
+            (Exchange::Announce, Message::Difference(_) | Message::Busy(_)) => {}
             (Exchange::Tables, Message::Busy(_)) => self.on_exchange_busy(exchange),
             (Exchange::Pull { member }, Message::Values(values)) => {
                 self.on_values(exchange, member, &values, out);
@@ -215,7 +219,12 @@ impl Node {
             Some(Exchange::AskHolder { stream, until }) if self.now < until => {
                 self.on_holder_unheard(stream);
             }
-            Some(Exchange::EventHeads { .. } | Exchange::Ping | Exchange::AskHolder { .. })
+            Some(
+                Exchange::EventHeads { .. }
+                | Exchange::Announce
+                | Exchange::Ping
+                | Exchange::AskHolder { .. },
+            )
             | None => {}
         }
     }
@@ -323,7 +332,8 @@ impl Node {
         self.adopt_records(&table.records, Source::JoinTable, out);
         self.hear_sender(&table.sender);
         self.note_stream_answer(table.sender.member, out);
-        if table.last {
+        // A merged record may have reset this node, which ends the join.
+        if table.last && self.life != Life::Forgotten {
             self.exchanges.remove(&exchange);
             self.begin_events(exchange, table.sender.member);
             self.joins

@@ -93,6 +93,9 @@ impl Node {
         for (stream, _) in std::mem::take(&mut self.admissions) {
             self.refuse(stream, RefusalCode::UNAVAILABLE, None, out);
         }
+        self.abort_poll(out);
+        self.abort_examination(out);
+        self.abort_trials();
         let now = self.now;
         self.timers = Timers::default();
         self.timers

@@ -1,0 +1,59 @@
+//! The extensible input and output types of [`Node::handle_command`](super::Node::handle_command).
+//!
+//! [`Input`], [`Outbox`] and [`Event`](super::Event) are exhaustive, so they cannot grow without
+//! breaking callers. New operations are added to [`Command`] and new results to [`Notification`].
+
+use std::net::SocketAddr;
+
+use super::{Input, MetadataOutcome, Outbox};
+use crate::member::MetadataError;
+
+/// An operation on a node.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Command<'a> {
+    /// Handles an [`Input`].
+    Input(Input<'a>),
+    /// Changes the advertised address within the current generation and announces it to the
+    /// cluster. The node must already receive at the new address. The result is reported as
+    /// [`Notification::AddressSet`].
+    SetAddress(SocketAddr),
+}
+
+impl<'a> From<Input<'a>> for Command<'a> {
+    fn from(input: Input<'a>) -> Self {
+        Command::Input(input)
+    }
+}
+
+/// A result that has no [`Event`](super::Event) variant.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub enum Notification {
+    /// The result of [`Command::SetAddress`]. After an error the address is unchanged.
+    AddressSet(Result<MetadataOutcome, MetadataError>),
+}
+
+/// The output of one or more commands. The caller drains the buffer and reuses it.
+#[derive(Default, Debug)]
+#[non_exhaustive]
+pub struct Effects {
+    /// Bytes to send and events to report.
+    pub outbox: Outbox,
+    /// Further results, in order.
+    pub notifications: Vec<Notification>,
+}
+
+impl Effects {
+    /// Creates an empty buffer.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Empties the buffer and keeps its allocations.
+    pub fn clear(&mut self) {
+        self.outbox.clear();
+        self.notifications.clear();
+    }
+}
