@@ -2,6 +2,7 @@
 
 mod cipher;
 pub mod deadlines;
+pub mod digest;
 pub mod invariants;
 pub mod process;
 mod process_id;

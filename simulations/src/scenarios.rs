@@ -55,6 +55,8 @@ mod unreachable_by_half;
 
 pub use stage::Stage;
 
+use crate::engine::digest::Digest;
+
 /// A story.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
@@ -64,6 +66,19 @@ pub struct Scenario {
     pub story: &'static str,
     /// Plays it; the error says which bound was broken.
     pub play: fn(&mut Stage) -> Result<(), String>,
+}
+
+impl Scenario {
+    /// Plays the scenario and returns the digest of the run.
+    ///
+    /// # Errors
+    /// The scenario broke one of its bounds.
+    pub fn digest(&self, seed: u64) -> Result<Digest, String> {
+        let mut stage = Stage::new(seed);
+        stage.world.digest = Some(Digest::default());
+        (self.play)(&mut stage)?;
+        Ok(stage.world.final_digest().unwrap_or_default())
+    }
 }
 
 /// All of them.

@@ -30,7 +30,7 @@ pub use coverage::Coverage;
 pub use failure::Failure;
 pub use fault::{Fault, Planned, Slot};
 pub use plan::{Plan, StartPlan};
-pub use run::{Manner, Outcome};
+pub use run::{Manner, Outcome, digest};
 pub use shrink::shrink;
 
 /// A swarm of this size must have done everything at least once.

@@ -33,6 +33,7 @@ pub use tampering::{TAMPERING_WORDS, Tampering};
 pub use watch::WatchId;
 
 use crate::engine::deadlines::Deadlines;
+use crate::engine::digest::Digest;
 use crate::engine::invariants::{Checker, Violation};
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::queue::Queue;
@@ -148,6 +149,8 @@ pub struct World {
     published: Published,
     watches: Vec<watch::Watch>,
     trace: Trace,
+    /// Set while a digest is being recorded.
+    pub(crate) digest: Option<Digest>,
     nodes_rng: Xoshiro256PlusPlus,
     nonces_rng: Xoshiro256PlusPlus,
     hosts_rng: Xoshiro256PlusPlus,
@@ -176,6 +179,7 @@ impl World {
             published: Published::new(),
             watches: Vec::new(),
             trace: Trace::new(options.tracing),
+            digest: None,
             nodes_rng: fork(options.seed, Consumer::Nodes),
             nonces_rng: fork(options.seed, Consumer::Nonces),
             hosts_rng: fork(options.seed, Consumer::Hosts),
@@ -274,6 +278,15 @@ impl World {
         }
     }
 
+    /// The digest of the run, including what the nodes show now. `None` unless one is recorded.
+    pub(crate) fn final_digest(&self) -> Option<Digest> {
+        let mut digest = self.digest?;
+        for process in &self.processes {
+            digest.add_views(&process.node, process.clock.local(self.now));
+        }
+        Some(digest)
+    }
+
     /// Hands one input to a core, and deals with what comes out.
     fn feed(&mut self, id: ProcessId, input: Input<'_>) {
         let process = &mut self.processes[id.0];
@@ -281,6 +294,9 @@ impl World {
         let acks = acks_of(&process.node);
         let local = process.clock.local(self.now);
         process.node.handle(local, input, &mut self.outbox);
+        if let Some(digest) = &mut self.digest {
+            digest.add_step(&process.node, &self.outbox);
+        }
         let told = !self.outbox.events.is_empty();
         let stored = self.take_events(id);
         self.take_transmits(id);

@@ -23,7 +23,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     for loss in [0.0, 0.1] {
-        stage.world = world(stage.seed(), loss);
+        stage.replace_world(world(stage.seed(), loss));
         for number in 0..MEMBERS {
             let address = address(number);
             let others = (1..=ADDRESSES).map(|n| self::address(number * 7 + n * 331 + 1));

@@ -25,12 +25,12 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     for loss in LOSSES {
-        stage.world = World::new(Options {
+        stage.replace_world(World::new(Options {
             link: Link::LAN.losing(loss),
             checking: Checking::Everything,
             on_violation: OnViolation::Keep,
             ..Options::seeded(stage.seed())
-        });
+        }));
         let first = stage.world.start(Start::named("n1"));
         let door = stage.world.address(first);
         for number in 2..=MEMBERS {

@@ -28,7 +28,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 /// hashicorp/serf#194, hashicorp/memberlist#11: who was down during a rotation could not decrypt
 /// afterwards, and while members switched, some messages were refused.
 fn play(stage: &mut Stage) -> Result<(), String> {
-    stage.world = World::new(Options {
+    stage.replace_world(World::new(Options {
         link: Link {
             loss: Loss::Independent(LOSS),
             ..Link::LAN
@@ -37,7 +37,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         on_violation: OnViolation::Keep,
         checking: Checking::Everything,
         ..Options::seeded(stage.seed())
-    });
+    }));
     let nodes = stage.settled(5);
     let away = nodes[4];
     stage.world.crash(away);

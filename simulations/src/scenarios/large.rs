@@ -26,7 +26,7 @@ pub(super) fn world(seed: u64, loss: f64) -> World {
 
 /// A thousand that know each other, in such a world, after some quiet time.
 pub(super) fn full(stage: &mut Stage, loss: f64) -> Vec<ProcessId> {
-    stage.world = world(stage.seed(), loss);
+    stage.replace_world(world(stage.seed(), loss));
     let nodes = stage.world.start_full(MEMBERS);
     stage.world.run_for(Duration::from_secs(5));
     nodes

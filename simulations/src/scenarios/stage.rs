@@ -38,6 +38,12 @@ impl Stage {
         }
     }
 
+    /// Continues in `world`, carrying over the digest if one is recorded.
+    pub(super) fn replace_world(&mut self, mut world: World) {
+        world.digest = self.world.final_digest();
+        self.world = world;
+    }
+
     /// The seed of the run.
     #[must_use]
     pub fn seed(&self) -> u64 {
@@ -59,11 +65,11 @@ impl Stage {
 
     /// The same on other links.
     pub(super) fn full_on(&mut self, count: usize, link: Link) -> Vec<ProcessId> {
-        self.world = World::new(Options {
+        self.replace_world(World::new(Options {
             checking: Checking::Nothing,
             link,
             ..Options::seeded(self.seed)
-        });
+        }));
         let nodes = self.world.start_full(count);
         self.world.run_for(Duration::from_secs(30));
         nodes

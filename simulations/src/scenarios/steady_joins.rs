@@ -25,7 +25,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn play(stage: &mut Stage) -> Result<(), String> {
     for (loss, latest) in [(0.0, EQUAL_LATEST), (0.1, EQUAL_LATEST_LOSSY)] {
-        stage.world = world(stage.seed(), loss);
+        stage.replace_world(world(stage.seed(), loss));
         let first = stage.world.start(Start::named("n1"));
         stage.world.run_for(seconds(2));
         let join = [stage.world.address(first)];

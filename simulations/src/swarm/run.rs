@@ -16,6 +16,7 @@ use super::key_changes;
 use super::liveness::{self, Demand};
 use super::plan::Plan;
 use super::verdicts::{self, Judge};
+use crate::engine::digest::Digest;
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::trace::Tracing;
 use crate::engine::world::{
@@ -109,6 +110,18 @@ pub fn run(plan: &Plan, manner: Manner) -> Outcome {
         coverage: run.coverage,
         trace: run.world.trace().to_owned(),
     }
+}
+
+/// Carries out `plan` and returns the digest of the run.
+///
+/// # Errors
+/// The run broke an invariant.
+pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
+    let mut run = Run::new(plan, Manner::PLAIN);
+    run.world.digest = Some(Digest::default());
+    run.rough_times()?;
+    run.heal_and_agree()?;
+    Ok(run.world.final_digest().unwrap_or_default())
 }
 
 impl<'a> Run<'a> {

@@ -3,5 +3,6 @@
 mod commands;
 mod compare;
 mod determinism;
+mod digests;
 mod manifest;
 mod sweep;
