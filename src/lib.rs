@@ -85,15 +85,13 @@
 //!
 //! # Versions
 //!
-//! Versions follow Semantic Versioning as Cargo reads it: before 1.0 a new minor version may break
-//! callers, a new patch version does not. What that covers: every public item of `time`, `member`,
-//! `protocol`, `node` and `follower`, the HTTP interface, the command line and the settings. It
-//! does not cover what is hidden in this documentation, the text of messages and logs, samples
-//! such as phi, and `daemon` and `cli` as Rust modules, which are public for the binary and the
-//! tests. Enums that are likely to grow are `non_exhaustive`. The wire format has a version of its
-//! own: members say which range they speak, and [`wire`] says what a version may add.
+//! A program written against any release keeps working with every later one, before 1.0 as well.
+//! Public Rust items, commands, flags, settings, routes, JSON fields and metrics are only added,
+//! or renamed with an alias. Exhaustive types gain no fields or variants. Old and new nodes work
+//! in one cluster, and stored data opens in every later release. The wording of messages and logs
+//! may change, and a wrong result may be corrected.
 //!
-//! The oldest compiler is Rust 1.89; a newer one is demanded in minor versions only.
+//! The minimum supported Rust version is 1.89. It is raised only in minor versions.
 
 #![deny(missing_docs)]
 

@@ -17,6 +17,7 @@ mod captured;
 mod cases;
 mod cli;
 mod cluster;
+mod compatibility;
 mod core;
 #[path = "../../examples/core.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]

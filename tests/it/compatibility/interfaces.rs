@@ -1,0 +1,170 @@
+//! Every command, flag, setting, route, JSON field and metric of the release still exists.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{get_json, released_program};
+use crate::agent::{Agent, PROGRAM, Starting};
+use crate::support::Dir;
+use crate::tools;
+
+type Names = BTreeSet<String>;
+
+/// Asserts that `list` finds in the current program every name that it finds in the released one.
+fn assert_nothing_removed(list: impl Fn(&str) -> Names) {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let (before, now) = (list(&released), list(PROGRAM));
+    assert!(
+        before.len() > 20,
+        "too few names to be complete: {before:?}"
+    );
+    let removed: Vec<_> = before.difference(&now).collect();
+    assert!(
+        removed.is_empty(),
+        "removed since the release: {removed:#?}"
+    );
+}
+
+fn output(program: &str, arguments: &[&str]) -> String {
+    tools::clean(&tools::run(program, arguments, ""))
+}
+
+fn start(program: &str) -> Agent {
+    Starting::spawn_program(&[program], "n1", &[]).ready()
+}
+
+/// The flags of `command` and of its subcommands, as `--help` lists them.
+fn flags(program: &str, command: &[&str]) -> Names {
+    let help = output(program, &[command, &["--help"]].concat());
+    let mut names = Names::new();
+    let mut in_commands = false;
+    for line in help.lines() {
+        let indent = line.len() - line.trim_start().len();
+        let mut words = line.split([' ', ',', '[']).filter(|word| !word.is_empty());
+        match indent {
+            0 => in_commands = line == "Commands:",
+            2 if in_commands => {
+                if let Some(name) = words.next().filter(|&name| name != "help") {
+                    names.extend(flags(program, &[command, &[name]].concat()));
+                }
+            }
+            2..=6 => {
+                let spellings = words.take_while(|word| word.starts_with('-'));
+                names.extend(spellings.map(|flag| format!("{} {flag}", command.join(" "))));
+            }
+            _ => {}
+        }
+    }
+    names
+}
+
+/// Collects the paths of all fields and enumerated values of an OpenAPI schema.
+fn fields(document: &Value, schema: &Value, path: &str, names: &mut Names) {
+    let schema = resolve(document, schema);
+    for (name, field) in entries(&schema["properties"]) {
+        let path = format!("{path}.{name}");
+        fields(document, field, &path, names);
+        names.insert(path);
+    }
+    names.extend(
+        items(&schema["enum"])
+            .filter_map(Value::as_str)
+            .map(|value| format!("{path}={value}")),
+    );
+    let parts = ["oneOf", "anyOf", "allOf"]
+        .into_iter()
+        .flat_map(|key| items(&schema[key]));
+    for part in parts.chain(schema.get("items")) {
+        fields(document, part, path, names);
+    }
+}
+
+fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
+    match value["$ref"].as_str() {
+        Some(reference) => document
+            .pointer(&reference[1..])
+            .expect("the reference resolves"),
+        None => value,
+    }
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+fn items(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
+
+#[test]
+fn commands_and_flags_remain() {
+    assert_nothing_removed(|program| flags(program, &[]));
+}
+
+#[test]
+fn routes_and_json_fields_remain() {
+    assert_nothing_removed(|program| {
+        let document = get_json(&start(program), "/openapi.json");
+        let mut names = Names::new();
+        for (route, methods) in entries(&document["paths"]) {
+            for (method, operation) in entries(methods) {
+                let responses =
+                    entries(&operation["responses"]).map(|(status, body)| (status.as_str(), body));
+                let request = operation.get("requestBody").map(|body| ("request", body));
+                for (label, body) in responses.chain(request) {
+                    let path = format!("{method} {route} {label}");
+                    let schema = &resolve(&document, body)["content"]["application/json"]["schema"];
+                    fields(&document, schema, &path, &mut names);
+                    names.insert(path);
+                }
+            }
+        }
+        names
+    });
+}
+
+#[test]
+fn metrics_remain() {
+    assert_nothing_removed(|program| {
+        let metrics = start(program).wait_for_status("/metrics", 200).body;
+        let declarations = metrics.lines().filter(|line| line.starts_with("# TYPE "));
+        declarations.map(str::to_owned).collect()
+    });
+}
+
+#[test]
+fn the_released_settings_file_is_accepted() {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let dir = Dir::new();
+    let file = dir.data("rumord.toml");
+    std::fs::write(&file, output(&released, &["config", "default"])).expect("writable");
+    let checked = tools::run(PROGRAM, &["config", "check", &file], "");
+    assert!(checked.status.success(), "{checked:?}");
+}
+
+#[test]
+fn clients_and_agents_of_either_version_work_together() {
+    let Some(released) = released_program() else {
+        return;
+    };
+    for (client, agent) in [(released.as_str(), PROGRAM), (PROGRAM, &released)] {
+        let agent = start(agent);
+        let url = format!("http://{}", agent.http);
+        for command in [
+            "members",
+            "info",
+            "explain n1",
+            "ring user-1",
+            "event deploy v1",
+        ] {
+            let arguments: Vec<_> = command.split(' ').chain(["--http", &url]).collect();
+            let printed = output(client, &arguments);
+            assert!(printed.contains("n1"), "{client} {command}: {printed}");
+        }
+    }
+}

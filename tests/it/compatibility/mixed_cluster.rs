@@ -1,0 +1,181 @@
+//! Released and current agents in one cluster.
+
+use std::sync::Mutex;
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::{get_json, released_program};
+use crate::agent::{Agent, PROGRAM, Starting, member, poll};
+use crate::support::{Dir, all_alive, key_file, keygen, user_events};
+
+const NAMES: [&str; 3] = ["n1", "n2", "n3"];
+
+/// Three agents with data directories. A slot is empty while its agent is being replaced.
+struct Cluster<'a> {
+    agents: [Mutex<Option<Agent>>; 3],
+    /// The payloads that each agent has accepted, in order.
+    accepted: [Mutex<Vec<String>>; 3],
+    flags: &'a [&'a str],
+    dir: Dir,
+}
+
+impl<'a> Cluster<'a> {
+    fn start(program: &str, flags: &'a [&'a str]) -> Self {
+        let mut cluster = Cluster {
+            agents: Default::default(),
+            accepted: Default::default(),
+            flags,
+            dir: Dir::new(),
+        };
+        let first = cluster.spawn(0, program, &[]);
+        let [second, third] = [1, 2].map(|i| cluster.spawn(i, program, &["--join", &first.gossip]));
+        let agents = [first, second, third];
+        all_alive(&agents);
+        cluster.agents = agents.map(|agent| Mutex::new(Some(agent)));
+        cluster
+    }
+
+    fn spawn(&self, index: usize, program: &str, flags: &[&str]) -> Agent {
+        let data = self.dir.data(NAMES[index]);
+        let flags = [self.flags, flags, &["--data-dir", &data]].concat();
+        Starting::spawn_program(&[program], NAMES[index], &flags).ready()
+    }
+
+    fn with_agent<T>(&self, index: usize, action: impl FnOnce(&Agent) -> T) -> Option<T> {
+        self.agents[index]
+            .lock()
+            .expect("not poisoned")
+            .as_ref()
+            .map(action)
+    }
+
+    fn accepted(&self, index: usize) -> Vec<String> {
+        self.accepted[index].lock().expect("not poisoned").clone()
+    }
+
+    /// Publishes one event at every running agent. Every fifth is too large for a datagram.
+    fn publish(&self, round: usize) {
+        let padding = if round.is_multiple_of(5) { 2000 } else { 0 };
+        let payload = format!("{round}{}", " ".repeat(padding));
+        let request = json!({"name": "tick", "payload": payload}).to_string();
+        for (index, accepted) in self.accepted.iter().enumerate() {
+            let post = |agent: &Agent| agent.post("/v1/events", &request).expect("a response");
+            if let Some(response) = self.with_agent(index, post) {
+                assert_eq!(response.status, 201, "{}", response.body);
+                accepted.lock().expect("not poisoned").push(payload.clone());
+            }
+        }
+    }
+
+    fn wait_for_more_events(&self, origin: usize) {
+        let wanted = self.accepted(origin).len() + 5;
+        poll("more events", || {
+            (self.accepted(origin).len() >= wanted).then_some(())
+        });
+    }
+
+    /// Restarts an agent as `program`, with the same address and data directory.
+    fn replace(&self, index: usize, program: &str, signal: Signal) {
+        let peer = (index + 1) % NAMES.len();
+        let seed = self
+            .with_agent(peer, |agent| agent.gossip.clone())
+            .expect("it runs");
+        let mut old = self.agents[index]
+            .lock()
+            .expect("not poisoned")
+            .take()
+            .expect("it runs");
+        let node_id = get_json(&old, "/v1/self")["node_id"].clone();
+        old.signal(signal);
+        old.wait_for_end();
+        self.wait_for_more_events(peer);
+
+        let new = self.spawn(index, program, &["--bind", &old.gossip, "--join", &seed]);
+        for condition in [&["wait", "--alive", "3"][..], &["wait", "--converged"]] {
+            let output = new.command(&[condition, &["--timeout", "60s"]].concat());
+            assert!(output.status.success(), "{output:?}");
+        }
+        assert_eq!(get_json(&new, "/v1/self")["node_id"], node_id);
+        // Released agents do not order events across a sender's restarts.
+        self.assert_delivered(index);
+        *self.agents[index].lock().expect("not poisoned") = Some(new);
+        self.wait_for_more_events(index);
+    }
+
+    /// Asserts that every running agent logs the events of `origin` once and in order.
+    fn assert_delivered(&self, origin: usize) {
+        let accepted = self.accepted(origin);
+        for (index, receiver) in NAMES.iter().enumerate() {
+            let what = format!("the events of {} at {receiver}", NAMES[origin]);
+            self.with_agent(index, |agent| {
+                let logged = poll(&what, || {
+                    let mut events = user_events(agent);
+                    events.retain(|event| event["origin"] == NAMES[origin]);
+                    (events.len() >= accepted.len()).then_some(events)
+                });
+                let payloads: Vec<_> = logged
+                    .iter()
+                    .map(|event| event["payload"].clone())
+                    .collect();
+                assert_eq!(payloads, accepted, "{what}");
+            });
+        }
+    }
+}
+
+fn upgrade_under_traffic(flags: &[&str]) {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let cluster = Cluster::start(&released, flags);
+    thread::scope(|scope| {
+        let operator = scope.spawn(|| {
+            cluster.wait_for_more_events(0);
+            cluster.replace(0, PROGRAM, Signal::TERM);
+            cluster.replace(1, PROGRAM, Signal::KILL);
+            cluster.replace(2, PROGRAM, Signal::TERM);
+            cluster.replace(0, &released, Signal::TERM);
+            cluster.replace(0, PROGRAM, Signal::TERM);
+        });
+        for round in (0..).take_while(|_| !operator.is_finished()) {
+            cluster.publish(round);
+            thread::sleep(Duration::from_millis(50));
+        }
+    });
+    (0..NAMES.len()).for_each(|origin| cluster.assert_delivered(origin));
+}
+
+#[test]
+fn a_rolling_upgrade_and_a_rollback_lose_no_event() {
+    upgrade_under_traffic(&[]);
+}
+
+#[test]
+fn an_encrypted_rolling_upgrade_and_a_rollback_lose_no_event() {
+    let dir = Dir::new();
+    upgrade_under_traffic(&["--key-file", &key_file(&dir, "key", &[&keygen()])]);
+}
+
+#[test]
+fn attributes_and_capabilities_pass_through_a_released_agent() {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let full_name = "gke-production-europe-west1-default-pool-4f9c2a1b-x7kq.c.example.internal";
+    let short_name = rumord::member::NodeName::shorten(full_name).expect("a valid name");
+    let forwarder = Starting::spawn_program(&[&released], "old", &[]).ready();
+    let origin = Agent::start(full_name, &["--join", &forwarder.gossip]);
+    let agents = [forwarder, origin];
+    all_alive(&agents);
+    // With the origin stopped, only the released agent can supply its record.
+    agents[1].signal(Signal::STOP);
+    let reader = Agent::start("new", &["--join", &agents[0].gossip]);
+    let table = reader.wait_for("the forwarded attribute", |table| {
+        member(table, short_name.as_str())["full_name"] == full_name
+    });
+    assert_eq!(member(&table, short_name.as_str())["wire_version"], 2);
+    assert_eq!(member(&table, "old")["wire_version"], 1);
+}
