@@ -15,9 +15,11 @@ use crate::program::{Change, Program, gossip_address};
 use crate::usage::Usage;
 
 /// Long enough for several anti-entropy rounds. Reaching it fails the benchmark.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time for gossip and open suspicions to finish.
 const SETTLE: Duration = Duration::from_secs(3);
+/// Time for piggybacked updates to drain before idle traffic is counted.
+const DRAIN: Duration = Duration::from_secs(10);
 /// A member that is alive again is logged as joined or, if it has restarted, as updated.
 const ALIVE: &[Change] = &[Change::Joined, Change::Updated];
 
@@ -33,6 +35,7 @@ struct Observation {
 pub struct Cluster {
     program: Program,
     profile: String,
+    timeout: Duration,
     directory: PathBuf,
     agents: Vec<Child>,
     trial: usize,
@@ -43,13 +46,19 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a seed, then launches the other agents and times how long it takes until every
     /// agent lists all others.
-    pub fn start(program: Program, nodes: usize, profile: &str) -> (Self, Duration) {
+    pub fn start(
+        program: Program,
+        nodes: usize,
+        profile: &str,
+        timeout: Duration,
+    ) -> (Self, Duration) {
         let directory = std::env::temp_dir().join(format!("rumord-bench-{}", process::id()));
         fs::create_dir(&directory).expect("a temporary directory");
         let (sender, observations) = mpsc::channel();
         let mut cluster = Cluster {
             program,
             profile: profile.to_owned(),
+            timeout,
             directory,
             agents: Vec::new(),
             trial: 0,
@@ -66,7 +75,8 @@ impl Cluster {
         for index in 1..nodes {
             cluster.agents.push(cluster.spawn(index));
         }
-        let elapsed = cluster.wait(start, 0..nodes, ALIVE);
+        let elapsed = cluster.wait(start, 0..nodes, ALIVE, JOIN_TIMEOUT);
+        assert!(elapsed < JOIN_TIMEOUT, "the {program} cluster did not form");
         thread::sleep(SETTLE);
         (cluster, elapsed)
     }
@@ -79,6 +89,7 @@ impl Cluster {
             self.signal(member, Signal::HUP),
             [member],
             &[Change::Updated],
+            self.timeout,
         )
     }
 
@@ -86,7 +97,7 @@ impl Cluster {
     /// would otherwise log nothing.
     pub fn restart(&mut self) -> Duration {
         let member = self.next_trial();
-        self.respawn(member)
+        self.respawn(member, self.timeout)
     }
 
     /// Times a graceful leave, then restarts the agent.
@@ -116,7 +127,7 @@ impl Cluster {
 
     /// Measures the idle cluster for `length`.
     pub fn idle(&self, length: Duration) -> Usage {
-        thread::sleep(SETTLE);
+        thread::sleep(DRAIN);
         Usage::measure(&self.agents, length)
     }
 
@@ -129,16 +140,21 @@ impl Cluster {
 
     fn remove(&mut self, signal: Signal, expected: Change) -> Duration {
         let member = self.next_trial();
-        let elapsed = self.wait(self.signal(member, signal), [member], &[expected]);
-        self.respawn(member);
+        let elapsed = self.wait(
+            self.signal(member, signal),
+            [member],
+            &[expected],
+            self.timeout,
+        );
+        self.respawn(member, SETTLE);
         elapsed
     }
 
-    fn respawn(&mut self, member: usize) -> Duration {
+    fn respawn(&mut self, member: usize, timeout: Duration) -> Duration {
         stop(&mut self.agents[member]);
         let start = Instant::now();
         self.agents[member] = self.spawn(member);
-        self.wait(start, [member], ALIVE)
+        self.wait(start, [member], ALIVE, timeout)
     }
 
     /// Sends a signal and returns the time just before.
@@ -149,12 +165,13 @@ impl Cluster {
     }
 
     /// The time from `start` until, for each of `members`, every other agent has logged one of
-    /// the `expected` changes.
+    /// the `expected` changes, capped at `timeout`.
     fn wait(
         &self,
         start: Instant,
         members: impl IntoIterator<Item = usize>,
         expected: &[Change],
+        timeout: Duration,
     ) -> Duration {
         let mut pending: BTreeSet<_> = members
             .into_iter()
@@ -163,12 +180,9 @@ impl Cluster {
             .collect();
         let mut end = start;
         while !pending.is_empty() {
-            let remaining = TIMEOUT.saturating_sub(start.elapsed());
+            let remaining = timeout.saturating_sub(start.elapsed());
             let Ok(seen) = self.observations.recv_timeout(remaining) else {
-                panic!(
-                    "trial {} timed out for (observer, member) {pending:?}",
-                    self.trial
-                );
+                return timeout;
             };
             if seen.at >= start
                 && expected.contains(&seen.change)

@@ -39,6 +39,8 @@ struct Plan {
     /// Just under rumord's pause tolerance.
     pause: Duration,
     idle: Duration,
+    /// The limit for one trial. A missed update can otherwise wait minutes for anti-entropy.
+    timeout: Duration,
 }
 
 impl Plan {
@@ -61,13 +63,14 @@ impl Plan {
             pauses: flags.number("--pauses", 1).max(1),
             pause: config.pause_tolerance - Duration::from_millis(500),
             idle: Duration::from_secs(flags.number("--idle", 15).max(1)),
+            timeout: Duration::from_secs(flags.number("--timeout", 20).max(1)),
         }
     }
 
     fn measure(&self, program: Program, nodes: usize) -> Results {
         let title = format!("{program}, {nodes} agents");
         eprintln!("measuring {title}");
-        let (mut cluster, join) = Cluster::start(program, nodes, &self.profile);
+        let (mut cluster, join) = Cluster::start(program, nodes, &self.profile, self.timeout);
         Results {
             title,
             join,
@@ -98,7 +101,7 @@ fn main() {
     for &nodes in &plan.sizes {
         results.extend(programs.iter().map(|&program| plan.measure(program, nodes)));
     }
-    report::print(&results, plan.pause);
+    report::print(&results, plan.pause, plan.timeout);
 }
 
 /// Re-executes this program in a private network namespace, where every port is free and the

@@ -17,38 +17,52 @@ pub struct Results {
 }
 
 /// Prints one column per cluster.
-pub fn print(columns: &[Results], pause: Duration) {
-    let row = |label: &str, cell: fn(&Results) -> String| {
+pub fn print(columns: &[Results], pause: Duration, timeout: Duration) {
+    let row = |label: &str, cell: &dyn Fn(&Results) -> String| {
         let cells: Vec<_> = columns.iter().map(cell).collect();
         println!("| {label} | {} |", cells.join(" | "));
     };
-    row("Median (worst)", |it| it.title.clone());
+    row("Median (worst)", &|it| it.title.clone());
     println!("|---|{}", "--:|".repeat(columns.len()));
-    row("Crash detected by all, s", |it| summary(&it.kills));
-    row("Tag change seen by all, s", |it| summary(&it.tags));
-    row("Idle traffic per agent, B/s", |it| {
+    row("Crash detected by all, s", &|it| {
+        summary(&it.kills, timeout)
+    });
+    row("Tag change seen by all, s", &|it| {
+        summary(&it.tags, timeout)
+    });
+    row("Idle traffic per agent, B/s", &|it| {
         format!("{:.0}", it.idle.bytes_per_second)
     });
-    row("Idle CPU per agent, ms/s", |it| {
+    row("Idle CPU per agent, ms/s", &|it| {
         format!("{:.1}", it.idle.cpu_ms_per_second)
     });
-    row("Resident memory per agent, MiB", |it| {
+    row("Resident memory per agent, MiB", &|it| {
         format!("{:.1}", it.idle.resident_mib)
     });
-    row("Restart seen by all, s", |it| summary(&it.restarts));
-    row("Leave seen by all, s", |it| summary(&it.leaves));
-    row("Cluster formed, s", |it| seconds(it.join));
+    row("Restart seen by all, s", &|it| {
+        summary(&it.restarts, timeout)
+    });
+    row("Leave seen by all, s", &|it| summary(&it.leaves, timeout));
+    row("Cluster formed, s", &|it| seconds(it.join));
     let label = format!("False deaths after a {} s pause", pause.as_secs_f64());
-    row(&label, |it| it.false_deaths.to_string());
+    row(&label, &|it| it.false_deaths.to_string());
 }
 
-/// The median and, in parentheses, the maximum.
-fn summary(samples: &[Duration]) -> String {
+/// The median and, in parentheses, the maximum. Values that depend on a timed-out trial are
+/// shown as lower bounds.
+fn summary(samples: &[Duration], timeout: Duration) -> String {
     let mut sorted = samples.to_vec();
     sorted.sort();
     let last = sorted.len() - 1;
     let median = (sorted[last / 2] + sorted[last.div_ceil(2)]) / 2;
-    format!("{} ({})", seconds(median), seconds(sorted[last]))
+    let bound = |index: usize| if sorted[index] >= timeout { ">" } else { "" };
+    format!(
+        "{}{} ({}{})",
+        bound(last.div_ceil(2)),
+        seconds(median),
+        bound(last),
+        seconds(sorted[last])
+    )
 }
 
 fn seconds(time: Duration) -> String {
