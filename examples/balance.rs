@@ -34,11 +34,11 @@ use tower::load::{CompleteOnResponse, PendingRequestsDiscover};
 /// The service that backends offer.
 const SERVICE: &str = "web";
 /// How long one attempt may take.
-const ATTEMPT: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request is retried. This is longer than it takes to drop a failed backend.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before the next attempt.
-const PAUSE: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// Maximum response size.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
@@ -99,7 +99,7 @@ impl Service<()> for Peer {
     fn call(&mut self, _request: ()) -> Self::Future {
         let (node, member, address) = (self.node.clone(), self.member.clone(), self.address);
         Box::pin(async move {
-            let answer = timeout(ATTEMPT, fetch(address)).await;
+            let answer = timeout(ATTEMPT_TIMEOUT, fetch(address)).await;
             let answer = answer.unwrap_or_else(|_| Err("the request timed out".into()));
             match &answer {
                 Ok(_) => node.report_ok(&member),
@@ -154,19 +154,19 @@ impl Client {
 
     /// Returns the response of any backend.
     pub async fn get(&mut self) -> Result<String, AnyError> {
-        let answer = timeout(PATIENCE, self.persist()).await;
+        let answer = timeout(REQUEST_TIMEOUT, self.retry()).await;
         answer.unwrap_or_else(|_| Err("no backend responded".into()))
     }
 
     /// Retries until a backend responds.
-    async fn persist(&mut self) -> Result<String, AnyError> {
+    async fn retry(&mut self) -> Result<String, AnyError> {
         loop {
             poll_fn(|context| self.balance.poll_ready(context)).await?;
             match self.balance.call(()).await {
                 Ok(answer) => return Ok(answer),
                 Err(_) => self.failed_attempts += 1,
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }

@@ -59,7 +59,7 @@ impl Network {
 }
 
 /// A status change observed by a host.
-pub struct Said {
+pub struct Change {
     /// The observer.
     pub by: NodeName,
     /// The member that changed.
@@ -79,7 +79,7 @@ struct Host {
     /// The callers of incoming streams that await a response.
     streams: BTreeMap<StreamId, (SocketAddr, ExchangeId)>,
     next_stream: u64,
-    said: Sender<Said>,
+    changes: Sender<Change>,
 }
 
 /// A running host. Dropping it simulates a crash.
@@ -105,7 +105,7 @@ pub fn start(
     network: &Network,
     number: u16,
     join: Option<SocketAddr>,
-    said: Sender<Said>,
+    changes: Sender<Change>,
 ) -> Result<Running, Box<dyn std::error::Error>> {
     let address = SocketAddr::from(([127, 0, 0, 1], 1000 + number));
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH)?;
@@ -134,7 +134,7 @@ pub fn start(
         began: std::time::Instant::now(),
         streams: BTreeMap::new(),
         next_stream: 0,
-        said,
+        changes,
     };
     let (stop, stopped) = mpsc::channel();
     let thread = thread::spawn(move || {
@@ -207,13 +207,13 @@ impl Host {
         self.node.handle(self.now(), input, &mut outbox);
         for event in outbox.events.drain(..) {
             if let Event::Member(event) = event {
-                let said = Said {
+                let change = Change {
                     by: self.name.clone(),
                     of: event.member,
                     status: event.to,
                 };
                 // An error means that nobody listens any more.
-                let _ = self.said.send(said);
+                let _ = self.changes.send(change);
             }
         }
         for transmit in outbox.transmits.drain(..) {
@@ -250,29 +250,29 @@ impl Host {
 }
 
 /// Starts three hosts, crashes one, and returns the status changes that they observe.
-pub fn story(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Error>> {
+pub fn run_demo(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     let network = Network::default();
-    let (said, heard) = mpsc::channel();
-    let first = start(&network, 1, None, said.clone())?;
-    let second = start(&network, 2, Some(first.address), said.clone())?;
-    let third = start(&network, 3, Some(second.address), said)?;
+    let (changes, received) = mpsc::channel();
+    let first = start(&network, 1, None, changes.clone())?;
+    let second = start(&network, 2, Some(first.address), changes.clone())?;
+    let third = start(&network, 3, Some(second.address), changes)?;
     let mut lines = Vec::new();
-    let mut until = |told: fn(&Said) -> bool, wanted: usize| {
+    let mut until = |matches: fn(&Change) -> bool, wanted: usize| {
         let mut seen = std::collections::BTreeSet::new();
         while seen.len() < wanted {
-            let said: Said = heard.recv_timeout(limit)?;
-            lines.push(format!("{}: {} is {}", said.by, said.of, said.status));
-            if told(&said) {
-                seen.insert((said.by, said.of));
+            let change: Change = received.recv_timeout(limit)?;
+            lines.push(format!("{}: {} is {}", change.by, change.of, change.status));
+            if matches(&change) {
+                seen.insert((change.by, change.of));
             }
         }
         Ok::<(), RecvTimeoutError>(())
     };
     // Each of three hears of two others.
-    until(|said| said.status == Status::Alive, 6)?;
+    until(|change| change.status == Status::Alive, 6)?;
     drop(third);
     until(
-        |said| said.status == Status::Dead && said.of.as_str() == "n3",
+        |change| change.status == Status::Dead && change.of.as_str() == "n3",
         2,
     )?;
     drop((first, second));
@@ -280,7 +280,7 @@ pub fn story(limit: Duration) -> Result<Vec<String>, Box<dyn std::error::Error>>
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    for line in story(Duration::from_secs(30))? {
+    for line in run_demo(Duration::from_secs(30))? {
         println!("{line}");
     }
     Ok(())

@@ -39,7 +39,7 @@ use rumord::member::Keyring;
 use agent::{Agent, count};
 use captured::Captured;
 use flags::Flags;
-use flood::{Flood, What};
+use flood::{Flood, Payload};
 use trial::Trial;
 
 /// Benchmark parameters.
@@ -143,7 +143,7 @@ fn run(plan: &Plan, agents: &[Agent; 3], keys: Option<&Keys>) -> usize {
         seed: plan.seed,
     };
     let ring = keys.map(|keys| Arc::clone(&keys.ring));
-    let mutated = What::Mutated(Captured::from(&agents[0], ring));
+    let mutated = Payload::Mutated(Captured::from(&agents[0], ring));
     let garbage = plan.rate * plan.seconds;
     let mut failures = 0;
     for (what, flood) in [
@@ -153,17 +153,17 @@ fn run(plan: &Plan, agents: &[Agent; 3], keys: Option<&Keys>) -> usize {
         ),
         (
             "garbage from one host",
-            flood(What::Garbage, garbage, plan.rate, 1),
+            flood(Payload::Garbage, garbage, plan.rate, 1),
         ),
         (
             "garbage from 250 hosts",
-            flood(What::Garbage, garbage, plan.rate, 250),
+            flood(Payload::Garbage, garbage, plan.rate, 250),
         ),
     ] {
         failures += Trial::of(what, agents, flood).print();
     }
     lose_members(plan, agents, keys);
-    let half = flood(What::Garbage, garbage / 2, plan.rate / 2, 250);
+    let half = flood(Payload::Garbage, garbage / 2, plan.rate / 2, 250);
     failures + Trial::of("garbage, with dead members", agents, half).print()
 }
 

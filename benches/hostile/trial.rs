@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::agent::Agent;
-use crate::flood::{Flood, Shown, asked_during, p99};
+use crate::flood::{AgentSnapshot, Flood, p99, poll_during};
 
 /// Growth of resident memory.
 const GROWTH_KIB_MAX: u64 = 2048;
@@ -19,8 +19,8 @@ pub struct Trial {
     what: &'static str,
     packets: u64,
     took: Duration,
-    before: Vec<Shown>,
-    after: Vec<Shown>,
+    before: Vec<AgentSnapshot>,
+    after: Vec<AgentSnapshot>,
     answers: Vec<Duration>,
     others_are_dead: bool,
 }
@@ -28,9 +28,9 @@ pub struct Trial {
 impl Trial {
     /// Floods the first of `agents`.
     pub fn of(what: &'static str, agents: &[Agent; 3], mut flood: Flood) -> Self {
-        let shown = || agents.iter().map(Shown::by).collect();
+        let shown = || agents.iter().map(AgentSnapshot::by).collect();
         let before = shown();
-        let (took, answers) = asked_during(&agents[0], || flood.run());
+        let (took, answers) = poll_during(&agents[0], || flood.run());
         std::thread::sleep(AFTERWARDS);
         Trial {
             what,
@@ -99,8 +99,8 @@ impl Trial {
     }
 
     /// How much a count has grown over all agents.
-    fn total(&self, of: impl Fn(&Shown) -> u64) -> u64 {
-        let sum = |all: &[Shown]| all.iter().map(&of).sum::<u64>();
+    fn total(&self, of: impl Fn(&AgentSnapshot) -> u64) -> u64 {
+        let sum = |all: &[AgentSnapshot]| all.iter().map(&of).sum::<u64>();
         sum(&self.after) - sum(&self.before)
     }
 }

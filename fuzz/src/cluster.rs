@@ -20,7 +20,7 @@ pub const START: Instant = Instant::from_nanos(1_000_000_000);
 /// The generation of every node.
 pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);
 /// The latency of every message.
-const UNDER_WAY: Duration = Duration::from_millis(1);
+const LATENCY: Duration = Duration::from_millis(1);
 
 /// The tag of the cluster that is tested.
 pub fn tag() -> ClusterTag {
@@ -288,7 +288,7 @@ impl Cluster {
     }
 
     fn send(&mut self, to: u16, flight: Flight) {
-        self.under_way.push_back((self.now + UNDER_WAY, to, flight));
+        self.under_way.push_back((self.now + LATENCY, to, flight));
     }
 }
 

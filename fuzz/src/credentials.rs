@@ -8,7 +8,7 @@ use rumord::daemon::credentials::Credentials;
 use rumord::daemon::settings::HttpSecurity;
 
 use super::choices::Choices;
-use super::place::Place;
+use super::temp_dir::TempDir;
 
 /// A token that no error may show.
 const SECRET: &str = "secret-secret-secret-secret";
@@ -16,9 +16,9 @@ const SECRET: &str = "secret-secret-secret-secret";
 /// Reads a file of tokens, or the three files of TLS. The first byte says which.
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::of(bytes);
-    let place = Place::new();
+    let temp = TempDir::new();
     let file = |name: &str, bytes: &[u8]| -> Option<PathBuf> {
-        let path = place.0.join(name);
+        let path = temp.0.join(name);
         fs::write(&path, bytes).expect("the directory for temporary files works");
         let owner = fs::Permissions::from_mode(0o600);
         fs::set_permissions(&path, owner).expect("it is ours");

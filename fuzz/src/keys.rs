@@ -8,7 +8,7 @@ use rumord::daemon::keyring::{self, RingFile, key_text, read_key};
 use rumord::member::KEYS_MAX;
 
 use super::choices::Choices;
-use super::place::Place;
+use super::temp_dir::TempDir;
 
 /// A key that no error may show, as a file would spell it.
 const SECRET: &str = "c2VjcmV0IHNlY3JldCBzZWNyZXQgc2VjcmV0IHNlY3I=";
@@ -24,8 +24,8 @@ pub fn run(bytes: &[u8]) {
         keys.extend(SECRET.as_bytes());
     }
     let ring = choices.rest();
-    let place = Place::new();
-    let (key_file, ring_file) = (place.0.join("keys"), RingFile::of(&place.0));
+    let temp = TempDir::new();
+    let (key_file, ring_file) = (temp.0.join("keys"), RingFile::of(&temp.0));
     write(&key_file, &keys);
     read(&key_file, None);
     if !ring.is_empty() {

@@ -19,7 +19,7 @@ use rumord::wire::{
 };
 
 use super::cluster::{GENERATION, START, address, event, name, node, tag};
-use super::laws::Watch;
+use super::invariants::Checker;
 
 /// Members that the core knows at the start, itself included.
 pub const MEMBERS: u16 = 6;
@@ -32,7 +32,7 @@ const DEADLINES_MAX: usize = 200;
 pub struct Machine {
     node: Node,
     now: Instant,
-    watch: Watch,
+    checker: Checker,
     streams: u64,
     published: u64,
     pings: VecDeque<(SocketAddr, Ping)>,
@@ -46,7 +46,7 @@ impl Machine {
         let mut machine = Machine {
             node: node(1, bootstrap, Tags::new()),
             now: START,
-            watch: Watch::default(),
+            checker: Checker::default(),
             streams: 0,
             published: 0,
             pings: VecDeque::new(),
@@ -54,7 +54,7 @@ impl Machine {
             arrived: VecDeque::new(),
         };
         if bootstrap == Bootstrap::Alone {
-            let news = wire::encode(tag(), &acquaintance(2..=MEMBERS));
+            let news = wire::encode(tag(), &announce_members(2..=MEMBERS));
             machine.datagram(address(2), &news);
         }
         machine
@@ -74,7 +74,7 @@ impl Machine {
     pub fn datagram(&mut self, from: SocketAddr, payload: &[u8]) -> Vec<Transmit> {
         if !self.node.state().ready {
             // A node that has not joined may try to join through whoever pings it.
-            self.watch.tell(from);
+            self.checker.tell(from);
         }
         self.hand(Input::Datagram { from, payload })
     }
@@ -239,7 +239,7 @@ impl Machine {
     }
 
     fn hand(&mut self, input: Input<'_>) -> Vec<Transmit> {
-        let outbox = self.watch.hand(&mut self.node, self.now, input);
+        let outbox = self.checker.hand(&mut self.node, self.now, input);
         self.take_note(&outbox);
         outbox.transmits
     }
@@ -269,7 +269,7 @@ impl Machine {
 }
 
 /// A message that announces these members as alive.
-pub fn acquaintance(numbers: impl Iterator<Item = u16>) -> Message {
+pub fn announce_members(numbers: impl Iterator<Item = u16>) -> Message {
     let updates: Vec<_> = numbers.map(|number| Update::Record(told(number))).collect();
     Message::News(News {
         sender: sender(2),

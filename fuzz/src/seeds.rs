@@ -8,9 +8,9 @@ use rumord::wire::HEADER_BYTES;
 
 use super::choices::put_piece;
 use super::cluster::{Carried, talk};
-use super::place::Place;
 use super::script::{Step, put_frame};
 use super::streams::with_lengths;
+use super::temp_dir::TempDir;
 
 /// One message of every kind, as `kind hexadecimal-bytes` in a line.
 const GOLDEN: &str = include_str!("../../src/wire/golden.txt");
@@ -262,8 +262,8 @@ pub fn stores() -> Vec<Vec<u8>> {
 pub fn keys() -> Vec<Vec<u8>> {
     let key = |byte: u8| key_text(&super::cluster::key(byte)).to_string();
     let (one, two) = (key(1), key(2));
-    let place = Place::new();
-    let file = RingFile::of(&place.0);
+    let temp = TempDir::new();
+    let file = RingFile::of(&temp.0);
     let ring = file.write(&super::cluster::ring());
     let ring = ring.and_then(|()| std::fs::read_to_string(file.path()));
     let ring = ring.expect("the directory for temporary files works");

@@ -8,7 +8,7 @@ use rumord::daemon::store::SqliteStore;
 use rumord::node::Store;
 
 use super::choices::Choices;
-use super::place::Place;
+use super::temp_dir::TempDir;
 
 /// The name of the database in its directory.
 const DATABASE: &str = "rumord.db";
@@ -21,17 +21,17 @@ const CHANGES_MAX: usize = 256;
 /// file (a three-byte offset and a chunk each), or its write-ahead log.
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::of(bytes);
-    let place = Place::new();
+    let temp = TempDir::new();
     let (file, log) = match choices.byte() % 4 {
         0 => (choices.rest().to_vec(), None),
         1 => (sound().to_vec(), Some(choices.rest().to_vec())),
         _ => (changed(&mut choices), None),
     };
-    fs::write(place.0.join(DATABASE), file).expect("the directory for temporary files works");
+    fs::write(temp.0.join(DATABASE), file).expect("the directory for temporary files works");
     if let Some(log) = log {
-        fs::write(place.0.join(format!("{DATABASE}-wal")), log).expect("it works");
+        fs::write(temp.0.join(format!("{DATABASE}-wal")), log).expect("it works");
     }
-    open(&place.0);
+    open(&temp.0);
 }
 
 fn open(dir: &Path) {
@@ -76,11 +76,11 @@ fn changed(choices: &mut Choices<'_>) -> Vec<u8> {
 pub fn sound() -> &'static [u8] {
     static SOUND: OnceLock<Vec<u8>> = OnceLock::new();
     SOUND.get_or_init(|| {
-        let place = Place::new();
-        let store = SqliteStore::open(&place.0, "default", NOW, || 7);
+        let temp = TempDir::new();
+        let store = SqliteStore::open(&temp.0, "default", NOW, || 7);
         let store = store.expect("an empty directory is taken");
         store.close();
         drop(store);
-        fs::read(place.0.join(DATABASE)).expect("it was written")
+        fs::read(temp.0.join(DATABASE)).expect("it was written")
     })
 }

@@ -1,4 +1,4 @@
-//! Named scenarios: one story each, told with figures, and with a bound on every figure.
+//! Named failure scenarios that report measurements and check them against bounds.
 
 mod blackout;
 mod blocked_io;
@@ -57,14 +57,14 @@ pub use stage::Stage;
 
 use crate::engine::digest::Digest;
 
-/// A story.
+/// A named scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// How it is called.
+    /// The name used on the command line.
     pub name: &'static str,
-    /// What happens, in a sentence.
+    /// A one-line description.
     pub story: &'static str,
-    /// Plays it; the error says which bound was broken.
+    /// Runs the scenario. The error names the violated bound.
     pub play: fn(&mut Stage) -> Result<(), String>,
 }
 
@@ -81,7 +81,7 @@ impl Scenario {
     }
 }
 
-/// All of them.
+/// All scenarios.
 pub const SCENARIOS: [Scenario; 53] = [
     crash::SCENARIO,
     mass_crash::SCENARIO,

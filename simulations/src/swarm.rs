@@ -1,8 +1,8 @@
 //! Random faults against random clusters, each run drawn from one seed.
 //!
-//! A run has two halves, as in TigerBeetle's simulator. In the first, faults happen anywhere and
-//! every invariant holds after every event. Then all faults end around a core of nodes, the others
-//! are down for good, and the core must agree within a bound. "Not yet" is a reason in words.
+//! A run has two phases, as in TigerBeetle's simulator. The safety phase injects faults and checks
+//! every invariant after every event. In the liveness phase, faults stop for a core of nodes, the
+//! rest stay down, and the core must converge within a time limit.
 
 mod coverage;
 mod events;
@@ -33,7 +33,7 @@ pub use plan::{Plan, StartPlan};
 pub use run::{Manner, Outcome, digest};
 pub use shrink::shrink;
 
-/// A swarm of this size must have done everything at least once.
+/// A swarm with this many seeds must cover every kind of fault and event.
 pub const COVERING_SEEDS: usize = 60;
 
 /// Carries out a plan; a panic of the core is a failure like any other.
@@ -60,14 +60,14 @@ fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
     text.unwrap_or_else(|| "a panic without words".to_owned())
 }
 
-/// What came of one seed.
+/// The result for one seed.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// What was planned.
     pub plan: Plan,
     /// How it ended.
     pub outcome: Outcome,
-    /// The faults that are enough to fail; `None` for a run that passed.
+    /// A minimal set of faults that reproduces the failure; `None` if the run passed.
     pub enough: Option<BTreeSet<usize>>,
 }
 

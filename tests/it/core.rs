@@ -3,10 +3,10 @@
 mod amplification;
 mod claims;
 mod events;
-mod examining;
 mod fuzzing;
 mod invalid_names;
 mod limits;
+mod path_diagnosis;
 mod sync_limits;
 
 use std::net::SocketAddr;

@@ -57,7 +57,7 @@ impl Captured {
 
     /// A mutation that no longer decodes. One that still decoded could legitimately change the
     /// table.
-    pub fn senseless(&mut self, rng: &mut Rng) -> Vec<u8> {
+    pub fn undecodable(&mut self, rng: &mut Rng) -> Vec<u8> {
         loop {
             let template = &self.frames[rng.below(self.frames.len())];
             let other = &self.frames[rng.below(self.frames.len())];

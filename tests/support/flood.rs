@@ -13,14 +13,14 @@ use crate::captured::{CLUSTER, Captured, news};
 use crate::cases::mutation::Rng;
 
 /// The interval between batches.
-const PORTION: Duration = Duration::from_millis(1);
+const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 /// The interval between HTTP requests for each path.
-const ASKING_PERIOD: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The paths requested during a flood.
 const PATHS: [&str; 3] = ["/v1/members", "/v1/self", "/livez"];
 
 /// The packets' content.
-pub enum What {
+pub enum Payload {
     /// Mutations of real messages that no longer decode.
     Mutated(Captured),
     /// Random bytes, frames with only a valid header, and empty datagrams.
@@ -32,7 +32,7 @@ pub struct Flood {
     /// The agent's gossip address.
     pub to: SocketAddr,
     /// The packets' content.
-    pub what: What,
+    pub what: Payload,
     /// The total number of datagrams.
     pub packets: u64,
     /// Datagrams per second.
@@ -60,17 +60,17 @@ impl Flood {
                 let _ = socket.send_to(&self.what.next(&mut rng), self.to);
                 sent += 1;
             }
-            thread::sleep(PORTION);
+            thread::sleep(BATCH_INTERVAL);
         }
         began.elapsed()
     }
 }
 
-impl What {
+impl Payload {
     fn next(&mut self, rng: &mut Rng) -> Vec<u8> {
         match self {
-            What::Mutated(captured) => captured.senseless(rng),
-            What::Garbage => garbage(rng),
+            Payload::Mutated(captured) => captured.undecodable(rng),
+            Payload::Garbage => garbage(rng),
         }
     }
 }
@@ -97,7 +97,7 @@ fn garbage(rng: &mut Rng) -> Vec<u8> {
 
 /// A snapshot of an agent's members and metrics.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Shown {
+pub struct AgentSnapshot {
     /// Member names, generations and addresses. Incarnations are omitted because a lost ack can
     /// raise them.
     pub members: Vec<(String, String, String)>,
@@ -111,7 +111,7 @@ pub struct Shown {
     pub accused: [u64; 2],
 }
 
-impl Shown {
+impl AgentSnapshot {
     /// Takes a snapshot of `agent`.
     pub fn by(agent: &Agent) -> Self {
         let table = agent.members(0).expect("it serves");
@@ -127,7 +127,7 @@ impl Shown {
                 count("rumord_rejected_total", format!("reason=\"{word}\"")),
             )
         });
-        Shown {
+        AgentSnapshot {
             members: members
                 .map(|row| ["name", "generation", "address"].map(|key| row[key].to_string()))
                 .map(|[name, generation, address]| (name, generation, address))
@@ -146,7 +146,7 @@ impl Shown {
 }
 
 /// Polls the agent over HTTP while `work` runs. Returns its result and the sorted latencies.
-pub fn asked_during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> (T, Vec<Duration>) {
+pub fn poll_during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> (T, Vec<Duration>) {
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
         let working = scope.spawn(|| {
@@ -162,7 +162,7 @@ pub fn asked_during<T: Send>(agent: &Agent, work: impl FnOnce() -> T + Send) -> 
                 assert_eq!(answer.status, 200, "{path}");
                 lengths.push(asked.elapsed());
             }
-            thread::sleep(ASKING_PERIOD);
+            thread::sleep(POLL_INTERVAL);
         }
         lengths.sort();
         (working.join().expect("it only sends"), lengths)

@@ -92,7 +92,7 @@ fn search_from(
     let searched = searched(opening, arguments);
     for depth in 1..=arguments.depth as usize {
         match search(&searched, depth) {
-            Ok(found) => tell(&opening, &found, out)?,
+            Ok(found) => print(&opening, &found, out)?,
             Err(broken) => return Err(Trouble::Broken(broken.to_string())),
         }
         out.flush()?;
@@ -110,7 +110,7 @@ fn searched(opening: Opening, arguments: &CheckArguments) -> Search {
     }
 }
 
-fn tell(opening: &Opening, found: &Found, out: &mut impl Write) -> Result<(), Trouble> {
+fn print(opening: &Opening, found: &Found, out: &mut impl Write) -> Result<(), Trouble> {
     writeln!(
         out,
         "{:<10} {:>5} {:>11} {:>12} {:>12} {:>10} {:>7.2} s {:>9.1}",

@@ -56,7 +56,7 @@ pub struct CompareArguments {
 /// Measures every protocol and prints the results side by side.
 pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(), Trouble> {
     if arguments.speed {
-        return speed::tell(&arguments.nodes, arguments.runs, arguments.seeded.seed, out);
+        return speed::print(&arguments.nodes, arguments.runs, arguments.seeded.seed, out);
     }
     perform(arguments, out)
 }
@@ -116,7 +116,7 @@ impl Measurement for CompareArguments {
         for &nodes in &self.nodes {
             for &loss in &self.loss {
                 let (place, measures) = ((nodes, loss), self.measures());
-                table::tell(place, self.runs, &measures, &outcomes, output.text)?;
+                table::print(place, self.runs, &measures, &outcomes, output.text)?;
             }
         }
         let records: Vec<Value> = outcomes.iter().map(Outcome::record).collect();

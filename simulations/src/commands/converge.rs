@@ -83,7 +83,7 @@ impl Measurement for ConvergeArguments {
         let mut series = Vec::new();
         for (place, &loss) in self.loss.iter().enumerate() {
             let of_loss: Vec<_> = rows.iter().filter(|row| row.loss == loss).collect();
-            let fits = self.tell(loss, &of_loss, output.text)?;
+            let fits = self.print(loss, &of_loss, output.text)?;
             records.extend(fits.iter().map(|fit| self.fit_record(loss, fit)));
             let line = fits.first().map(|fit| &fit.line);
             series.extend(draw(loss, place, &of_loss, line));
@@ -172,7 +172,7 @@ impl ConvergeArguments {
         }
     }
 
-    fn tell(&self, loss: f64, rows: &[&Row], out: &mut dyn Write) -> Result<Vec<Fit>, Trouble> {
+    fn print(&self, loss: f64, rows: &[&Row], out: &mut dyn Write) -> Result<Vec<Fit>, Trouble> {
         let unit = self.unit().word;
         let percent = loss * 100.0;
         writeln!(

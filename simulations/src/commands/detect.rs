@@ -99,7 +99,7 @@ impl Measurement for DetectArguments {
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
         let cells = self.cells(found);
         for cell in &cells {
-            table::tell(cell, output.text)?;
+            table::print(cell, output.text)?;
         }
         let records: Vec<Value> = found.iter().map(cell::run_record).collect();
         files::write(output.directory, "detect.jsonl", &files::lines(&records))?;

@@ -37,7 +37,7 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
     for &differing in &arguments.differing {
         let differing = (differing as usize).min(members - 2);
         let spent = exchange(members, differing);
-        tell(differing, &spent, out)?;
+        print(differing, &spent, out)?;
         judge(differing, &spent)?;
     }
     writeln!(
@@ -47,7 +47,7 @@ pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> R
     Ok(())
 }
 
-fn tell(differing: usize, spent: &Spent, out: &mut impl Write) -> Result<(), Trouble> {
+fn print(differing: usize, spent: &Spent, out: &mut impl Write) -> Result<(), Trouble> {
     let of = |kind: &str| spent.bytes.get(kind).copied().unwrap_or_default();
     let equal = spent.equal_after.map_or("never".to_owned(), |length| {
         format!("{:.2} s", length.as_secs_f64())

@@ -157,7 +157,7 @@ impl Measurement for IntervalArguments {
             "bytes"
         )?;
         for cell in cells(found) {
-            cell.tell(output.text)?;
+            cell.print(output.text)?;
         }
         write!(output.text, "{PAPER}")?;
         let records: Vec<Value> = found.iter().map(record).collect();
@@ -220,7 +220,7 @@ impl Cell<'_> {
         self.runs.len() - self.declared().len()
     }
 
-    fn tell(&self, out: &mut dyn Write) -> Result<(), Trouble> {
+    fn print(&self, out: &mut dyn Write) -> Result<(), Trouble> {
         let seconds = self.runs.iter().map(|(_, finding)| finding.member_seconds);
         let seconds: f64 = seconds.sum();
         let datagrams = self.sum(|finding| finding.datagrams) as f64;

@@ -35,11 +35,11 @@ pub fn scale_one(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(),
         return Err(Trouble::Usage(text));
     }
     let found = scale(nodes, Duration::from_secs(seconds), arguments.seed);
-    tell(arguments, &found, out)?;
+    print(arguments, &found, out)?;
     judge(arguments, &found)
 }
 
-fn tell(arguments: &ScaleArguments, found: &Scale, out: &mut impl Write) -> Result<(), Trouble> {
+fn print(arguments: &ScaleArguments, found: &Scale, out: &mut impl Write) -> Result<(), Trouble> {
     let ScaleArguments { nodes, seconds, .. } = *arguments;
     writeln!(out, "{nodes} members, {seconds} virtual seconds, one crash")?;
     let mut line = |what: &str, figure: String| writeln!(out, "  {what:<34} {figure}");

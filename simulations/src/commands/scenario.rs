@@ -40,7 +40,7 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
     let (mut records, mut failed) = (Vec::new(), Vec::new());
     for scenario in chosen {
         let (figures, result) = play(scenario, arguments.seed);
-        tell(scenario, &figures, &result, out)?;
+        print(scenario, &figures, &result, out)?;
         let shown: serde_json::Map<_, _> = figures
             .into_iter()
             .map(|(what, figure)| (what, figure.into()))
@@ -75,7 +75,7 @@ fn play(scenario: &Scenario, seed: u64) -> (Figures, Result<(), String>) {
     (stage.figures, violation.map_or(result, Err))
 }
 
-fn tell(
+fn print(
     scenario: &Scenario,
     figures: &Figures,
     result: &Result<(), String>,

@@ -90,7 +90,7 @@ impl Measurement for SwarmArguments {
         let plan = Plan::draw(seed);
         writeln!(output.text, "{plan}")?;
         if let Some(failure) = &finding.failure {
-            return tell_failure(&plan, failure, finding, self.broken, output);
+            return print_failure(&plan, failure, finding, self.broken, output);
         }
         match finding.agreed_seconds {
             Some(agreed) => writeln!(output.text, "  converged after {agreed:.1} s")?,
@@ -164,7 +164,7 @@ fn record((seed, finding): &(u64, Finding)) -> Value {
     })
 }
 
-fn tell_failure(
+fn print_failure(
     plan: &Plan,
     failure: &str,
     finding: &Finding,

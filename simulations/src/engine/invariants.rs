@@ -113,7 +113,7 @@ impl Checker {
     }
 
     /// Records the fingerprints that a node sends, including intermediate ones within one input.
-    fn note_told(&mut self, process: &Process, message: &Message) {
+    fn note_sent_fingerprint(&mut self, process: &Process, message: &Message) {
         let gossip = match message {
             Message::Ping(Ping { gossip, .. })
             | Message::PingReq(PingReq { gossip, .. })
@@ -316,7 +316,7 @@ impl Checker {
         let decoded = wire::decode(tag(process), payload, Carrier::Datagram);
         match decoded {
             Ok(message) if payload.len() + SEALING_BYTES <= bytes_max => {
-                self.note_told(process, &message);
+                self.note_sent_fingerprint(process, &message);
                 Ok(())
             }
             decoded => {

@@ -1,4 +1,4 @@
-//! The loop that hands everything to the cores, and everything that can be done to them.
+//! The simulation's event loop and control interface.
 
 pub(crate) mod datagrams;
 mod encryption;
@@ -44,7 +44,7 @@ use crate::net::link::Link;
 use crate::net::network::{Network, Packet};
 use crate::rng::{Consumer, fork};
 
-/// What the wall clock shows when a run begins: a day after the release, in whole seconds.
+/// The initial wall clock: one day after the release.
 const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
 /// Things handled at one instant before a run is taken to be stuck.
 const STEPS_PER_INSTANT_MAX: usize = 10_000_000;
@@ -54,53 +54,53 @@ const STEPS_PER_INSTANT_MAX: usize = 10_000_000;
 pub enum OnViolation {
     /// Panic, with the seed and the instant.
     Panic,
-    /// Keep it, and go on.
+    /// Record the violation and continue.
     Keep,
 }
 
 /// Which events of the nodes are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Keeping {
-    /// All but the noise of single probes.
+    /// All except per-probe events.
     Events,
-    /// None: a thousand nodes that join say a million things.
+    /// None. A thousand joining nodes emit a million events.
     Nothing,
 }
 
-/// Whether the invariants are looked at.
+/// Whether invariants are checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Checking {
     /// After every event.
     Everything,
-    /// Never: in a cluster of thousands looking takes longer than the run.
+    /// Never. With thousands of nodes, checking takes longer than the run.
     Nothing,
 }
 
-/// How a run is made.
+/// Simulation options.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Everything random follows from it.
+    /// The random seed.
     pub seed: u64,
     /// The protocol's parameters, for every node.
     pub config: Config,
-    /// Every link, unless said otherwise.
+    /// The default link.
     pub link: Link,
     /// Whether to write a trace.
     pub tracing: Tracing,
     /// Which events to keep.
     pub keeping: Keeping,
-    /// Whether to look at the invariants.
+    /// Whether invariants are checked.
     pub checking: Checking,
     /// What to do when an invariant does not hold.
     pub on_violation: OnViolation,
-    /// How the nodes are broken on purpose.
+    /// The injected bug, if any.
     pub tampering: Tampering,
-    /// Whether frames are sealed. Every node has a ring of keys in any case, and spreads it.
+    /// The encryption mode. Keyrings are replicated in every mode.
     pub sealing: SealingMode,
 }
 
 impl Options {
-    /// The default parameters on a flawless LAN.
+    /// The default parameters on a lossless LAN.
     #[must_use]
     pub fn seeded(seed: u64) -> Self {
         Options {
@@ -117,26 +117,26 @@ impl Options {
     }
 }
 
-/// Something that is due.
+/// A scheduled event.
 #[derive(Debug)]
-enum Happening {
+enum Scheduled {
     /// A datagram reaches an address.
     Datagram(Packet),
     /// Something happens to a connection.
     Stream(ConnectionId, Step),
-    /// A process is itself again, unless its condition has changed since.
+    /// A process resumes, unless its condition has changed since.
     Resume(ProcessId, u64),
-    /// A starved process stands still again, unless its condition has changed since.
+    /// A starved process stalls again, unless its condition has changed since.
     Stall(ProcessId, u64),
-    /// A process looks whether its wall clock was set.
-    LookAtWallClock(ProcessId),
+    /// A process rereads its wall clock.
+    ReadWallClock(ProcessId),
 }
 
 /// Real cores in virtual time.
 pub struct World {
     options: Options,
     now: Instant,
-    queue: Queue<Happening>,
+    queue: Queue<Scheduled>,
     /// When the clock of each process that runs reaches its deadline.
     deadlines: Deadlines,
     network: Network,
@@ -154,7 +154,7 @@ pub struct World {
     nodes_rng: Xoshiro256PlusPlus,
     nonces_rng: Xoshiro256PlusPlus,
     hosts_rng: Xoshiro256PlusPlus,
-    /// Counts what a question about the cluster may depend on.
+    /// Counts state changes that could affect a `run_until` condition.
     changes: u64,
     /// Things handled at the present instant.
     handled: u64,
@@ -190,15 +190,15 @@ impl World {
         }
     }
 
-    /// Time passes.
+    /// Advances virtual time by `length`.
     pub fn run_for(&mut self, length: Duration) {
         let end = self.now + length;
         while self.step_until(end) {}
-        self.check_books();
+        self.check_packet_conservation();
     }
 
-    /// Time passes until `holds`, or for `bound`. How long it took; `None` if it does not hold
-    /// then. The question is asked whenever an answer may have changed.
+    /// Runs until `holds` and returns the time taken, or `None` after `bound`. The condition is
+    /// checked after every relevant change.
     pub fn run_until(
         &mut self,
         bound: Duration,
@@ -211,19 +211,18 @@ impl World {
             if asked != Some(self.changes) {
                 asked = Some(self.changes);
                 if holds(self) {
-                    self.check_books();
+                    self.check_packet_conservation();
                     return Some(self.now.since(start));
                 }
             }
             if !self.step_until(end) {
-                self.check_books();
+                self.check_packet_conservation();
                 return None;
             }
         }
     }
 
-    /// Handles the next thing that is due up to `end`; false, and `end` is reached, when nothing
-    /// is.
+    /// Handles the next event due by `end`. If there is none, advances to `end` and returns false.
     fn step_until(&mut self, end: Instant) -> bool {
         let deadline = self.deadlines.first_at();
         let next = self.queue.pop_until(end.min(deadline));
@@ -240,16 +239,16 @@ impl World {
         );
         self.now = at;
         self.events += 1;
-        let Some((_, happening)) = next else {
+        let Some((_, scheduled_event)) = next else {
             self.on_deadline(ProcessId(self.deadlines.first()));
             return true;
         };
-        match happening {
-            Happening::Datagram(packet) => self.arrive(packet),
-            Happening::Stream(id, step) => self.on_stream(id, step),
-            Happening::Resume(id, change) => self.on_resume(id, change),
-            Happening::Stall(id, change) => self.on_stall(id, change),
-            Happening::LookAtWallClock(id) => self.look_at_wall_clock(id),
+        match scheduled_event {
+            Scheduled::Datagram(packet) => self.arrive(packet),
+            Scheduled::Stream(id, step) => self.on_stream(id, step),
+            Scheduled::Resume(id, change) => self.on_resume(id, change),
+            Scheduled::Stall(id, change) => self.on_stall(id, change),
+            Scheduled::ReadWallClock(id) => self.read_wall_clock(id),
         }
         true
     }
@@ -287,7 +286,7 @@ impl World {
         Some(digest)
     }
 
-    /// Hands one input to a core, and deals with what comes out.
+    /// Passes one input to a core and applies the effects.
     fn feed(&mut self, id: ProcessId, input: Input<'_>) {
         let process = &mut self.processes[id.0];
         let revision = process.node.revision();
@@ -306,7 +305,7 @@ impl World {
             self.changes += 1;
         }
         if changed {
-            self.look_at_watches(id);
+            self.update_watches(id);
         }
         if self.options.checking == Checking::Everything {
             let sound = self.checker.inspect(self.now, &self.processes[id.0]);
@@ -318,7 +317,7 @@ impl World {
         }
     }
 
-    /// Deals with what a core has said; the user events among it are durable then.
+    /// Records a core's events and stores its user events.
     fn take_events(&mut self, id: ProcessId) -> Vec<EventRef> {
         if self.outbox.events.iter().all(is_noise) {
             self.outbox.events.clear();
@@ -385,12 +384,12 @@ impl World {
         self.checker.keep(violation);
     }
 
-    /// What must be under way is under way.
-    fn check_books(&mut self) {
+    /// Checks packet conservation.
+    fn check_packet_conservation(&mut self) {
         let flying = self
             .queue
             .iter()
-            .filter(|happening| matches!(happening, Happening::Datagram(_)))
+            .filter(|scheduled_event| matches!(scheduled_event, Scheduled::Datagram(_)))
             .count();
         let waiting: usize = self.processes.iter().map(Process::waiting_datagrams).sum();
         let open = (flying + waiting + self.network.held()) as u64;
@@ -409,7 +408,7 @@ fn user_event(event: &Event) -> Option<EventRef> {
     }
 }
 
-/// How many messages about who has which events have come: each may change what a sender knows.
+/// The number of event acknowledgement messages received.
 fn acks_of(node: &Node) -> u64 {
     node.stats().events.get(EventCount::Acks)
 }

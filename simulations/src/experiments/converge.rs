@@ -15,10 +15,10 @@ use crate::experiments::settled::Settled;
 const GAP: Duration = Duration::from_millis(500);
 /// A change that is not known after this has been lost.
 pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
-/// The initial polling interval, which grows to [`LOOK_MAX`]. It does not affect precision.
-const LOOK_MIN: Duration = Duration::from_millis(10);
-/// See [`LOOK_MIN`].
-const LOOK_MAX: Duration = Duration::from_millis(640);
+/// The initial polling interval, which grows to [`POLL_MAX`]. It does not affect precision.
+const POLL_MIN: Duration = Duration::from_millis(10);
+/// See [`POLL_MIN`].
+const POLL_MAX: Duration = Duration::from_millis(640);
 
 /// The dissemination mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,10 +117,10 @@ impl Times {
     fn take(&mut self, world: &mut World, watches: &[WatchId]) {
         let end = world.now() + KNOWN_LATEST;
         let missing = |world: &World| watches.iter().any(|&id| world.known_after(id).is_none());
-        let mut look = LOOK_MIN;
+        let mut look = POLL_MIN;
         while missing(world) && world.now() < end {
             world.run_for(look);
-            look = (2 * look).min(LOOK_MAX);
+            look = (2 * look).min(POLL_MAX);
         }
         for &watch in watches {
             match world.known_after(watch) {

@@ -28,9 +28,9 @@ const REST: Duration = Duration::from_secs(10);
 /// A crash not detected by all within this many pause tolerances counts as missed.
 const MISSED_TOLERANCES: u32 = 24;
 /// The polling interval for detection.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The polling interval for restarts.
-const LOOK_RETURN: Duration = Duration::from_millis(100);
+const RESTART_POLL: Duration = Duration::from_millis(100);
 /// How often accusations are gathered while nobody crashes.
 const GATHER: Duration = Duration::from_secs(60);
 /// Invariants are not checked in larger clusters.
@@ -270,7 +270,7 @@ impl Watch {
             if now >= latest || down.iter().all(|victim| victim.known.is_some()) {
                 return;
             }
-            self.contender.run_for(LOOK);
+            self.contender.run_for(POLL_INTERVAL);
         }
     }
 
@@ -285,7 +285,7 @@ impl Watch {
             victims.all(|&victim| contender.is_shown_alive(victim))
         };
         while self.contender.now() < bound && !shown(&*self.contender) {
-            self.contender.run_for(LOOK_RETURN);
+            self.contender.run_for(RESTART_POLL);
         }
         self.gather();
         self.ledger.returned();

@@ -115,7 +115,7 @@ pub fn replicas(updates: &[Record]) -> Result<Merged, String> {
     let mut merged = Merged::of(updates);
     let records = closure(updates, &mut merged)?;
     merged.records = records.len();
-    tell_each_other(&records, &mut merged)?;
+    sync_replicas(&records, &mut merged)?;
     Ok(merged)
 }
 
@@ -127,7 +127,7 @@ fn tell_all<'a>(
 ) -> Result<(), String> {
     if left == 0 {
         merged.sequences += 1;
-        return tell_in_three_orders(chosen, merged);
+        return apply_in_three_orders(chosen, merged);
     }
     updates.iter().try_for_each(|update| {
         chosen.push(update);
@@ -137,7 +137,7 @@ fn tell_all<'a>(
     })
 }
 
-fn tell_in_three_orders(told: &[&Record], merged: &mut Merged) -> Result<(), String> {
+fn apply_in_three_orders(told: &[&Record], merged: &mut Merged) -> Result<(), String> {
     let first = replica(told.iter().copied(), merged)?;
     let backwards = replica(told.iter().rev().copied(), merged)?;
     let twice = told.iter().flat_map(|update| [*update, *update]);
@@ -196,7 +196,7 @@ fn closure(updates: &[Record], merged: &mut Merged) -> Result<Vec<Record>, Strin
 }
 
 /// Checks that three replicas converge from any records, and that further syncs change nothing.
-fn tell_each_other(records: &[Record], merged: &mut Merged) -> Result<(), String> {
+fn sync_replicas(records: &[Record], merged: &mut Merged) -> Result<(), String> {
     let table = joins(records, merged)?;
     let size = records.len();
     let join = |one: usize, other: usize| usize::from(table[one * size + other]);

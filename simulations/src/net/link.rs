@@ -78,10 +78,10 @@ impl Bursts {
         ((self.share - LOSS_GOOD) / (LOSS_BAD - LOSS_GOOD)).clamp(0.0, 0.999)
     }
 
-    fn mean_of(&self, weather: Weather) -> Duration {
-        match weather {
-            Weather::Bad => self.bad_mean,
-            Weather::Good => {
+    fn mean_of(&self, quality: Quality) -> Duration {
+        match quality {
+            Quality::Bad => self.bad_mean,
+            Quality::Good => {
                 let bad = self.bad_share().max(1e-9);
                 self.bad_mean.mul_f64((1.0 - bad) / bad)
             }
@@ -90,7 +90,7 @@ impl Bursts {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Weather {
+enum Quality {
     Good,
     Bad,
 }
@@ -98,37 +98,37 @@ enum Weather {
 /// Whether a link with [`Bursts`] is good or bad at present.
 #[derive(Clone, Copy, Debug)]
 pub struct BurstState {
-    weather: Weather,
+    quality: Quality,
     until: Instant,
 }
 
 impl BurstState {
     /// A link in its long-run state.
     pub fn new(bursts: &Bursts, now: Instant, rng: &mut Xoshiro256PlusPlus) -> Self {
-        let weather = if rng.random_bool(bursts.bad_share()) {
-            Weather::Bad
+        let quality = if rng.random_bool(bursts.bad_share()) {
+            Quality::Bad
         } else {
-            Weather::Good
+            Quality::Good
         };
         BurstState {
-            weather,
-            until: now + exponential(bursts.mean_of(weather), rng),
+            quality,
+            until: now + exponential(bursts.mean_of(quality), rng),
         }
     }
 
     /// The probability that a packet sent `now` is lost.
     pub fn loss(&mut self, bursts: &Bursts, now: Instant, rng: &mut Xoshiro256PlusPlus) -> f64 {
         while self.until <= now {
-            self.weather = match self.weather {
-                Weather::Good => Weather::Bad,
-                Weather::Bad => Weather::Good,
+            self.quality = match self.quality {
+                Quality::Good => Quality::Bad,
+                Quality::Bad => Quality::Good,
             };
-            let length = exponential(bursts.mean_of(self.weather), rng);
+            let length = exponential(bursts.mean_of(self.quality), rng);
             self.until = self.until + length.max(Duration::from_micros(1));
         }
-        match self.weather {
-            Weather::Good => LOSS_GOOD,
-            Weather::Bad => LOSS_BAD,
+        match self.quality {
+            Quality::Good => LOSS_GOOD,
+            Quality::Bad => LOSS_BAD,
         }
     }
 }

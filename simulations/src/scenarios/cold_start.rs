@@ -1,4 +1,4 @@
-//! The power comes back: everybody starts within a second, and nobody knows who is up yet.
+//! All members start within a second, as after a power failure.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const EQUAL_LATEST: Duration = Duration::from_secs(5);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "cold-start",
-    story: "1000 members start within 1 s, each with other addresses: one cluster 5 s later",
+    story: "1000 members with different join lists start within 1 s: one cluster 5 s later",
     play,
 };
 

@@ -1,4 +1,4 @@
-//! The keys of a sealed cluster are rotated under loss while a member is down.
+//! Key rotation under packet loss while a member is down.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::net::link::{Link, Loss};
 /// Datagrams that are lost.
 const LOSS: f64 = 0.2;
 /// How long the answers to a poll are waited for, and how long a returning member may take.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How often it is looked whether something has come.
-const LOOK: Duration = Duration::from_millis(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "key-rotation",
-    story: "keys are rotated at 20 % loss; who was away follows while its key is in the ring",
+    story: "key rotation at 20 % loss: an absent member catches up while its key is installed",
     play,
 };
 
-/// hashicorp/serf#194, hashicorp/memberlist#11: who was down during a rotation could not decrypt
-/// afterwards, and while members switched, some messages were refused.
+/// hashicorp/serf#194, hashicorp/memberlist#11: a member that missed a rotation could not decrypt
+/// afterwards, and some messages were rejected during the switch.
 fn play(stage: &mut Stage) -> Result<(), String> {
     stage.replace_world(World::new(Options {
         link: Link {
@@ -67,7 +67,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     if stage.world.process(late).node.state().ready {
         return Err("a member without any key of the ring was admitted".into());
     }
-    nobody_was_accused(stage, &nodes[..4])
+    no_false_deaths(stage, &nodes[..4])
 }
 
 /// Installs a key and uses it, each once all members hold what they need.
@@ -111,7 +111,7 @@ fn remove(
     }
 }
 
-/// What all members say to hold.
+/// Polls all members for their keys.
 fn poll(stage: &mut Stage, through: ProcessId, members: usize) -> Result<KeyringReport, String> {
     let reports = |world: &World| -> Vec<KeyringReport> {
         let events = world.process(through).events.iter();
@@ -145,16 +145,16 @@ fn until(
 ) -> Result<Duration, String> {
     let begun = stage.world.now();
     while !wanted(&stage.world) {
-        if stage.world.now().since(begun) >= PATIENCE {
-            return Err(format!("not within {PATIENCE:?}: {what}"));
+        if stage.world.now().since(begun) >= TIMEOUT {
+            return Err(format!("not within {TIMEOUT:?}: {what}"));
         }
-        stage.world.run_for(LOOK);
+        stage.world.run_for(POLL_INTERVAL);
     }
     Ok(stage.world.now().since(begun))
 }
 
 /// The members that ran all the time were alive all the time, to each other.
-fn nobody_was_accused(stage: &Stage, running: &[ProcessId]) -> Result<(), String> {
+fn no_false_deaths(stage: &Stage, running: &[ProcessId]) -> Result<(), String> {
     let names: Vec<&NodeName> = running
         .iter()
         .map(|&id| &stage.world.process(id).name)
@@ -168,7 +168,7 @@ fn nobody_was_accused(stage: &Stage, running: &[ProcessId]) -> Result<(), String
             _ => None,
         });
         if let Some(member) = dead {
-            return Err(format!("{} took {member} for dead", process.name));
+            return Err(format!("{} declared {member} dead", process.name));
         }
         for name in &names {
             let record = process.node.record_of(name);

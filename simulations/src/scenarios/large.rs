@@ -1,4 +1,4 @@
-//! What the stories of a thousand members have in common.
+//! Helpers for scenarios with a thousand members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,13 +8,12 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::{Checking, Keeping, Options, World};
 use crate::net::link::Link;
 
-/// How many members.
+/// The cluster size.
 pub(super) const MEMBERS: usize = 1000;
-/// How often it is looked whether tables are equal.
-const LOOK: Duration = Duration::from_millis(10);
+/// The polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// An empty world for a thousand nodes, with a share of lost datagrams. Nobody looks at the
-/// invariants, and nobody keeps what is said: that would take longer than the run.
+/// An empty world with packet loss. Invariant checks and event recording are off for speed.
 pub(super) fn world(seed: u64, loss: f64) -> World {
     World::new(Options {
         checking: Checking::Nothing,
@@ -57,7 +56,7 @@ pub(super) fn until_equal(world: &mut World, bound: Duration) -> Option<Duration
         if world.now().since(since) >= bound {
             return None;
         }
-        world.run_for(LOOK);
+        world.run_for(POLL_INTERVAL);
     }
 }
 
@@ -82,7 +81,7 @@ pub(super) fn apart(world: &World) -> String {
     )
 }
 
-/// How the loss of a part of a story is told.
+/// Formats a loss rate.
 pub(super) fn percent(loss: f64) -> String {
     format!("loss {:.0} %", loss * 100.0)
 }

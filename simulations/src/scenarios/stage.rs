@@ -1,4 +1,4 @@
-//! What scenarios begin with, and how they tell what they see.
+//! Setup and reporting for scenarios.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use crate::net::link::Link;
 use crate::report::fit::Sample;
 use crate::rng::{Consumer, fork};
 
-/// A world, and the figures that a scenario tells.
+/// A scenario's world and results.
 pub struct Stage {
     /// The world; a scenario may begin with another.
     pub world: World,
-    /// What to tell, and the figure.
+    /// The results as label and value.
     pub figures: Vec<(String, String)>,
     seed: u64,
 }
@@ -57,8 +57,8 @@ impl Stage {
         nodes
     }
 
-    /// The same with members that know each other from the start, in a world of its own. Nobody
-    /// looks at the invariants: in a large cluster that takes longer than the run.
+    /// A warmed-up cluster with preloaded tables in a new world. Invariant checks are off for
+    /// speed.
     pub(super) fn full(&mut self, count: usize) -> Vec<ProcessId> {
         self.full_on(count, Link::LAN)
     }
@@ -75,17 +75,17 @@ impl Stage {
         nodes
     }
 
-    /// What the scenario draws at random.
+    /// The generator for the scenario's own choices.
     pub(super) fn rng(&self) -> Xoshiro256PlusPlus {
         fork(self.seed, Consumer::Scenario)
     }
 
-    /// Tells a figure.
+    /// Records a result.
     pub(super) fn tell(&mut self, what: &str, figure: impl ToString) {
         self.figures.push((what.to_owned(), figure.to_string()));
     }
 
-    /// Tells how many exchanges there were.
+    /// Records the number of anti-entropy syncs.
     pub(super) fn tell_exchanges(&mut self) {
         let all = self.world.total(|stats| stats.exchanges);
         let needless = self.world.total(|stats| stats.exchanges_needless);
@@ -94,7 +94,7 @@ impl Stage {
         self.tell("exchanges", text);
     }
 
-    /// Waits until `holds`, and tells how long it took.
+    /// Runs until `holds` and records the time taken.
     pub(super) fn within(
         &mut self,
         what: &str,
@@ -133,8 +133,8 @@ impl Stage {
         Ok(())
     }
 
-    /// Demands that somebody said `kind` of each of `subjects` not later than `bound` after
-    /// `since`, and tells how long it took.
+    /// Checks that `kind` was reported for each of `subjects` within `bound` of `since`, and
+    /// records the time taken.
     pub(super) fn each_within(
         &mut self,
         what: &str,
@@ -156,7 +156,7 @@ impl Stage {
         Ok(())
     }
 
-    /// When somebody first said `kind` of `subject` after `since`, told as a length.
+    /// Records the time from `since` to the first `kind` event about `subject`.
     pub(super) fn first(
         &mut self,
         what: &str,
@@ -176,7 +176,7 @@ impl Stage {
     }
 }
 
-/// When somebody first said `kind` of each member, at `since` or later.
+/// The time of the first `kind` event about each member, at or after `since`.
 fn first_said(world: &World, kind: EventKind, since: Instant) -> BTreeMap<&NodeName, Instant> {
     let mut first = BTreeMap::new();
     let news = world.news().filter(|news| news.event.kind == kind);
@@ -187,17 +187,17 @@ fn first_said(world: &World, kind: EventKind, since: Instant) -> BTreeMap<&NodeN
     first
 }
 
-/// How long a process may stand still in these worlds.
+/// The pause tolerance used by scenarios.
 pub(super) fn tolerance() -> Duration {
     Config::lan().pause_tolerance
 }
 
-/// So many milliseconds.
+/// A duration in milliseconds.
 pub(super) const fn milliseconds(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// So many seconds.
+/// A duration in seconds.
 pub(super) const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }

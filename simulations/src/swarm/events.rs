@@ -13,11 +13,11 @@ use crate::engine::world::World;
 use crate::rng::{Consumer, fork};
 
 /// Maximum batches per run.
-const SENDINGS_MAX: usize = 8;
+const BATCHES_MAX: usize = 8;
 /// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
 /// The generations per member whose events are tracked.
-const LIVES_MAX: usize = 4;
+const GENERATIONS_MAX: usize = 4;
 
 /// A batch of events to publish.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,9 +72,9 @@ impl fmt::Display for Sending {
 
 /// Generates the workload up to `ends`, in time order.
 #[must_use]
-pub fn draw_sendings(seed: u64, nodes: usize, ends: Duration) -> Vec<Sending> {
+pub fn draw_event_batches(seed: u64, nodes: usize, ends: Duration) -> Vec<Sending> {
     let mut rng = fork(seed, Consumer::Sendings);
-    let count = rng.random_range(0..=SENDINGS_MAX);
+    let count = rng.random_range(0..=BATCHES_MAX);
     let mut sendings: Vec<_> = (0..count)
         .map(|_| Sending {
             at: ends.mul_f64(rng.random_range(0.05..1.0)),
@@ -125,7 +125,7 @@ impl Sent {
 pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), String> {
     for sending in sent {
         for event in &sending.events {
-            if is_told_apart(sent, event) {
+            if is_tracked(sent, event) {
                 all_have(world, core, sending, event)?;
                 sender_knows(world, core, sending, event)?;
             }
@@ -135,11 +135,11 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
 }
 
 /// Whether the event belongs to one of its origin's tracked generations.
-fn is_told_apart(sent: &[Sent], event: &EventRef) -> bool {
+fn is_tracked(sent: &[Sent], event: &EventRef) -> bool {
     let events = sent.iter().flat_map(|sending| &sending.events);
     let later = events.filter(|it| it.origin == event.origin && it.generation > event.generation);
     let lives: BTreeSet<_> = later.map(|it| it.generation).collect();
-    lives.len() < LIVES_MAX
+    lives.len() < GENERATIONS_MAX
 }
 
 fn all_have(

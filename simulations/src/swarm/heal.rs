@@ -24,7 +24,7 @@ impl Run<'_> {
     /// name, a forgotten generation or one spoiled by a wrong clock, and gives a live join address
     /// to nodes that know only stopped peers.
     pub(super) fn heal(&mut self) {
-        self.troubles.end(self.world.now());
+        self.history.end(self.world.now());
         self.world.set_usual_link(calm(self.plan.link));
         for (slot, twin) in std::mem::take(&mut self.twins) {
             self.world.crash(twin);

@@ -48,14 +48,14 @@ impl Interval {
 
 /// The fault history of a run.
 #[derive(Debug, Default)]
-pub struct Troubles {
+pub struct FaultHistory {
     still: Vec<(Slot, Interval)>,
     cut: Vec<(Slot, Peers, Interval)>,
 }
 
-impl Troubles {
+impl FaultHistory {
     /// Records a stall or a complete loss of IO.
-    pub fn stands_still(&mut self, slot: Slot, interval: Interval) {
+    pub fn record_stall(&mut self, slot: Slot, interval: Interval) {
         self.still.push((slot, interval));
     }
 
@@ -117,11 +117,11 @@ mod tests {
 
     #[test]
     fn pauses_add_up_within_the_window() {
-        let mut troubles = Troubles::default();
-        troubles.stands_still(1, interval(0, 3));
-        troubles.stands_still(1, interval(10, 13));
+        let mut history = FaultHistory::default();
+        history.record_stall(1, interval(0, 3));
+        history.record_stall(1, interval(10, 13));
         let tolerance = Duration::from_secs(5);
-        let excuse = |slots: &[Slot], window| troubles.excuse(slots, &window, 10, tolerance);
+        let excuse = |slots: &[Slot], window| history.excuse(slots, &window, 10, tolerance);
         assert!(excuse(&[1], interval(0, 20)));
         assert!(!excuse(&[1], interval(5, 20)));
         assert!(!excuse(&[2], interval(0, 20)));
@@ -129,22 +129,22 @@ mod tests {
 
     #[test]
     fn pauses_of_both_add_up_where_one_judges_the_other_alone() {
-        let mut troubles = Troubles::default();
-        troubles.stands_still(1, interval(0, 3));
-        troubles.stands_still(2, interval(3, 5));
+        let mut history = FaultHistory::default();
+        history.record_stall(1, interval(0, 3));
+        history.record_stall(2, interval(3, 5));
         let tolerance = Duration::from_secs(5);
-        let excuse = |slots: &[Slot]| troubles.excuse(slots, &interval(0, 20), 2, tolerance);
+        let excuse = |slots: &[Slot]| history.excuse(slots, &interval(0, 20), 2, tolerance);
         assert!(excuse(&[1, 2]));
         assert!(!excuse(&[1]) && !excuse(&[2]));
     }
 
     #[test]
     fn one_lost_peer_of_many_is_no_excuse() {
-        let mut troubles = Troubles::default();
-        troubles.is_cut(1, Peers::One(2), interval(0, 9));
-        troubles.is_cut(3, Peers::All, interval(0, 9));
+        let mut history = FaultHistory::default();
+        history.is_cut(1, Peers::One(2), interval(0, 9));
+        history.is_cut(3, Peers::All, interval(0, 9));
         let tolerance = Duration::from_secs(5);
-        let excuse = |slot, nodes| troubles.excuse(&[slot], &interval(5, 20), nodes, tolerance);
+        let excuse = |slot, nodes| history.excuse(&[slot], &interval(5, 20), nodes, tolerance);
         assert!(!excuse(1, 10));
         assert!(excuse(1, 3));
         assert!(excuse(3, 10));

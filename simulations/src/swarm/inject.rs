@@ -23,7 +23,7 @@ const DEPLOY_DOWN: Duration = Duration::from_millis(500);
 impl Run<'_> {
     /// Injects `fault` if it applies to its target.
     pub(super) fn begin(&mut self, fault: &Fault) {
-        if self.suffer(fault).is_some() {
+        if self.inject_fault(fault).is_some() {
             self.coverage.count("fault", fault.word());
         } else {
             self.coverage.count("skipped", fault.word());
@@ -31,7 +31,7 @@ impl Run<'_> {
     }
 
     /// Returns `None` if the fault does not apply.
-    fn suffer(&mut self, fault: &Fault) -> Option<()> {
+    fn inject_fault(&mut self, fault: &Fault) -> Option<()> {
         match fault {
             Fault::Crash(slot) => {
                 let id = self.running(*slot)?;
@@ -59,12 +59,12 @@ impl Run<'_> {
                 self.healthy(*slot)?;
                 self.deafen_again(*slot, *times);
             }
-            _ => return self.suffer_from_host(fault),
+            _ => return self.inject_host_fault(fault),
         }
         Some(())
     }
 
-    fn suffer_from_host(&mut self, fault: &Fault) -> Option<()> {
+    fn inject_host_fault(&mut self, fault: &Fault) -> Option<()> {
         match fault {
             Fault::Starve(slot, length) => {
                 let id = self.healthy(*slot)?;
@@ -85,12 +85,12 @@ impl Run<'_> {
                 let whom = self.world.process(whom).name.clone();
                 self.world.forget(id, &whom);
             }
-            _ => return self.suffer_from_network(fault),
+            _ => return self.inject_network_fault(fault),
         }
         Some(())
     }
 
-    fn suffer_from_network(&mut self, fault: &Fault) -> Option<()> {
+    fn inject_network_fault(&mut self, fault: &Fault) -> Option<()> {
         match fault {
             Fault::OneWayCut(from, to, carried, length) => {
                 let rule = self.cut(*from, *to, *carried)?;
@@ -151,7 +151,7 @@ impl Run<'_> {
     fn standing(&mut self, slot: Slot, length: Duration) -> Option<ProcessId> {
         let id = self.healthy(slot)?;
         let interval = self.interval_of(length);
-        self.troubles.stands_still(slot, interval);
+        self.history.record_stall(slot, interval);
         Some(id)
     }
 
@@ -180,8 +180,8 @@ impl Run<'_> {
     /// Records rules that affect one pair of nodes.
     fn between(&mut self, one: Slot, other: Slot, rules: Vec<RuleId>, length: Duration) {
         let interval = self.interval_of(length);
-        self.troubles.is_cut(one, Peers::One(other), interval);
-        self.troubles.is_cut(other, Peers::One(one), interval);
+        self.history.is_cut(one, Peers::One(other), interval);
+        self.history.is_cut(other, Peers::One(one), interval);
         self.plan_at(interval.until, Action::Lift(rules));
     }
 
@@ -189,7 +189,7 @@ impl Run<'_> {
     fn until_lifted(&mut self, slots: Vec<Slot>, rules: Vec<RuleId>, length: Duration) {
         let interval = self.interval_of(length);
         for slot in slots {
-            self.troubles.is_cut(slot, Peers::All, interval);
+            self.history.is_cut(slot, Peers::All, interval);
         }
         self.plan_at(interval.until, Action::Lift(rules));
     }

@@ -24,12 +24,12 @@ pub fn steady_for(config: &Config) -> Duration {
 
 /// The convergence requirement.
 #[derive(Debug)]
-pub struct Demand {
+pub struct Convergence {
     /// The nodes that must converge. All others are down.
     pub core: Vec<ProcessId>,
 }
 
-impl Demand {
+impl Convergence {
     /// Checks that all core nodes have equal tables that list exactly the core as alive.
     ///
     /// # Errors

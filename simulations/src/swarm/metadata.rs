@@ -11,7 +11,7 @@ use super::fault::{Slot, name};
 use crate::rng::{Consumer, fork};
 
 /// Maximum changes per run.
-const SAYINGS_MAX: usize = 6;
+const CHANGES_MAX: usize = 6;
 /// Maximum maintenance window. It must end well before the convergence deadline.
 const ABSENCE_MS_MAX: u64 = 30_000;
 
@@ -86,9 +86,9 @@ impl fmt::Display for Saying {
 
 /// Generates the workload up to `ends`, in time order.
 #[must_use]
-pub fn draw_sayings(seed: u64, nodes: usize, ends: Duration) -> Vec<Saying> {
+pub fn draw_metadata_changes(seed: u64, nodes: usize, ends: Duration) -> Vec<Saying> {
     let mut rng = fork(seed, Consumer::Sayings);
-    let count = rng.random_range(0..=SAYINGS_MAX);
+    let count = rng.random_range(0..=CHANGES_MAX);
     let mut sayings: Vec<_> = (0..count)
         .map(|_| Saying {
             at: ends.mul_f64(rng.random_range(0.1..1.0)),

@@ -9,12 +9,12 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
 use rumord::protocol::{Config, Schedule};
 
-use super::events::{Sending, draw_sendings};
+use super::events::{Sending, draw_event_batches};
 use super::fault::{Planned, Slot, name};
 use super::generate::draw_faults;
 use super::key_changes::{Rekeying, draw_rekeyings};
-use super::metadata::{Saying, draw_sayings};
-use super::reports::{Reporting, draw_reportings};
+use super::metadata::{Saying, draw_metadata_changes};
+use super::reports::{Reporting, draw_reports};
 use crate::net::link::{Bursts, Latency, Link, Loss};
 use crate::rng::{Consumer, fork};
 
@@ -98,10 +98,10 @@ impl Plan {
             link,
             starts,
             faults,
-            sayings: draw_sayings(seed, nodes, ends),
-            sendings: draw_sendings(seed, nodes, ends),
+            sayings: draw_metadata_changes(seed, nodes, ends),
+            sendings: draw_event_batches(seed, nodes, ends),
             rekeyings: draw_rekeyings(seed, nodes, ends),
-            reportings: draw_reportings(seed, nodes, ends),
+            reportings: draw_reports(seed, nodes, ends),
             ends,
             core: draw_core(nodes, &mut rng),
         }

@@ -45,7 +45,7 @@ impl fmt::Display for Reporting {
 
 /// Reports of `nodes` up to `ends`, in the order of time; none in half of the runs.
 #[must_use]
-pub fn draw_reportings(seed: u64, nodes: usize, ends: Duration) -> Vec<Reporting> {
+pub fn draw_reports(seed: u64, nodes: usize, ends: Duration) -> Vec<Reporting> {
     let mut rng = fork(seed, Consumer::Reportings);
     let count = match rng.random_bool(0.5) {
         true => rng.random_range(1..=REPORTS_MAX),

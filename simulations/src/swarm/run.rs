@@ -11,9 +11,9 @@ use super::coverage::Coverage;
 use super::events::{self, Sent};
 use super::failure::Failure;
 use super::fault::{Fault, Slot, name};
-use super::history::Troubles;
+use super::history::FaultHistory;
 use super::key_changes;
-use super::liveness::{self, Demand};
+use super::liveness::{self, Convergence};
 use super::plan::Plan;
 use super::verdicts::{self, Judge};
 use crate::engine::digest::Digest;
@@ -24,17 +24,17 @@ use crate::engine::world::{
 };
 use crate::net::rules::RuleId;
 
-/// How often it is looked whether all is well.
-const LOOK: Duration = Duration::from_millis(500);
+/// The interval between checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How a run ended.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Outcome {
-    /// What did not hold.
+    /// The failure, if any.
     pub failure: Option<Failure>,
     /// How long after the end of all faults the core agreed; `None` where that was not demanded.
     pub agreed: Option<Duration>,
-    /// What happened how often.
+    /// Coverage counters.
     pub coverage: Coverage,
     /// The trace, empty unless one was wanted.
     pub trace: String,
@@ -45,7 +45,7 @@ pub struct Outcome {
 pub struct Manner {
     /// Whether to write a trace.
     pub tracing: Tracing,
-    /// How the nodes are broken on purpose.
+    /// The injected bug, if any.
     pub tampering: Tampering,
 }
 
@@ -57,7 +57,7 @@ impl Manner {
     };
 }
 
-/// Something to be done at a time.
+/// A scheduled event.
 pub(super) enum Action {
     Start(Slot),
     Begin(usize),
@@ -73,7 +73,7 @@ pub(super) enum Action {
     Return(Slot, Restart),
 }
 
-/// A plan under way.
+/// A run in progress.
 pub(super) struct Run<'a> {
     pub(super) plan: &'a Plan,
     pub(super) world: World,
@@ -81,7 +81,7 @@ pub(super) struct Run<'a> {
     pub(super) slots: Vec<Option<ProcessId>>,
     /// Second processes of a name.
     pub(super) twins: Vec<(Slot, ProcessId)>,
-    pub(super) troubles: Troubles,
+    pub(super) history: FaultHistory,
     pub(super) coverage: Coverage,
     agenda: BTreeMap<(Instant, u64), Action>,
     planned: u64,
@@ -95,7 +95,7 @@ pub(super) struct Run<'a> {
 pub fn run(plan: &Plan, manner: Manner) -> Outcome {
     let mut run = Run::new(plan, manner);
     let mut agreed = None;
-    let end = run.rough_times().and_then(|()| run.heal_and_agree());
+    let end = run.run_faults().and_then(|()| run.heal_and_agree());
     let failure = match end {
         Ok(length) => {
             agreed = length;
@@ -119,7 +119,7 @@ pub fn run(plan: &Plan, manner: Manner) -> Outcome {
 pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
     let mut run = Run::new(plan, Manner::PLAIN);
     run.world.digest = Some(Digest::default());
-    run.rough_times()?;
+    run.run_faults()?;
     run.heal_and_agree()?;
     Ok(run.world.final_digest().unwrap_or_default())
 }
@@ -142,7 +142,7 @@ impl<'a> Run<'a> {
             world,
             slots: vec![None; plan.starts.len()],
             twins: Vec::new(),
-            troubles: Troubles::default(),
+            history: FaultHistory::default(),
             coverage: Coverage::default(),
             agenda: BTreeMap::new(),
             planned: 0,
@@ -176,7 +176,7 @@ impl<'a> Run<'a> {
     }
 
     /// Faults, with every invariant after every event.
-    fn rough_times(&mut self) -> Result<(), Failure> {
+    fn run_faults(&mut self) -> Result<(), Failure> {
         let end = Instant::ORIGIN + self.plan.ends;
         while let Some((&(at, _), _)) = self.agenda.first_key_value() {
             if at > end {
@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
         self.slots[slot] = Some(id);
     }
 
-    /// A node that runs says something new of itself.
+    /// Applies a metadata change on a running node.
     fn say(&mut self, number: usize) {
         let saying = &self.plan.sayings[number];
         if let Some(id) = self.healthy(saying.slot) {
@@ -246,7 +246,7 @@ impl<'a> Run<'a> {
         self.coverage.count("sending", sending.word());
     }
 
-    /// An operator does something with the keys through a node that runs.
+    /// Applies a key change on a running node.
     fn rekey(&mut self, number: usize) {
         let rekeying = self.plan.rekeyings[number];
         let Some(id) = self.healthy(rekeying.slot) else {
@@ -259,7 +259,7 @@ impl<'a> Run<'a> {
         self.coverage.count("rekeying", rekeying.what.word());
     }
 
-    /// The program around a node that runs reports another that was started, whatever that does.
+    /// Submits an application report on a running node.
     fn report(&mut self, number: usize) {
         let reporting = self.plan.reportings[number];
         let about = self.slots[reporting.about];
@@ -271,10 +271,10 @@ impl<'a> Run<'a> {
         self.coverage.count("reporting", reporting.word());
     }
 
-    /// Time passes up to `end`, unless something is found on the way.
+    /// Runs until `end` or the first violation.
     fn advance(&mut self, end: Instant) -> Result<(), Failure> {
         while self.world.now() < end {
-            let step = end.since(self.world.now()).min(LOOK);
+            let step = end.since(self.world.now()).min(POLL_INTERVAL);
             self.world.run_for(step);
             self.look()?;
         }
@@ -293,7 +293,7 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         self.judge
-            .invariant_nobody_alive_is_buried(&self.world, &self.troubles, &self.plan.config)
+            .invariant_nobody_alive_is_buried(&self.world, &self.history, &self.plan.config)
     }
 
     /// All faults end; the core must agree, and go on agreeing.
@@ -309,7 +309,7 @@ impl<'a> Run<'a> {
             self.advance(healed + liveness::WITHIN)?;
             return Ok(None);
         }
-        let demand = Demand {
+        let demand = Convergence {
             core: self
                 .plan
                 .core
@@ -317,7 +317,7 @@ impl<'a> Run<'a> {
                 .filter_map(|&slot| self.slots[slot])
                 .collect(),
         };
-        // Somebody waits in half of the runs; the bits that ride along must do in the others.
+        // Half of the runs wait for convergence explicitly. The rest rely on piggybacking.
         if let Some(&waiter) = demand
             .core
             .first()
@@ -332,7 +332,7 @@ impl<'a> Run<'a> {
         if death
             .is_some_and(|(at, _)| at.since(healed) < verdicts::evidence_time(&self.plan.config))
         {
-            // What was seen of the last faults can still condemn a member, which then comes back.
+            // Evidence from the last faults can still cause a death, which is then refuted.
             agreed = self.agree(&demand, healed)?;
             self.advance(agreed + liveness::steady_for(&self.plan.config))?;
         }
@@ -342,13 +342,13 @@ impl<'a> Run<'a> {
             if self.world.now().since(watched) >= liveness::RETIRING {
                 return Err(self.failed("agreement-lasts", reason));
             }
-            self.advance(self.world.now() + LOOK)?;
+            self.advance(self.world.now() + POLL_INTERVAL)?;
         }
         Ok(Some(agreed.since(healed)))
     }
 
     /// Waits until the core agrees, and all that was published has come.
-    fn agree(&mut self, demand: &Demand, healed: Instant) -> Result<Instant, Failure> {
+    fn agree(&mut self, demand: &Convergence, healed: Instant) -> Result<Instant, Failure> {
         let pending = |run: &Self| {
             demand.pending_knowledge(&run.world)?;
             key_changes::pending(&run.world, &demand.core)?;
@@ -360,7 +360,7 @@ impl<'a> Run<'a> {
             if self.world.now() >= due {
                 return Err(self.failed("the-core-agrees", reason));
             }
-            self.advance(self.world.now() + LOOK)?;
+            self.advance(self.world.now() + POLL_INTERVAL)?;
         }
         Ok(self.world.now())
     }

@@ -9,7 +9,7 @@ use rumord::time::Instant;
 
 use super::failure::Failure;
 use super::fault::Slot;
-use super::history::{Interval, Troubles};
+use super::history::{FaultHistory, Interval};
 use crate::engine::process::{Process, ProcessId};
 use crate::engine::world::World;
 
@@ -18,7 +18,7 @@ const EVIDENCE_TOLERANCES: u32 = 3;
 /// See [`EVIDENCE_TOLERANCES`].
 const EVIDENCE_TIME: Duration = Duration::from_secs(5);
 /// Maximum age of a gossiped verdict, which may have waited behind a cut or a stall.
-const TOLD_TIME: Duration = Duration::from_secs(300);
+const GOSSIP_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// How long a fault justifies a first-hand verdict.
 pub(super) fn evidence_time(config: &Config) -> Duration {
@@ -31,14 +31,14 @@ pub struct Judge {
     heard: BTreeMap<ProcessId, usize>,
     /// Deaths declared, excusably, by nodes that had nobody to ask.
     alone: BTreeSet<Claim>,
-    fences: Fences,
+    removals: Removals,
 }
 
 /// Up to which generation an observer has forgotten a member.
 #[derive(Debug, Default)]
-struct Fences(BTreeMap<(ProcessId, NodeName), Generation>);
+struct Removals(BTreeMap<(ProcessId, NodeName), Generation>);
 
-impl Fences {
+impl Removals {
     /// Checks that a node never reports a forgotten generation again.
     fn note(
         &mut self,
@@ -73,7 +73,7 @@ impl Judge {
     pub fn invariant_nobody_alive_is_buried(
         &mut self,
         world: &World,
-        troubles: &Troubles,
+        history: &FaultHistory,
         config: &Config,
     ) -> Result<(), Failure> {
         let mut told = Vec::new();
@@ -85,31 +85,32 @@ impl Judge {
                 let Event::Member(event) = event else {
                     continue;
                 };
-                self.fences.note(observer, *at, event)?;
+                self.removals.note(observer, *at, event)?;
                 if event.kind != EventKind::MemberDead {
                     continue;
                 }
-                let case = Case {
+                let verdict = Verdict {
                     world,
-                    troubles,
+                    history,
                     config,
                     observer,
                     at: *at,
                     event,
                 };
-                if case.is_excused() {
-                    if case.is_alone() {
+                if verdict.is_excused() {
+                    if verdict.is_alone() {
                         self.alone.insert(claim(event));
                     }
                 } else {
-                    told.push(case);
+                    told.push(verdict);
                 }
             }
         }
-        let own =
-            |case: &Case<'_>| case.rule() != "told" || !self.alone.contains(&claim(case.event));
+        let own = |verdict: &Verdict<'_>| {
+            verdict.rule() != "told" || !self.alone.contains(&claim(verdict.event))
+        };
         match told.into_iter().find(own) {
-            Some(case) => Err(case.failure()),
+            Some(verdict) => Err(verdict.failure()),
             None => Ok(()),
         }
     }
@@ -120,16 +121,16 @@ fn claim(event: &MemberEvent) -> Claim {
 }
 
 /// One verdict that somebody announced.
-struct Case<'a> {
+struct Verdict<'a> {
     world: &'a World,
-    troubles: &'a Troubles,
+    history: &'a FaultHistory,
     config: &'a Config,
     observer: &'a Process,
     at: Instant,
     event: &'a MemberEvent,
 }
 
-impl Case<'_> {
+impl Verdict<'_> {
     fn is_excused(&self) -> bool {
         let Some(slot) = slot_of(&self.event.member) else {
             return true;
@@ -139,7 +140,7 @@ impl Case<'_> {
         }
         let tolerance = self.config.pause_tolerance;
         let back = match self.rule() {
-            "told" => TOLD_TIME,
+            "told" => GOSSIP_AGE_MAX,
             _ => evidence_time(self.config),
         };
         let window = Interval {
@@ -158,8 +159,7 @@ impl Case<'_> {
                 None => return true,
             }
         }
-        self.troubles
-            .excuse(&slots, &window, nodes.len(), tolerance)
+        self.history.excuse(&slots, &window, nodes.len(), tolerance)
     }
 
     /// Whether the verdict is unconfirmed. A node without other peers cannot tell its own fault

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::agent::{Agent, count, member, poll};
 use crate::captured::Captured;
-use crate::flood::{Flood, Shown, What, asked_during, p99};
+use crate::flood::{AgentSnapshot, Flood, Payload, p99, poll_during};
 use crate::support::three;
 
 /// Less than the agent grants a request that is under way, so that an agent that waits for
@@ -72,24 +72,24 @@ fn a_flood_changes_nothing_and_kills_nobody() {
         hosts,
         seed: 1,
     };
-    let before = Shown::by(&agents[0]);
+    let before = AgentSnapshot::by(&agents[0]);
     let captured = Captured::from(&agents[0], None);
-    let mut mutated = flood(What::Mutated(captured), 250);
-    let mut garbage = flood(What::Garbage, 1);
+    let mut mutated = flood(Payload::Mutated(captured), 250);
+    let mut garbage = flood(Payload::Garbage, 1);
     // What a starved agent does not read in time is lost on the way.
-    let ((), lengths) = asked_during(&agents[0], || {
+    let ((), lengths) = poll_during(&agents[0], || {
         poll("enough has arrived", || {
             mutated.run();
             garbage.run();
-            (Shown::by(&agents[0]).dropped() > before.dropped() + 10_000).then_some(())
+            (AgentSnapshot::by(&agents[0]).dropped() > before.dropped() + 10_000).then_some(())
         });
     });
-    let after = Shown::by(&agents[0]);
+    let after = AgentSnapshot::by(&agents[0]);
     assert_eq!(after.members, before.members);
     for agent in &agents {
-        assert_eq!(Shown::by(agent).accused[1], 0, "nobody is dead");
+        assert_eq!(AgentSnapshot::by(agent).accused[1], 0, "nobody is dead");
     }
-    let of = |shown: &Shown, word: &str| {
+    let of = |shown: &AgentSnapshot, word: &str| {
         let found = shown.rejected.iter().find(|(reason, _)| *reason == word);
         found.map_or(0, |(_, count)| *count)
     };

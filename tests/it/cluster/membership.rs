@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::agent::{Agent, count, member, poll};
-use crate::flood::Shown;
+use crate::flood::AgentSnapshot;
 use crate::support::{all_alive, await_kinds, head, kinds, three};
 
 fn status(table: &Value, name: &str) -> String {
@@ -250,7 +250,7 @@ fn a_second_agent_of_one_name_is_refused_and_the_first_untouched() {
 fn garbage_is_counted_and_changes_nothing() {
     let agents = three("lan");
     let first = &agents[0];
-    let before = Shown::by(first).members;
+    let before = AgentSnapshot::by(first).members;
     let frame = [b"rM\x01\x00".as_slice(), &[0; 4], &[1]].concat();
     for length in 0..64 {
         first.send_datagram(&vec![0xa5; length]);
@@ -259,7 +259,7 @@ fn garbage_is_counted_and_changes_nothing() {
     poll("all of it counted", || {
         (first.metric("rumord_rejected_total", &[]) >= 128.0).then_some(())
     });
-    assert_eq!(Shown::by(first).members, before);
+    assert_eq!(AgentSnapshot::by(first).members, before);
     all_alive(&agents);
 }
 

@@ -14,8 +14,8 @@ use rumord::protocol::{Bootstrap, Transmit};
 use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, Target};
 
 use crate::cases::cluster::{Carried, GENERATION, address, name, tag, talk};
-use crate::cases::laws::addresses;
-use crate::cases::machine::{MEMBERS, Machine, acquaintance, sender};
+use crate::cases::invariants::addresses;
+use crate::cases::machine::{MEMBERS, Machine, announce_members, sender};
 use crate::cases::mutation::{Rng, mutated};
 use crate::cases::seeds;
 
@@ -122,7 +122,7 @@ fn asked(from: u16, member: NameHash, generation: Generation, gossip: Gossip) ->
 #[test]
 fn indirect_probes_target_only_members() {
     let newcomer = MEMBERS + 1;
-    let Message::News(news) = acquaintance(newcomer..newcomer + 1) else {
+    let Message::News(news) = announce_members(newcomer..newcomer + 1) else {
         panic!("news are news");
     };
     let (third, stranger_name) = (name(3).hash(), name(newcomer).hash());
@@ -228,7 +228,7 @@ proptest! {
                 _ => address(2 + rng.below(5) as u16),
             };
             let carrier = [Carrier::Datagram, Carrier::Stream][rng.below(2)];
-            let senseless = wire::decode(tag(), &bytes, carrier).is_err();
+            let undecodable = wire::decode(tag(), &bytes, carrier).is_err();
             let before = (machine.node().revision(), addresses(machine.node(), machine.now()));
             match (carrier, rng.below(2)) {
                 (Carrier::Datagram, _) => drop(machine.datagram(from, &bytes)),
@@ -236,7 +236,7 @@ proptest! {
                 (Carrier::Stream, _) => machine.reply(rng.byte(), &bytes),
             }
             let after = (machine.node().revision(), addresses(machine.node(), machine.now()));
-            prop_assert!(!senseless || before == after);
+            prop_assert!(!undecodable || before == after);
             if rng.below(4) == 0 {
                 machine.run(Duration::from_millis(rng.below(400) as u64));
             }

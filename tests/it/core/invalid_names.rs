@@ -1,4 +1,4 @@
-//! Names that are none: refused in the same way wherever they come in.
+//! Every interface rejects the same invalid names.
 //!
 //! ansible/receptor#396, hashicorp/nomad PR#915, hashicorp/serf PR#612: names were counted in
 //! characters and limited in bytes, and blanks, dots and junk accepted that nothing could use later.
@@ -16,7 +16,7 @@ use crate::core::{GENERATION, cluster, listed, news, node, record};
 
 const LONGEST: &[u8] = &[b'x'; 63];
 
-/// What is accepted, and what is not; the same everywhere.
+/// Sample names and whether they are valid.
 const NAMES: [(&[u8], bool); 21] = [
     (b"a", true),
     (b"A", true),
@@ -97,7 +97,7 @@ fn on_the_command_line() {
     }
 }
 
-/// Services are named by the same rule, and every member is asked for by its name.
+/// Service names and member routes follow the same rule.
 #[test]
 fn over_http() {
     let agent = Agent::start("n1", &[]);
@@ -105,7 +105,7 @@ fn over_http() {
         let encoded: String = name.iter().map(|byte| format!("%{byte:02X}")).collect();
         let path = format!("/v1/self/services/{encoded}");
         let answer = agent.put(&path, "{\"port\":80}").expect("it serves");
-        // Nothing behind the last slash is another route.
+        // An empty last segment matches another route.
         let refused = if name.is_empty() { 404 } else { 400 };
         let expected: &[u16] = if good { &[200, 201] } else { &[refused] };
         assert!(
@@ -145,7 +145,7 @@ fn on_the_wire() {
     }
 }
 
-/// One line after the other, and nothing that a terminal would obey.
+/// Checks that the output has no terminal control characters.
 fn is_plain(said: &str) {
     let odd = |character: char| character.is_control() && character != '\n';
     assert!(!said.chars().any(odd), "{said:?}");

@@ -23,14 +23,17 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
 /// Hosts join over channels and detect a crash.
 #[test]
 fn the_core_runs_on_threads_and_channels() {
-    let lines = core_alone::story(BOUND).expect("it ends well");
+    let lines = core_alone::run_demo(BOUND).expect("it ends well");
     for line in [
         "n1: n2 is alive",
         "n2: n3 is alive",
         "n1: n3 is dead",
         "n2: n3 is dead",
     ] {
-        assert!(lines.iter().any(|said| said == line), "{line}: {lines:#?}");
+        assert!(
+            lines.iter().any(|change| change == line),
+            "{line}: {lines:#?}"
+        );
     }
 }
 

@@ -7,7 +7,7 @@ use crate::experiments::compare::speed::{Speeds, speeds};
 use crate::report::fit::Sample;
 
 /// Measures and prints the simulation speed of idle clusters.
-pub fn tell(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Result<(), Trouble> {
+pub fn print(sizes: &[usize], turns: u64, seed: u64, out: &mut impl Write) -> Result<(), Trouble> {
     writeln!(
         out,
         "thousands of node-periods per second of wall time, idle, one thread, {turns} turns each; \

@@ -9,7 +9,7 @@ use crate::experiments::compare::swim;
 use crate::report::fit::Sample;
 
 /// Writes the table of one size and share of loss.
-pub fn tell(
+pub fn print(
     place: (usize, f64),
     runs: u64,
     measures: &[Measure],
@@ -23,7 +23,7 @@ pub fn tell(
         "\n{nodes} members, loss {percent} %, {runs} runs: median (worst); counts are totals"
     )?;
     let names = Protocol::ALL.map(|protocol| protocol.as_str().to_owned());
-    tell_row("", &names, "SWIM formula", out)?;
+    print_row("", &names, "SWIM formula", out)?;
     for measure in measures {
         let formula = (measure.formula)(nodes, loss);
         for (number, figure) in measure.figures.iter().enumerate() {
@@ -33,7 +33,7 @@ pub fn tell(
             });
             let computed = formula.get(number).copied().flatten();
             let computed = computed.map_or("-".to_owned(), |value| plain(figure.unit, value));
-            tell_row(figure.what, &cells, &computed, out)?;
+            print_row(figure.what, &cells, &computed, out)?;
         }
     }
     writeln!(
@@ -44,7 +44,7 @@ pub fn tell(
     Ok(())
 }
 
-fn tell_row(
+fn print_row(
     what: &str,
     cells: &[String],
     formula: &str,

@@ -11,10 +11,10 @@ use crate::report::fit::Sample;
 use crate::report::svg::short;
 
 /// Maximum false positives listed individually, deaths first.
-const TOLD_MAX: usize = 20;
+const EXAMPLES_MAX: usize = 20;
 
 /// Writes the table.
-pub fn tell(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+pub fn print(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     let (nodes, detector, loss) = (cell.what.nodes, cell.detector(), cell.loss());
     match cell.what.course {
         Course::Healthy(_) => writeln!(out, "no crashes in {nodes}, {detector}, {loss}")?,
@@ -27,10 +27,10 @@ pub fn tell(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
                 out,
                 "crash of {who} in {nodes}, {detector}, {loss}: seconds until"
             )?;
-            tell_crashes(cell, out)?;
+            print_crashes(cell, out)?;
         }
     }
-    tell_mistakes(cell, out)?;
+    print_mistakes(cell, out)?;
     let (datagrams, bytes) = cell.load();
     let sealed = bytes + datagrams * SEALING_BYTES as f64;
     writeln!(
@@ -38,21 +38,21 @@ pub fn tell(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
         "sent per member and second: {datagrams:.2} datagrams, {bytes:.0} bytes with \
          headers, {sealed:.0} encrypted"
     )?;
-    tell_wrong(cell, out)
+    print_false_positives(cell, out)
 }
 
-fn tell_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     writeln!(
         out,
         "{:<18} {:>7} {:>8} {:>8} {:>8} {:>8} {:>8}",
         "T_D", "crashes", "mean", "p50", "p99", "p99.9", "max"
     )?;
-    tell_times("first suspected", &cell.times(|crash| crash.suspected), out)?;
-    tell_times("first declared", &cell.times(|crash| crash.declared), out)?;
-    tell_times("known everywhere", &cell.times(|crash| crash.known), out)
+    print_times("first suspected", &cell.times(|crash| crash.suspected), out)?;
+    print_times("first declared", &cell.times(|crash| crash.declared), out)?;
+    print_times("known everywhere", &cell.times(|crash| crash.known), out)
 }
 
-fn tell_times(what: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_times(what: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
     let [half, p99, p999, most] = [0.5, 0.99, 0.999, 1.0].map(|share| times.quantile(share));
     let (count, mean) = (times.len(), times.mean());
     writeln!(
@@ -62,7 +62,7 @@ fn tell_times(what: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Tro
     Ok(())
 }
 
-fn tell_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     let seconds = cell.member_seconds();
     writeln!(
         out,
@@ -75,11 +75,11 @@ fn tell_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     )?;
     let suspicions = cell.quality(|finding| &finding.suspicions);
     let deaths = cell.quality(|finding| &finding.deaths);
-    tell_quality("suspicions", &suspicions, out)?;
-    tell_quality("deaths", &deaths, out)
+    print_quality("suspicions", &suspicions, out)?;
+    print_quality("deaths", &deaths, out)
 }
 
-fn tell_quality(what: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_quality(what: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
     let (accused, mistakes) = (quality.accusations, quality.mistakes());
     let recurrence = quality.recurrence();
     let recurrence = recurrence.map_or("-".to_owned(), |seconds| format!("{seconds:.3e}"));
@@ -112,7 +112,7 @@ fn accuracy(error: f64) -> String {
     }
 }
 
-fn tell_wrong(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     let told = cell.runs.iter().flat_map(|(what, finding)| {
         let seed = what.seed;
         finding.told.iter().map(move |wrong| (seed, wrong))
@@ -121,7 +121,7 @@ fn tell_wrong(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     told.sort_by_key(|(_, wrong)| !wrong.dead);
     let all = cell.quality(|finding| &finding.suspicions).accusations
         + cell.quality(|finding| &finding.deaths).accusations;
-    for (seed, wrong) in told.iter().take(TOLD_MAX) {
+    for (seed, wrong) in told.iter().take(EXAMPLES_MAX) {
         let verb = if wrong.dead { "declared" } else { "suspected" };
         let (observer, subject, why) = (wrong.observer, wrong.subject, &wrong.why);
         let at = short(wrong.at);
@@ -130,7 +130,7 @@ fn tell_wrong(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
             "  seed {seed}, {at} s: n{observer} {verb} n{subject}: {why}"
         )?;
     }
-    let rest = all.saturating_sub(told.len().min(TOLD_MAX) as u64);
+    let rest = all.saturating_sub(told.len().min(EXAMPLES_MAX) as u64);
     if rest > 0 {
         writeln!(out, "  and {rest} more")?;
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use rumord::protocol::{Input, Transmit};
 use rumord::wire::{Carrier, MessageKind};
 
-use super::{Checking, Happening, World};
+use super::{Checking, Scheduled, World};
 use crate::engine::process::{Arrival, Condition, Process, ProcessId, SOCKET_PACKETS_MAX};
 use crate::engine::queue::Class;
 use crate::engine::streams::Frames;
@@ -27,7 +27,7 @@ impl World {
                 let packet = Packet {
                     from,
                     to,
-                    payload: self.sealed_datagram(id, to, payload),
+                    payload: self.encrypt_datagram(id, to, payload),
                     content: Content::Intact,
                 };
                 let sending = self.network.send(self.now, packet);
@@ -40,12 +40,12 @@ impl World {
                 timeout,
             } => {
                 self.check_frames(id, &frames);
-                let frames = self.sealed_request(id, to, frames);
+                let frames = self.encrypt_request(id, to, frames);
                 self.open_stream(id, exchange, to, frames, timeout);
             }
             Transmit::Answer { stream, frames } => {
                 self.check_frames(id, &frames);
-                let frames = self.sealed_answer(id, stream, frames);
+                let frames = self.encrypt_reply(id, stream, frames);
                 self.answer_stream(id, stream, frames);
             }
         }
@@ -79,7 +79,7 @@ impl World {
         }
         for (at, packet) in sending.arrivals() {
             self.queue
-                .push(at, Class::Delivery, Happening::Datagram(packet));
+                .push(at, Class::Delivery, Scheduled::Datagram(packet));
         }
     }
 
@@ -136,7 +136,7 @@ impl World {
                 from,
                 frames,
             } => {
-                let frames = self.opened_frames(id, Some(stream), frames);
+                let frames = self.decrypt_frames(id, Some(stream), frames);
                 for frame in &self.tampered(id, frames) {
                     let request = Input::Request {
                         stream,
@@ -147,7 +147,7 @@ impl World {
                 }
             }
             Arrival::Answer { exchange, frames } => {
-                let frames = self.opened_frames(id, None, frames);
+                let frames = self.decrypt_frames(id, None, frames);
                 for frame in &self.tampered(id, frames) {
                     self.feed(id, Input::Reply { exchange, frame });
                 }
@@ -182,7 +182,7 @@ impl World {
         }
         let from = packet.from;
         self.note_datagram(id, "hear", &packet.payload, from);
-        let Some(opened) = self.opened_datagram(id, from, &packet.payload) else {
+        let Some(opened) = self.decrypt_datagram(id, from, &packet.payload) else {
             return;
         };
         let rewritten = self.tamper(id, &opened, Carrier::Datagram);

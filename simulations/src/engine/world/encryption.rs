@@ -45,7 +45,7 @@ impl World {
         nonce
     }
 
-    pub(super) fn sealed_datagram(
+    pub(super) fn encrypt_datagram(
         &mut self,
         id: ProcessId,
         to: SocketAddr,
@@ -59,27 +59,27 @@ impl World {
         sealer.seal(Carrier::Datagram, sealer.key_for(to), nonce, frame)
     }
 
-    pub(super) fn sealed_request(
+    pub(super) fn encrypt_request(
         &mut self,
         id: ProcessId,
         to: SocketAddr,
         frames: Frames,
     ) -> Frames {
         let key = self.processes[id.0].cipher.sealer.key_for(to);
-        self.sealed_frames(id, key, frames)
+        self.encrypt_frames(id, key, frames)
     }
 
-    pub(super) fn sealed_answer(
+    pub(super) fn encrypt_reply(
         &mut self,
         id: ProcessId,
         stream: StreamId,
         frames: Frames,
     ) -> Frames {
         let key = self.processes[id.0].cipher.streams.remove(&stream);
-        self.sealed_frames(id, key, frames)
+        self.encrypt_frames(id, key, frames)
     }
 
-    fn sealed_frames(&mut self, id: ProcessId, key: Option<KeyId>, frames: Frames) -> Frames {
+    fn encrypt_frames(&mut self, id: ProcessId, key: Option<KeyId>, frames: Frames) -> Frames {
         if !self.processes[id.0].cipher.sealer.seals() {
             return frames;
         }
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Decrypts a datagram.
-    pub(super) fn opened_datagram<'a>(
+    pub(super) fn decrypt_datagram<'a>(
         &mut self,
         id: ProcessId,
         from: SocketAddr,
@@ -107,7 +107,7 @@ impl World {
     }
 
     /// Decrypts stream frames and remembers their key for the reply.
-    pub(super) fn opened_frames(
+    pub(super) fn decrypt_frames(
         &mut self,
         id: ProcessId,
         stream: Option<StreamId>,

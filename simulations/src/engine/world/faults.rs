@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Happening, World};
+use super::{Scheduled, World};
 use crate::engine::process::{Condition, ProcessId};
 use crate::engine::queue::Class;
 use crate::net::link::Link;
@@ -40,7 +40,7 @@ impl World {
         };
         self.trace
             .note(self.now, Some(process), verb, format_args!("{length:?}"));
-        let resume = Happening::Resume(id, process.changes);
+        let resume = Scheduled::Resume(id, process.changes);
         self.queue.push(self.now + length, Class::Fault, resume);
         self.changes += 1;
     }

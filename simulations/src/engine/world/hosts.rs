@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumord::protocol::Input;
 use rumord::time::Instant;
 
-use super::{EPOCH, Happening, World};
+use super::{EPOCH, Scheduled, World};
 use crate::engine::process::{Condition, Lateness, ProcessId};
 use crate::engine::queue::Class;
 use crate::net::link::exponential;
@@ -54,7 +54,7 @@ impl World {
         let process = &self.processes[id.0];
         let starved = process.starved_until.is_some_and(|until| self.now < until);
         if starved && process.condition == Condition::Running {
-            let stall = Happening::Stall(id, process.changes);
+            let stall = Scheduled::Stall(id, process.changes);
             let at = self.now + exponential(RUN_MEAN, &mut self.hosts_rng);
             self.queue.push(at, Class::Fault, stall);
         }
@@ -98,7 +98,7 @@ impl World {
         self.queue.push(
             self.now + WALL_CLOCK_PERIOD,
             Class::Fault,
-            Happening::LookAtWallClock(id),
+            Scheduled::ReadWallClock(id),
         );
     }
 
@@ -111,13 +111,13 @@ impl World {
     }
 
     /// Rereads the wall clock, or retries later if the process is stalled.
-    pub(super) fn look_at_wall_clock(&mut self, id: ProcessId) {
+    pub(super) fn read_wall_clock(&mut self, id: ProcessId) {
         let process = &self.processes[id.0];
         if process.runs() {
             let since_epoch = self.wall_clock(process.wall_ahead);
             self.feed(id, Input::WallClock { since_epoch });
         } else if process.is_up() {
-            let again = Happening::LookAtWallClock(id);
+            let again = Scheduled::ReadWallClock(id);
             self.queue
                 .push(self.now + WALL_CLOCK_PERIOD, Class::Fault, again);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rumord::protocol::{ExchangeId, Input, StreamId};
 
-use super::{Happening, World};
+use super::{Scheduled, World};
 use crate::engine::process::{Arrival, Condition, ProcessId};
 use crate::engine::queue::Class;
 use crate::engine::streams::{Connection, ConnectionId, Frames, Step};
@@ -49,9 +49,9 @@ impl World {
     }
 
     fn plan(&mut self, after: Duration, id: ConnectionId, step: Step) {
-        let happening = Happening::Stream(id, step);
+        let scheduled_event = Scheduled::Stream(id, step);
         self.queue
-            .push(self.now + after, Class::Delivery, happening);
+            .push(self.now + after, Class::Delivery, scheduled_event);
     }
 
     /// The next thing happens to a connection.
@@ -177,7 +177,7 @@ impl World {
     /// Delivers a frame from any source on a new stream and discards the reply.
     pub fn inject_frame(&mut self, from: SocketAddr, id: ProcessId, frame: &[u8]) {
         self.checker.note_damaged();
-        let stream = self.strange_stream(id, from);
+        let stream = self.orphan_stream(id, from);
         let request = Input::Request {
             stream,
             from,
@@ -188,7 +188,7 @@ impl World {
     }
 
     /// Allocates a stream whose caller has already gone, so that replies are dropped.
-    fn strange_stream(&mut self, callee: ProcessId, from: SocketAddr) -> StreamId {
+    fn orphan_stream(&mut self, callee: ProcessId, from: SocketAddr) -> StreamId {
         let id = self.connections.open(Connection {
             caller: callee,
             exchange: ExchangeId(u64::MAX),

@@ -69,7 +69,7 @@ impl World {
     }
 
     /// A process has changed its table.
-    pub(super) fn look_at_watches(&mut self, id: ProcessId) {
+    pub(super) fn update_watches(&mut self, id: ProcessId) {
         let (node, now) = (&self.processes[id.0].node, self.now);
         for watch in self.watches.iter_mut().filter(|watch| watch.missing > 0) {
             watch.look(id, node, now);

@@ -24,7 +24,7 @@ use super::host::{Condition, Cuts, Gate, address_of, member_at};
 use crate::engine::queue::{Class, Queue};
 use crate::net::network::{Dropped, Network, Packet};
 use crate::rng::{Consumer, fork};
-use host::{Core, Happening, Host, Surroundings, Timer};
+use host::{Core, Host, Scheduled, SimRuntime, Timer};
 
 /// The initial identity number. foca's example uses the Unix time.
 const EPOCH_SECONDS: u64 = rumord::protocol::RELEASE_UNIX_SECONDS;
@@ -38,7 +38,7 @@ pub struct FocaWorld {
     setting: Setting,
     config: Config,
     now: Instant,
-    queue: Queue<Happening>,
+    queue: Queue<Scheduled>,
     network: Network,
     hosts: Vec<Host>,
     cuts: Cuts,
@@ -75,7 +75,7 @@ impl FocaWorld {
         &mut self,
         member: Member,
         delay: Duration,
-        action: impl FnOnce(&mut Core, Surroundings<'_>),
+        action: impl FnOnce(&mut Core, SimRuntime<'_>),
     ) {
         let Host {
             foca,
@@ -84,7 +84,7 @@ impl FocaWorld {
             rejoins,
             gate,
         } = &mut self.hosts[member.0];
-        let surroundings = Surroundings {
+        let runtime = SimRuntime {
             now: self.now,
             member,
             run: *run,
@@ -96,20 +96,20 @@ impl FocaWorld {
             rejoins,
             changes: self.setting.keeping.then_some(&mut self.changes),
         };
-        action(foca, surroundings);
+        action(foca, runtime);
     }
 
     fn step_until(&mut self, end: Instant) -> bool {
-        let Some((at, happening)) = self.queue.pop_until(end) else {
+        let Some((at, scheduled_event)) = self.queue.pop_until(end) else {
             self.now = end;
             return false;
         };
         self.now = at;
-        match happening {
-            Happening::Datagram(packet) => self.arrive(packet),
-            Happening::Timer(member, run, timer) => self.on_timer(member, run, timer),
-            Happening::Resume(member, run) => self.on_resume(member, run),
-            Happening::Announce(member, run, contacts) => self.announce(member, run, contacts),
+        match scheduled_event {
+            Scheduled::Datagram(packet) => self.arrive(packet),
+            Scheduled::Timer(member, run, timer) => self.on_timer(member, run, timer),
+            Scheduled::Resume(member, run) => self.on_resume(member, run),
+            Scheduled::Announce(member, run, contacts) => self.announce(member, run, contacts),
         }
         true
     }
@@ -127,9 +127,9 @@ impl FocaWorld {
 
     fn take(&mut self, member: Member, packet: &Packet) {
         self.network.note_delivered();
-        self.act(member, Duration::ZERO, |foca, surroundings| {
+        self.act(member, Duration::ZERO, |foca, runtime| {
             // Invalid packets are dropped, as in foca's example agent.
-            let _ = foca.handle_data(&packet.payload, surroundings);
+            let _ = foca.handle_data(&packet.payload, runtime);
         });
     }
 
@@ -143,16 +143,16 @@ impl FocaWorld {
     }
 
     fn fire(&mut self, member: Member, timer: Timer) {
-        self.act(member, Duration::ZERO, |foca, surroundings| {
+        self.act(member, Duration::ZERO, |foca, runtime| {
             // Errors report late timers, from which foca recovers by itself.
-            let _ = foca.handle_timer(timer, surroundings);
+            let _ = foca.handle_timer(timer, runtime);
         });
     }
 
     fn impair(&mut self, member: Member, condition: Condition, length: Duration) {
         let host = &mut self.hosts[member.0];
         if host.gate.impair(condition) {
-            let resume = Happening::Resume(member, host.run);
+            let resume = Scheduled::Resume(member, host.run);
             self.queue.push(self.now + length, Class::Fault, resume);
         }
     }
@@ -184,13 +184,13 @@ impl FocaWorld {
         if host.gate.is_open() {
             for &contact in &contacts {
                 let to = *self.hosts[contact.0].foca.identity();
-                self.act(member, Duration::ZERO, |foca, surroundings| {
+                self.act(member, Duration::ZERO, |foca, runtime| {
                     // An identity always fits into a datagram.
-                    let _ = foca.announce(to, surroundings);
+                    let _ = foca.announce(to, runtime);
                 });
             }
         }
-        let again = Happening::Announce(member, run, contacts);
+        let again = Scheduled::Announce(member, run, contacts);
         self.queue
             .push(self.now + ANNOUNCE_AGAIN, Class::Deadline, again);
     }
@@ -230,9 +230,9 @@ impl Contender for FocaWorld {
             let own = address_of(member);
             let others = all.iter().filter(|other| other.address != own);
             let others = others.map(|&other| ::foca::Member::alive(other));
-            self.act(member, delay, |foca, surroundings| {
+            self.act(member, delay, |foca, runtime| {
                 // Nothing is broadcast, so nothing has to fit into a datagram.
-                let _ = foca.apply_many(others, false, surroundings);
+                let _ = foca.apply_many(others, false, runtime);
             });
         }
         members
@@ -280,9 +280,9 @@ impl Contender for FocaWorld {
             return;
         };
         self.told = Some((member, new.bump));
-        self.act(member, Duration::ZERO, |foca, surroundings| {
+        self.act(member, Duration::ZERO, |foca, runtime| {
             // It differs from the old one and fits into a datagram.
-            let _ = foca.change_identity(new, surroundings);
+            let _ = foca.change_identity(new, runtime);
         });
     }
 

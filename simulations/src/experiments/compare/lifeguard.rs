@@ -20,7 +20,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
 use rumord::time::Instant;
 
-use self::host::{Happening, Host};
+use self::host::{Host, Scheduled};
 use self::message::{Message, UPDATE_BYTES, Update};
 use self::node::{Node, Out, Timer};
 pub use self::settings::{Logarithm, Settings, Suspicion};
@@ -41,7 +41,7 @@ pub struct LifeguardWorld {
     settings: Settings,
     keeping: bool,
     now: Instant,
-    queue: Queue<Happening>,
+    queue: Queue<Scheduled>,
     network: Network,
     hosts: Vec<Host>,
     cuts: Cuts,
@@ -93,8 +93,8 @@ impl LifeguardWorld {
         action(&mut host.node, self.now, &mut out);
         let run = host.run;
         for (at, timer) in out.timers {
-            let happening = Happening::Timer(member, run, timer);
-            self.queue.push(at, Class::Deadline, happening);
+            let scheduled_event = Scheduled::Timer(member, run, timer);
+            self.queue.push(at, Class::Deadline, scheduled_event);
         }
         for (to, message) in out.sends {
             let packet = Packet {
@@ -127,7 +127,7 @@ impl LifeguardWorld {
         };
         for (at, packet) in self.network.send(self.now, packet).arrivals() {
             self.queue
-                .push(at, Class::Delivery, Happening::Datagram(packet));
+                .push(at, Class::Delivery, Scheduled::Datagram(packet));
         }
     }
 
@@ -151,7 +151,7 @@ impl LifeguardWorld {
             || rules.is_cut(address, from, Carried::Streams);
         if !cut {
             let delay = self.network.stream_delay(from, address, bytes);
-            let table = Happening::Table(to, run, table, asker);
+            let table = Scheduled::Table(to, run, table, asker);
             self.queue.push(self.now + delay, Class::Delivery, table);
         }
     }
@@ -169,22 +169,22 @@ impl LifeguardWorld {
     }
 
     fn step_until(&mut self, end: Instant) -> bool {
-        let Some((at, happening)) = self.queue.pop_until(end) else {
+        let Some((at, scheduled_event)) = self.queue.pop_until(end) else {
             self.now = end;
             return false;
         };
         self.now = at;
         let runs = |world: &Self, member: Member, run| world.hosts[member.0].run == run;
-        match happening {
-            Happening::Datagram(packet) => self.arrive(packet),
-            Happening::Timer(member, run, timer) if runs(self, member, run) => {
+        match scheduled_event {
+            Scheduled::Datagram(packet) => self.arrive(packet),
+            Scheduled::Timer(member, run, timer) if runs(self, member, run) => {
                 self.on_timer(member, timer);
             }
-            Happening::Resume(member, run) if runs(self, member, run) => self.resume(member),
-            Happening::Table(member, run, table, asker) if runs(self, member, run) => {
+            Scheduled::Resume(member, run) if runs(self, member, run) => self.resume(member),
+            Scheduled::Table(member, run, table, asker) if runs(self, member, run) => {
                 self.on_table(member, &table, asker);
             }
-            Happening::Join(member, run, contact) if runs(self, member, run) => {
+            Scheduled::Join(member, run, contact) if runs(self, member, run) => {
                 self.join(member, contact);
             }
             _ => {}
@@ -226,7 +226,7 @@ impl LifeguardWorld {
     fn impair(&mut self, member: Member, condition: Condition, length: Duration) {
         let host = &mut self.hosts[member.0];
         if host.gate.impair(condition) {
-            let resume = Happening::Resume(member, host.run);
+            let resume = Scheduled::Resume(member, host.run);
             self.queue.push(self.now + length, Class::Fault, resume);
         }
     }
@@ -252,7 +252,7 @@ impl LifeguardWorld {
             return;
         }
         self.exchange(member, contact);
-        let again = Happening::Join(member, self.hosts[member.0].run, contact);
+        let again = Scheduled::Join(member, self.hosts[member.0].run, contact);
         self.queue
             .push(self.now + JOIN_AGAIN, Class::Deadline, again);
     }
@@ -325,7 +325,7 @@ impl Contender for LifeguardWorld {
 
     fn tell_change(&mut self, member: Member) {
         let node = &mut self.hosts[member.0].node;
-        node.tell_of_itself();
+        node.broadcast_alive();
         self.told = Some((member, node.incarnation()));
     }
 

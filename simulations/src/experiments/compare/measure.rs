@@ -17,9 +17,9 @@ use crate::rng::{Consumer, fork};
 /// Warm-up time, long enough for every member to be probed.
 const WARM_UP: Duration = Duration::from_secs(15);
 /// The initial polling interval.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Later polls wait this fraction of the elapsed time, for a precision of 0.1 %.
-const LOOKS: u32 = 1000;
+const POLL_DIVISOR: u32 = 1000;
 
 /// A protocol that is simulated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -243,7 +243,8 @@ impl Stage {
             if passed >= limit {
                 return None;
             }
-            self.contender.run_for(LOOK.max(passed / LOOKS));
+            self.contender
+                .run_for(POLL_INTERVAL.max(passed / POLL_DIVISOR));
         }
     }
 

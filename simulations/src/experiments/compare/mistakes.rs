@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::experiments::compare::contender::{Change, Member, View};
 
 /// Maximum false positives recorded individually per run.
-const TOLD_MAX: usize = 20;
+const EXAMPLES_MAX: usize = 20;
 
 /// Mistakes of one kind in one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -136,7 +136,7 @@ impl Ledger {
 
     /// Records an example. When the list is full, a death replaces a suspicion.
     fn tell(&mut self, wrong: Wrong) {
-        if self.told.len() == TOLD_MAX {
+        if self.told.len() == EXAMPLES_MAX {
             let suspicion = self.told.iter().rposition(|told| !told.dead);
             match suspicion {
                 Some(place) if wrong.dead => self.told.remove(place),
@@ -224,12 +224,12 @@ mod tests {
     #[test]
     fn deaths_are_listed_before_suspicions() {
         let mut ledger = Ledger::default();
-        for second in 0..TOLD_MAX as u64 + 5 {
+        for second in 0..EXAMPLES_MAX as u64 + 5 {
             ledger.note(&change(second, 0, 2, View::Suspect));
         }
         ledger.note(&change(90, 0, 2, View::Dead));
         let (_, _, told) = ledger.close(at(91));
-        assert_eq!(told.len(), TOLD_MAX);
+        assert_eq!(told.len(), EXAMPLES_MAX);
         assert!(told.last().is_some_and(|wrong| wrong.dead));
     }
 }

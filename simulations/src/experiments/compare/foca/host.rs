@@ -20,7 +20,7 @@ pub type Timer = foca::Timer<Identity>;
 
 /// A scheduled event.
 #[derive(Debug)]
-pub enum Happening {
+pub enum Scheduled {
     /// A datagram reaches an address.
     Datagram(Packet),
     /// A timer expires. Ignored if the member has restarted.
@@ -60,7 +60,7 @@ impl Host {
 }
 
 /// foca's runtime: it acts on everything at once, as foca's documentation advises.
-pub struct Surroundings<'a> {
+pub struct SimRuntime<'a> {
     /// The world's time.
     pub now: Instant,
     /// The member being driven.
@@ -70,7 +70,7 @@ pub struct Surroundings<'a> {
     /// The member's start offset, added to its timers.
     pub delay: Duration,
     /// The event queue.
-    pub queue: &'a mut Queue<Happening>,
+    pub queue: &'a mut Queue<Scheduled>,
     /// The network.
     pub network: &'a mut Network,
     /// See [`Host::gate`].
@@ -83,7 +83,7 @@ pub struct Surroundings<'a> {
     pub changes: Option<&'a mut Vec<Change>>,
 }
 
-impl Surroundings<'_> {
+impl SimRuntime<'_> {
     fn show(&mut self, of: &Identity, life: Option<u64>) {
         let member = member_at(of.address.into());
         if self.shown.len() <= member.0 {
@@ -114,7 +114,7 @@ impl Surroundings<'_> {
     }
 }
 
-impl Runtime<Identity> for Surroundings<'_> {
+impl Runtime<Identity> for SimRuntime<'_> {
     fn notify(&mut self, notification: Notification<'_, Identity>) {
         match notification {
             Notification::MemberUp(identity) => self.show(identity, Some(identity.bump)),
@@ -141,15 +141,15 @@ impl Runtime<Identity> for Surroundings<'_> {
     }
 
     fn submit_after(&mut self, timer: Timer, after: Duration) {
-        let happening = Happening::Timer(self.member, self.run, timer);
+        let scheduled_event = Scheduled::Timer(self.member, self.run, timer);
         let at = self.now + after + self.delay;
-        self.queue.push(at, Class::Deadline, happening);
+        self.queue.push(at, Class::Deadline, scheduled_event);
     }
 }
 
 /// A datagram goes out.
-pub fn send(now: Instant, packet: Packet, network: &mut Network, queue: &mut Queue<Happening>) {
+pub fn send(now: Instant, packet: Packet, network: &mut Network, queue: &mut Queue<Scheduled>) {
     for (at, packet) in network.send(now, packet).arrivals() {
-        queue.push(at, Class::Delivery, Happening::Datagram(packet));
+        queue.push(at, Class::Delivery, Scheduled::Datagram(packet));
     }
 }

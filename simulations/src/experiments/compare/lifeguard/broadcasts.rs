@@ -4,11 +4,11 @@ use super::message::Update;
 
 /// Pending broadcasts.
 #[derive(Debug, Default)]
-pub struct News {
+pub struct Broadcasts {
     waiting: Vec<(u32, Update)>,
 }
 
-impl News {
+impl Broadcasts {
     /// Queues an update, replacing any other about the same member.
     pub fn add(&mut self, update: Update) {
         self.waiting
@@ -52,12 +52,12 @@ mod tests {
             incarnation,
             accuser: Member(0),
         };
-        let mut news = News::default();
+        let mut news = Broadcasts::default();
         for subject in [1, 2, 3] {
             news.add(update(subject, 0));
         }
         news.add(update(1, 1));
-        let told = |news: &mut News| -> Vec<_> {
+        let told = |news: &mut Broadcasts| -> Vec<_> {
             let next = news.next(2, 2).into_iter();
             next.map(|update| (update.subject.0, update.incarnation))
                 .collect()

@@ -8,7 +8,7 @@ use crate::net::network::Packet;
 
 /// A scheduled event. Ignored if the member has restarted since.
 #[derive(Debug)]
-pub enum Happening {
+pub enum Scheduled {
     /// A datagram reaches an address.
     Datagram(Packet),
     /// A timer has run out.

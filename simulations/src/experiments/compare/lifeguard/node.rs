@@ -10,13 +10,13 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 use rumord::time::Instant;
 
-use super::broadcasts::News;
+use super::broadcasts::Broadcasts;
 use super::message::{Kind, Message, Update};
 use super::settings::Settings;
 use crate::experiments::compare::contender::{Member, View};
 
 /// How long dead members still receive gossip, as in memberlist.
-const DEAD_ARE_TOLD: Duration = Duration::from_secs(30);
+const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);
 /// The nack timeout as a share of the direct probe timeout.
 const NACK_AFTER: f64 = 0.8;
 
@@ -85,7 +85,7 @@ pub struct Node {
     probe: Option<Probe>,
     /// Indirect probes in progress, with requester and sequence number.
     relays: BTreeMap<u32, (Member, u32)>,
-    news: News,
+    news: Broadcasts,
     rng: Xoshiro256PlusPlus,
 }
 
@@ -104,7 +104,7 @@ impl Node {
             number: 0,
             probe: None,
             relays: BTreeMap::new(),
-            news: News::default(),
+            news: Broadcasts::default(),
             rng,
         }
     }
@@ -242,7 +242,7 @@ impl Node {
     }
 
     fn ping(&mut self, target: Member, number: u32, out: &mut Out) {
-        let mut updates = self.next_news();
+        let mut updates = self.next_broadcasts();
         if let Some((View::Suspect, incarnation)) = self.shows(target)
             && self.settings.buddy
         {
@@ -267,13 +267,13 @@ impl Node {
         out.sends.push((target, message));
     }
 
-    fn next_news(&mut self) -> Vec<Update> {
+    fn next_broadcasts(&mut self) -> Vec<Update> {
         let limit = self.settings.retransmit.of(self.members());
         self.news.next(self.settings.piggyback, limit)
     }
 
     fn send(&mut self, to: Member, kind: Kind, number: u32, out: &mut Out) {
-        let updates = self.next_news();
+        let updates = self.next_broadcasts();
         let message = Message {
             kind,
             number,
@@ -366,7 +366,7 @@ impl Node {
             return;
         }
         let told =
-            |_, entry: &Entry| entry.view != View::Dead || now.since(entry.since) < DEAD_ARE_TOLD;
+            |_, entry: &Entry| entry.view != View::Dead || now.since(entry.since) < GOSSIP_TO_DEAD;
         for peer in self.some(count, told) {
             self.send(peer, Kind::Gossip, 0, out);
         }

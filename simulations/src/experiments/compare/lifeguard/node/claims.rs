@@ -10,7 +10,7 @@ impl Node {
     /// Applies an update (SWIM, section 4.2).
     pub(super) fn hear(&mut self, now: Instant, update: Update, out: &mut Out) {
         if update.subject == self.me {
-            return self.hear_of_itself(&update);
+            return self.on_update_about_self(&update);
         }
         let Some(entry) = self.table.get(update.subject.0).and_then(Option::as_ref) else {
             if update.view == View::Alive {
@@ -34,21 +34,21 @@ impl Node {
         }
     }
 
-    fn hear_of_itself(&mut self, update: &Update) {
+    fn on_update_about_self(&mut self, update: &Update) {
         let accused = update.view != View::Alive && update.incarnation >= self.incarnation;
         let outlived = update.view == View::Alive && update.incarnation > self.incarnation;
         if !accused && !outlived {
             return;
         }
         self.incarnation = update.incarnation;
-        self.tell_of_itself();
+        self.broadcast_alive();
         if accused {
             self.adjust_health(1);
         }
     }
 
     /// Raises and broadcasts this member's incarnation.
-    pub fn tell_of_itself(&mut self) {
+    pub fn broadcast_alive(&mut self) {
         self.incarnation += 1;
         self.news.add(self.own());
     }

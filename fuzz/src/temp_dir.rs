@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A temporary directory, on a memory file system if available.
 #[derive(Debug)]
-pub struct Place(pub PathBuf);
+pub struct TempDir(pub PathBuf);
 
-impl Place {
+impl TempDir {
     /// Creates an empty directory.
     pub fn new() -> Self {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -20,11 +20,11 @@ impl Place {
         };
         let dir = base.join(format!("rumord-fuzz-{}-{number}", std::process::id()));
         fs::create_dir_all(&dir).expect("a directory can be made");
-        Place(dir)
+        TempDir(dir)
     }
 }
 
-impl Drop for Place {
+impl Drop for TempDir {
     fn drop(&mut self) {
         // Cleanup is best effort.
         let _ = fs::remove_dir_all(&self.0);

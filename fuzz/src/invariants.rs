@@ -19,7 +19,7 @@ const CASES_MAX: usize = 64 + 1024;
 const HELD_EVENTS_MAX: usize = 8192 + 64 * 64;
 
 /// The kind of an input.
-enum Given {
+enum InputKind {
     Datagram { from: SocketAddr, bytes: usize },
     Request,
     Deadline,
@@ -28,11 +28,11 @@ enum Given {
 
 /// A node as it was before an input.
 struct Before {
-    given: Given,
+    given: InputKind,
     /// The decoded message, if the input contained a valid one.
     message: Option<Message>,
     /// Whether the input failed to decode.
-    senseless: bool,
+    undecodable: bool,
     revision: u64,
     fingerprint: u64,
     rejected: u64,
@@ -43,7 +43,7 @@ struct Before {
 
 /// Checks the invariants of one node.
 #[derive(Default)]
-pub struct Watch {
+pub struct Checker {
     /// Addresses learned from the operator or from valid messages. The node may contact these.
     told: BTreeSet<SocketAddr>,
     /// UDP traffic to and from each unknown address.
@@ -65,7 +65,7 @@ impl Balance {
     }
 }
 
-impl Watch {
+impl Checker {
     /// From now on the node may contact `address`.
     pub fn tell(&mut self, address: SocketAddr) {
         self.told.insert(address);
@@ -85,23 +85,23 @@ impl Watch {
         }
         let mut outbox = Outbox::new();
         node.handle(now, input, &mut outbox);
-        are_well_made(&outbox, before.members.len());
+        check_outgoing(&outbox, before.members.len());
         before.holds(node, &outbox);
         is_bounded(node, now);
-        if matches!(before.given, Given::Deadline) {
+        if matches!(before.given, InputKind::Deadline) {
             assert!(
                 node.next_deadline() > now,
                 "a deadline that is due for ever"
             );
         }
-        self.weigh(&before, node, now, &outbox);
+        self.check_amplification(&before, node, now, &outbox);
         outbox
     }
 
     /// Checks that non-members are never contacted unprompted or sent more bytes than they sent.
-    fn weigh(&mut self, before: &Before, node: &Node, now: Instant, outbox: &Outbox) {
+    fn check_amplification(&mut self, before: &Before, node: &Node, now: Instant, outbox: &Outbox) {
         let members = addresses(node, now);
-        if let Given::Datagram { from, bytes } = before.given {
+        if let InputKind::Datagram { from, bytes } = before.given {
             let word = before.message.as_ref().map_or("nothing", word);
             self.balance
                 .entry(from)
@@ -143,20 +143,20 @@ impl Before {
             Input::Datagram { from, payload } => {
                 let bytes = payload.len();
                 (
-                    Given::Datagram { from, bytes },
+                    InputKind::Datagram { from, bytes },
                     Some(payload),
                     Carrier::Datagram,
                 )
             }
-            Input::Request { frame, .. } => (Given::Request, Some(frame), Carrier::Stream),
-            Input::Reply { frame, .. } => (Given::Other, Some(frame), Carrier::Stream),
-            Input::Deadline => (Given::Deadline, None, Carrier::Datagram),
-            _ => (Given::Other, None, Carrier::Datagram),
+            Input::Request { frame, .. } => (InputKind::Request, Some(frame), Carrier::Stream),
+            Input::Reply { frame, .. } => (InputKind::Other, Some(frame), Carrier::Stream),
+            Input::Deadline => (InputKind::Deadline, None, Carrier::Datagram),
+            _ => (InputKind::Other, None, Carrier::Datagram),
         };
         let message = bytes.map(|bytes| wire::decode(tag(), bytes, carrier).ok());
         Before {
             given,
-            senseless: message == Some(None),
+            undecodable: message == Some(None),
             message: message.flatten(),
             revision: node.revision(),
             fingerprint: node.fingerprint(),
@@ -167,7 +167,7 @@ impl Before {
     }
 
     fn holds(&self, node: &Node, outbox: &Outbox) {
-        if self.senseless {
+        if self.undecodable {
             assert_eq!(
                 node.revision(),
                 self.revision,
@@ -180,13 +180,13 @@ impl Before {
             );
             let is_answer = |transmit: &Transmit| matches!(transmit, Transmit::Answer { .. });
             let few = match self.given {
-                Given::Request => outbox.transmits.len() <= 1,
+                InputKind::Request => outbox.transmits.len() <= 1,
                 // The refusal that another cluster's node gets lets a join go on elsewhere.
-                Given::Other => true,
+                InputKind::Other => true,
                 _ => outbox.transmits.is_empty(),
             };
             assert!(few, "{:?}", outbox.transmits);
-            if matches!(self.given, Given::Request) {
+            if matches!(self.given, InputKind::Request) {
                 assert!(
                     outbox.transmits.iter().all(is_answer),
                     "{:?}",
@@ -221,7 +221,7 @@ fn pinged(outbox: &Outbox) -> impl Iterator<Item = SocketAddr> {
 }
 
 /// Checks that every outgoing message is valid and fits its transport.
-fn are_well_made(outbox: &Outbox, members: usize) {
+fn check_outgoing(outbox: &Outbox, members: usize) {
     let most = TRANSMITS_MAX + 4 * members;
     assert!(
         outbox.transmits.len() <= most,

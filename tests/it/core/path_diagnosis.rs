@@ -193,7 +193,7 @@ fn a_silent_member_is_reported_after_bounded_retries() {
     assert!(questions < QUESTIONS_MAX, "{questions}");
     // A later request starts a new diagnosis.
     node.handle(NOW + LONG, Input::Examine, &mut Outbox::new());
-    assert!(super::examining::report(&run(&mut node, NOW + 2 * LONG)).is_some());
+    assert!(self::report(&run(&mut node, NOW + 2 * LONG)).is_some());
 }
 
 #[test]
