@@ -354,13 +354,17 @@ fn load_keys(
 
 /// The store in the data directory. Without one it is in memory, the generation comes from the
 /// clock, and the node id is random.
-fn open_store(settings: &Settings) -> Result<Arc<SqliteStore>, RunError> {
+fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, RunError> {
     let (cluster, now) = (&settings.cluster, unix_seconds());
     let random = random()?;
     let store = match &settings.data_dir {
         Some(dir) => SqliteStore::open(dir, cluster, now, || random)?,
         None => SqliteStore::in_memory(cluster, Generation(now), NodeId(random))?,
     };
+    store.set_retention(
+        settings.protocol.event_retention,
+        settings.event_retention_size,
+    );
     Ok(Arc::new(store))
 }
 

@@ -170,6 +170,8 @@ impl Settings {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AgentConfig {
     pub(crate) settings: Settings,
+    /// The size limit of the stored event log. The default depends on the data directory.
+    pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
     pub(crate) warnings: Vec<String>,
 }
@@ -188,6 +190,7 @@ impl From<Settings> for AgentConfig {
     fn from(settings: Settings) -> Self {
         AgentConfig {
             settings,
+            event_retention_size: None,
             warnings: Vec::new(),
         }
     }

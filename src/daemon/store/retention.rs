@@ -74,7 +74,7 @@ impl Pruner {
         let keep_from = match retention.bytes {
             Some(limit) => {
                 let cutoff = event_rows::cutoff_ms(now, retention.age.max(EVENT_AGE_MAX));
-                self.first_to_keep(connection, limit, cutoff)?
+                self.first_to_keep(connection, limit, cutoff, log.oldest())?
             }
             None => Some(log.oldest()),
         };
@@ -107,6 +107,7 @@ impl Pruner {
         connection: &Connection,
         limit: u64,
         cutoff_ms: i64,
+        oldest_in_memory: u64,
     ) -> rusqlite::Result<Option<u64>> {
         let mut excess = match self.bytes.saturating_sub(limit) {
             0 => 0,
@@ -118,7 +119,8 @@ impl Pruner {
             0..=u64::MAX,
             Order::OldestFirst,
             |entry, bytes| {
-                if excess == 0 && millis(entry.time) >= cutoff_ms {
+                let expired = entry.id < oldest_in_memory && millis(entry.time) < cutoff_ms;
+                if excess == 0 && !expired {
                     return false;
                 }
                 excess = excess.saturating_sub(bytes as u64 + ROW_BYTES);

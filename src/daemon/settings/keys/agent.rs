@@ -6,7 +6,9 @@ use std::time::Duration;
 use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
 use crate::daemon::settings::metadata;
-use crate::daemon::settings::values::{Text, invalid, log_directives, put, write_duration};
+use crate::daemon::settings::values::{
+    Text, invalid, log_directives, parse_size, put, write_duration,
+};
 use crate::member::{NodeName, is_advertisable};
 
 use super::{Key, Kind};
@@ -66,6 +68,23 @@ pub(super) static KEYS: &[Key] = &[
         example: "/var/lib/rumord",
         default: |_| None,
         set: |settings, text| put(&mut settings.data_dir, text),
+    },
+    Key {
+        name: "event_retention_size",
+        value_name: "BYTES",
+        heading: NODE,
+        help: "Space for the event log, from which absent members catch up; at least 1MiB. \
+               Defaults to 256MiB with a data directory, and to 16,384 entries without one",
+        kind: Kind::Text,
+        example: "1GiB",
+        default: |_| None,
+        set: |settings, text| match parse_size::<u64>(text)? {
+            bytes if bytes < 1 << 20 => Err(invalid("size", text, "at least 1MiB")),
+            bytes => {
+                settings.event_retention_size = Some(bytes);
+                Ok(())
+            }
+        },
     },
     Key {
         name: "leave_timeout",

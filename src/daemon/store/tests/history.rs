@@ -104,6 +104,7 @@ fn expired_events_are_not_served_and_are_deleted_after_a_week() {
         ..Retention::default()
     };
     let later = SystemTime::now() + EVENT_AGE_MAX - Duration::from_secs(DAY);
+    fed.kept.events.expire(later + EVENT_AGE_MAX);
     let pruned = Pruner::default().prune(&mut other, retention, &fed.kept.events, later);
     pruned.expect("written");
     assert_eq!(fetch(&fed, 1, 50), [48, 49, 50]);
