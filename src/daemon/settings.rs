@@ -37,15 +37,15 @@ use crate::protocol::Config;
 use super::dns::Zone;
 use super::outbox::Target;
 
-pub(crate) use addresses::{DEFAULT_HTTP_PORT, join_addresses};
+pub(crate) use addresses::{DEFAULT_HTTP_PORT, http_listen_address, join_addresses};
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use error::SettingsError;
 pub use flags::Flags;
 pub use keys::{Key, Kind, all as keys};
-pub(crate) use metadata::{split_tag, tag_list_warning};
+pub(crate) use metadata::{add_tag, split_tag, tag_list_warning};
 pub use render::default_file;
 pub use security::HttpSecurity;
-pub(crate) use values::{has_possible_port, parse_member_name};
+pub(crate) use values::{Text, has_possible_port, parse_member_name};
 
 use sources::RawSettings;
 

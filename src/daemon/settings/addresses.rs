@@ -67,6 +67,12 @@ impl Listener {
     }
 }
 
+/// Resolves the address of an HTTP server that cannot be turned off.
+pub(crate) fn http_listen_address(text: &str) -> Result<SocketAddr, String> {
+    HTTP.resolve(text)?
+        .ok_or_else(|| invalid("address", text, "ADDR[:PORT]"))
+}
+
 /// Resolves the interface names, host names and networks in `http` and `dns`.
 pub(super) fn resolve_listeners(
     settings: &mut Settings,
