@@ -100,20 +100,22 @@ impl Browser {
             .devtools("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    /// Writes what is seen to the file that the environment variable `RUMORD_SCREENSHOT` names,
-    /// if it is set: to look at it, and for a new picture in the README.
-    pub fn screenshot(&self) {
-        let Some(path) = std::env::var_os("RUMORD_SCREENSHOT") else {
+    /// Saves `NAME.png` in the directory `RUMORD_SCREENSHOTS`, if that variable is set. The
+    /// README's picture is `screenshot.png`.
+    pub fn screenshot(&self, name: &str, width: u32, height: u32) {
+        let Some(dir) = std::env::var_os("RUMORD_SCREENSHOTS") else {
             return;
         };
-        self.resize(1440, 900);
+        let path = Path::new(&dir).join(format!("{name}.png"));
+        self.prefer("light", "reduce");
+        self.resize(width, height);
         // Two frames: one is under way with the old size.
         self.ask("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))");
         let shot = self
             .driver
             .devtools("Page.captureScreenshot", &json!({"format": "png"}));
         let png = BASE64.decode(shot["data"].as_str().expect("text"));
-        fs::write(Path::new(&path), png.expect("base64")).expect("the file is written");
+        fs::write(path, png.expect("base64")).expect("the file is written");
     }
 
     /// Fails if the browser has had to complain of the page, or the page has asked anybody but its

@@ -37,15 +37,7 @@ fn five() -> Vec<Agent> {
             ],
         ),
         ("db-2", &["--tag", "zone=b", "--service", "pg=5432"]),
-        (
-            "queue-1",
-            &[
-                "--tag",
-                "zone=c",
-                "--tag",
-                "note=<img src=x onerror=alert(1)>",
-            ],
-        ),
+        ("queue-1", &["--tag", "zone=c", "--service", "amqp=5672"]),
     ];
     let others =
         described.map(|(name, words)| with(name, &[words, &["--join", join.as_str()]].concat()));
@@ -91,11 +83,6 @@ fn a_killed_node_is_seen_to_die_within_two_seconds_of_its_death() {
         "shop"
     );
     assert_eq!(browser.text("document.title"), "shop – rumord");
-    let shown = browser.text("document.querySelector('tr[data-name=queue-1] .tags').textContent");
-    assert!(
-        shown.contains("note=<img src=x onerror=alert(1)>"),
-        "{shown}"
-    );
     let sent = agents[1].command(&["event", "deploy", "v42"]);
     assert!(sent.status.success(), "{sent:?}");
     browser.wait_for("/deploy v42/.test(document.getElementById('tail').textContent)");
@@ -112,7 +99,17 @@ fn a_killed_node_is_seen_to_die_within_two_seconds_of_its_death() {
     let first = "document.querySelector('#table tr[data-name]').dataset.name";
     browser.wait_for(&format!("{first} === 'db-2'"));
     browser.wait_for("document.querySelector('#agreement strong').textContent === '4'");
-    browser.screenshot();
+    browser.screenshot("screenshot", 1440, 900);
+    let tags = agents[0].put(
+        "/v1/self/tags",
+        r#"{"note": "<img src=x onerror=alert(1)>"}"#,
+    );
+    assert_eq!(tags.map(|response| response.status), Some(200));
+    let shown = "document.querySelector('tr[data-name=web-1] .tags').textContent";
+    browser.wait_for(&format!("{shown} === 'note=<img src=x onerror=alert(1)>'"));
+    browser.ask("document.querySelector('tr[data-name=db-2]').click()");
+    browser.wait_for("/db-2 is dead/.test(document.getElementById('panel-summary').textContent)");
+    browser.screenshot("details", 1440, 900);
     // One of the two may come while this machine is busy with something else.
     let next = behind_with_death(&browser, &mut agents, 4, "queue-1");
     assert!(behind.min(next) < BEHIND_MS_MAX, "{behind} and {next} ms");
@@ -135,8 +132,7 @@ fn a_page_whose_node_dies_says_so_and_finds_it_again() {
     first.kill();
     browser.wait_for("document.body.dataset.connection === 'lost'");
     browser.wait_for("!document.getElementById('lost').hidden");
-    browser
-        .wait_for("/What is shown is \\d+ s old/.test(document.getElementById('lost').innerText)");
+    browser.wait_for("/data shown is \\d+ s old/.test(document.getElementById('lost').innerText)");
     // What was known last stays.
     let shown = browser.ask("document.querySelectorAll('#table tr[data-name]').length");
     assert_eq!(shown, 2);

@@ -132,25 +132,27 @@ fn port_of(child: &mut Child) -> u16 {
 
 fn capabilities(profile: &std::path::Path) -> Value {
     let profile = format!("--user-data-dir={}", profile.display());
+    let mut args = vec![
+        "--headless=new",
+        // Containers have little shared memory.
+        "--disable-dev-shm-usage",
+        "--disable-gpu",
+        "--disable-quic",
+        "--no-first-run",
+        "--no-proxy-server",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--disable-sync",
+        "--window-size=1440,900",
+        &profile,
+    ];
+    // Chromium refuses to run as root with its sandbox enabled.
+    if rustix::process::geteuid().is_root() {
+        args.push("--no-sandbox");
+    }
     json!({"capabilities": {"alwaysMatch": {
         "browserName": "chrome",
         "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"},
-        "goog:chromeOptions": {
-            "args": [
-                "--headless=new",
-                // Root has no sandbox; the page is this repository's.
-                "--no-sandbox",
-                // Containers have little of it.
-                "--disable-dev-shm-usage",
-                "--disable-gpu",
-                "--no-first-run",
-                "--no-proxy-server",
-                "--disable-background-networking",
-                "--disable-component-update",
-                "--disable-sync",
-                "--window-size=1440,900",
-                profile,
-            ],
-        },
+        "goog:chromeOptions": {"args": args},
     }}})
 }

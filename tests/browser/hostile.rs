@@ -116,8 +116,10 @@ fn markup_made_of_text_is_refused_by_the_policy() {
     let elsewhere = "new Promise((resolve) => {
         document.addEventListener('securitypolicyviolation', (event) =>
             resolve(event.effectiveDirective));
-        fetch('http://127.0.0.2:9/').catch(() => {});
+        fetch('http://OTHER/').catch(() => {});
     })";
-    assert_eq!(browser.ask(elsewhere), "connect-src");
+    let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let elsewhere = elsewhere.replace("OTHER", &other.local_addr().expect("bound").to_string());
+    assert_eq!(browser.ask(&elsewhere), "connect-src");
     assert_eq!(browser.ask("typeof window.obeyed"), "undefined");
 }

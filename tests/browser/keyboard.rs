@@ -48,6 +48,9 @@ fn the_keyboard_reaches_everything() {
     assert_eq!(browser.text(FOCUSED), "filter");
     for (typed, names) in [
         ("tag:zone=b", "n9"),
+        ("zone:b", "n9"),
+        ("zone=b", "n9"),
+        ("status=FAILED", "n3"),
         ("status:dead,suspect", "n4 n3"),
         ("-status:alive -n2", "n4 n3"),
         ("web:8080 name:n1", "n1 n10"),

@@ -13,4 +13,5 @@ mod driver;
 mod hostile;
 mod keyboard;
 mod large;
+mod names;
 mod stand_in;

@@ -65,6 +65,7 @@ pub(super) const ASSETS: &[Asset] = assets! {
     "icon.svg": SVG,
     "live.js": SCRIPT,
     "members.js": SCRIPT,
+    "names.js": SCRIPT,
     "node.js": SCRIPT,
     "panel.js": SCRIPT,
     "picture.js": SCRIPT,

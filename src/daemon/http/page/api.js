@@ -1,50 +1,45 @@
-// What the node is asked, and how it answers.
+// A client for the node's HTTP API.
 
-/** The folder that the page was served from, which need not be the root of its host. */
+/** The page's base URL, which may have a path prefix behind a proxy. */
 const ROOT = new URL("../", import.meta.url);
 
-/** How long an answer may take that nobody has to wait for. */
-const ANSWER_MS_MAX = 6_000;
-/** A clock that is so far off is believed to be the same: answers tell whole seconds only. */
+/** The timeout for a non-blocking request. */
+const TIMEOUT_MS = 6_000;
+/** Smaller clock offsets are ignored, because the Date header has a resolution of one second. */
 const SAME_CLOCK_MS = 2_000;
 
 let offset = 0;
 
-/** The node answered, but not as hoped. */
-export class Refused extends Error {
+/** An HTTP error response. */
+export class ApiError extends Error {
   constructor(status, detail) {
     super(detail);
     this.status = status;
   }
 }
 
-/** Where `path` is on this node. */
 export function address(path) {
   return new URL(path, ROOT);
 }
 
-/** What the node's clock shows, in milliseconds since 1970. */
+/** The node's current time, in milliseconds since the epoch. */
 export function now() {
   return Date.now() + offset;
 }
 
-/**
- * Asks for `path`, which the node may take `wait` milliseconds longer to answer than others.
- * `stop` ends it instead, whenever that is.
- */
-export async function ask(path, { wait = 0, stop = null, headers = {} } = {}) {
-  const signal = stop ?? AbortSignal.timeout(ANSWER_MS_MAX + wait);
+/** Fetches `path`. `wait` extends the timeout; the abort signal `stop` replaces it. */
+export async function request(path, { wait = 0, stop = null, headers = {} } = {}) {
+  const signal = stop ?? AbortSignal.timeout(TIMEOUT_MS + wait);
   const answer = await fetch(address(path), { headers, signal, cache: "no-store" });
   noteClock(answer.headers.get("Date"));
   if (!answer.ok) {
-    throw new Refused(answer.status, await detail(answer));
+    throw new ApiError(answer.status, await detail(answer));
   }
   return answer;
 }
 
-/** The JSON at `path`. */
 export async function read(path, how) {
-  return (await ask(path, how)).json();
+  return (await request(path, how)).json();
 }
 
 async function detail(answer) {

@@ -1,23 +1,24 @@
-// The page: what comes from the node goes to the views.
+// Entry point: connects the API to the views.
 
-import { Refused, read } from "./api.js";
-import { byId, el, say } from "./dom.js";
+import { ApiError, read } from "./api.js";
+import { byId, el, setText } from "./dom.js";
 import { Events } from "./events.js";
 import { length, visible } from "./format.js";
 import { followEvents, followTable } from "./live.js";
 import { Members } from "./members.js";
+import { fullName } from "./names.js";
 import { showFacts, showRemarks, warning } from "./node.js";
 import { Panel, copied } from "./panel.js";
 import { Picture, showAgreement } from "./picture.js";
 
-/** Suspects whose accusers are asked for. */
+/** Maximum suspect members for which suspicion lines are fetched. */
 const SUSPECTS_MAX = 6;
-/** Names that are said aloud of a change. */
-const SAID_MAX = 3;
-/** Pause between two looks at the node itself. */
+/** Maximum names in one screen reader announcement. */
+const ANNOUNCED_MAX = 3;
+/** Minimum interval between requests for /v1/self. */
 const NODE_MS_MIN = 500;
 const TICK_MS = 1_000;
-/** Where the commands look unless they are told. */
+/** The command line's default agent address. */
 const HTTP_DEFAULT = "http://127.0.0.1:7481";
 
 const COMMANDS = [
@@ -53,7 +54,7 @@ const panel = new Panel({
   },
 });
 
-/** A command with the address of this node, where it is not the usual one. */
+/** A command line, with --http if this node is not at the default address. */
 function command(words) {
   const root = new URL(".", document.baseURI).href.replace(/\/$/, "");
   return ["rumord", ...words, ...(root === HTTP_DEFAULT ? [] : ["--http", root])].join(" ");
@@ -72,7 +73,7 @@ function onTable(table) {
   picture.show({ members: table.members });
   panel.member = memberOf(panel.name);
   panel.refresh();
-  lookAtNode();
+  refreshNode();
   if (first && location.hash.length > 1) {
     openLinked(location.hash.slice(1));
   }
@@ -82,37 +83,39 @@ function memberOf(name) {
   return state.table?.members.find((member) => member.name === name);
 }
 
-/** Opens the member that the page's address names. */
+/** Opens the member named in the URL fragment. */
 function openLinked(text) {
   try {
-    open(decodeURIComponent(text));
+    const name = decodeURIComponent(text);
+    const matches = (member) => fullName(member).toLowerCase() === name.toLowerCase();
+    open(state.table.members.find(matches)?.name ?? name);
   } catch {
-    // It names none.
+    // Ignore a malformed fragment.
   }
 }
 
 function onLost(error, retryAt) {
   state.lostAt ??= Date.now();
   state.retryAt = retryAt;
-  const reason = error instanceof Refused ? `: ${visible(error.message)}` : "";
+  const reason = error instanceof ApiError ? `: ${visible(error.message)}` : "";
   const name = state.table ? visible(state.table.local) : "the node";
-  say(byId("lost-what"), `No answer from ${name}${reason}.`);
+  setText(byId("lost-what"), `Cannot load data from ${name}${reason}.`);
   connection("lost");
   tick();
 }
 
 function connection(word) {
   document.body.dataset.connection = word;
-  say(byId("link"), word === "lost" ? "connection lost" : word);
+  setText(byId("link"), word === "lost" ? "connection lost" : word);
   byId("lost").hidden = word !== "lost";
 }
 
-/** The head of the page, and its title. */
+/** Updates the page header and title. */
 function head({ cluster, local, counts }) {
-  say(byId("cluster"), visible(cluster));
-  say(byId("place"), `as ${visible(local)} sees it`);
+  setText(byId("cluster"), visible(cluster));
+  setText(byId("place"), `viewed from ${visible(local)}`);
   for (const button of byId("counts").children) {
-    say(button.firstElementChild, counts[button.dataset.status].toLocaleString("en"));
+    setText(button.firstElementChild, counts[button.dataset.status].toLocaleString("en"));
     button.classList.toggle("none", counts[button.dataset.status] === 0);
   }
   const troubled = ["suspect", "dead"].filter((status) => counts[status] > 0);
@@ -120,48 +123,49 @@ function head({ cluster, local, counts }) {
   document.title = `${short ? `${short} – ` : ""}${visible(cluster)} – rumord`;
 }
 
-/** Says aloud whose status has changed. */
+/** Announces status changes to screen readers. */
 function announce(list, first) {
   const changed = list.filter(({ name, status }) => statuses.get(name) !== status);
   statuses.clear();
   list.forEach(({ name, status }) => statuses.set(name, status));
   if (!first && changed.length) {
-    const names = changed.slice(0, SAID_MAX).map(({ name, status }) =>
+    const names = changed.slice(0, ANNOUNCED_MAX).map(({ name, status }) =>
       `${visible(name)} is ${status}`);
-    const more = changed.length > SAID_MAX ? [`and ${changed.length - SAID_MAX} more changes`] : [];
-    say(byId("said"), [...names, ...more].join(", "));
+    const rest = changed.length - ANNOUNCED_MAX;
+    const more = rest > 0 ? [`and ${rest} more changes`] : [];
+    setText(byId("said"), [...names, ...more].join(", "));
   }
 }
 
-/** Asks for what the table does not hold, not too often and never twice at a time. */
-async function lookAtNode() {
-  if (state.looking) {
-    state.lookAgain = true;
+/** Refreshes the data that is not in the member table. Throttled to one request at a time. */
+async function refreshNode() {
+  if (state.refreshing) {
+    state.refreshAgain = true;
     return;
   }
-  state.looking = true;
+  state.refreshing = true;
   try {
-    const [node, accusations] = await Promise.all([read("v1/self"), accusers()]);
+    const [node, suspicions] = await Promise.all([read("v1/self"), accusers()]);
     const { datagram, stream } = node.unreached_pairs;
     const pairs = datagram + stream > 0 ? (await read("v1/reachability")).pairs : [];
     Object.assign(state, { node, nodeAt: Date.now() });
-    picture.show({ pairs, accusations });
+    picture.show({ pairs, suspicions });
     showNode(pairs);
   } catch {
-    // The table's reader says what is wrong.
+    // The member table poller reports connection errors.
   }
   setTimeout(() => {
-    state.looking = false;
-    if (state.lookAgain) {
-      state.lookAgain = false;
-      lookAtNode();
+    state.refreshing = false;
+    if (state.refreshAgain) {
+      state.refreshAgain = false;
+      refreshNode();
     }
   }, NODE_MS_MIN);
 }
 
 function showNode(pairs) {
   const shown = warning(state.node);
-  say(byId("notice"), shown);
+  setText(byId("notice"), shown);
   byId("notice").hidden = shown === "";
   showFacts(state.node, state);
   showRemarks(state.node, pairs);
@@ -175,7 +179,7 @@ function showStable() {
   showAgreement(byId("agreement"), { agree, alive, converged, stable: length(stable + age) });
 }
 
-/** Who suspects whom, as far as this node was told. */
+/** Fetches the members that suspect each suspect member. */
 async function accusers() {
   const { members: list, local } = state.table;
   const suspects = list.filter((member) => member.status === "suspect").slice(0, SUSPECTS_MAX);
@@ -194,22 +198,22 @@ async function accusers() {
   return lists.flat();
 }
 
-/** Once a second: ages. */
+/** Updates the displayed ages once a second. */
 function tick() {
   members.tick();
   if (state.node && state.lostAt === null) {
     showStable();
-    // Who agrees changes without the table.
+    // Convergence can change without a change to the table.
     if (!state.node.agreement.converged) {
-      lookAtNode();
+      refreshNode();
     }
   }
   if (state.lostAt !== null) {
     const left = Math.max(0, Math.ceil((state.retryAt - Date.now()) / 1000));
     const age = state.heardAt
-      ? `What is shown is ${length(Date.now() - state.heardAt)} old. `
+      ? `The data shown is ${length(Date.now() - state.heardAt)} old. `
       : "";
-    say(byId("lost-age"), `${age}${left ? `Next attempt in ${left} s.` : "Asking again."}`);
+    setText(byId("lost-age"), `${age}${left ? `Retrying in ${left} s.` : "Retrying."}`);
   }
 }
 
@@ -245,7 +249,7 @@ function onKey(event) {
   }
 }
 
-/** Closes what was opened last: the explanation, else the filter. */
+/** Closes the details panel, or else clears the filter. */
 function escape(typing) {
   if (panel.name !== null && !typing) {
     panel.close();

@@ -1,4 +1,4 @@
-// Elements made of text: nothing that a member says is ever read as markup.
+// DOM helpers. Strings always become text nodes, so member data is never parsed as markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -7,29 +7,28 @@ export function el(tag, attributes = {}, ...children) {
   return filled(document.createElement(tag), attributes, children);
 }
 
-/** The same in a drawing. */
+/** Like `el`, for SVG. */
 export function svg(tag, attributes = {}, ...children) {
   return filled(document.createElementNS(SVG, tag), attributes, children);
 }
 
-/** The element of this id. */
 export function byId(id) {
   return document.getElementById(id);
 }
 
-/** Changes what `node` says, if it does not say so already. */
-export function say(node, text) {
+/** Sets the text of `node` if it has changed. */
+export function setText(node, text) {
   if (node.textContent !== text) {
     node.textContent = text;
   }
 }
 
-/** Copies `text`; false where the browser does not allow it. */
+/** Copies `text` to the clipboard. Returns false if the browser refuses. */
 export async function copy(text) {
   if (navigator.clipboard) {
     return navigator.clipboard.writeText(text).then(() => true, () => false);
   }
-  // Pages over plain HTTP have no clipboard of their own.
+  // The Clipboard API is unavailable over plain HTTP.
   const field = el("textarea", { class: "unseen" });
   field.value = text;
   document.body.append(field);

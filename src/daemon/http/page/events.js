@@ -1,53 +1,52 @@
-// The tail of the log: what happened, the newest first.
+// The event list, newest first.
 
-import { el, say } from "./dom.js";
+import { el, setText } from "./dom.js";
 import { clock, counted, phi, seconds, visible } from "./format.js";
 
-/** Events that the page keeps. */
+/** Maximum events kept in memory. */
 const KEPT_MAX = 500;
-/** Events that are shown. */
+/** Maximum rows shown. */
 const ROWS_MAX = 150;
-/** Characters of a payload that are shown. */
+/** Maximum payload characters shown. */
 const PAYLOAD_CHARS_MAX = 200;
 
-/** What became of a member, in words. */
+/** The phrase for each kind of member event. */
 const WORDS = {
   "member-up": "is up",
   "member-suspect": "is suspect",
   "member-dead": "is dead",
   "member-left": "has left",
   "member-restarted": "has restarted",
-  "member-updated": "has changed",
-  "member-forgotten": "is forgotten",
-  conflict: "is the name of two processes",
+  "member-updated": "was updated",
+  "member-forgotten": "was removed",
+  conflict: "has a name conflict",
 };
 
-/** The events of the page. */
 export class Events {
   #kept = [];
   #waiting = [];
   #due = false;
 
-  /** `open(name)` is called for a member that is to be explained. */
+  /** Calls `open(name)` when a member is selected. */
   constructor({ tail, state, open }) {
     Object.assign(this, { tail, state, open });
   }
 
-  /** Takes what came, oldest first. */
+  /** Adds events, given oldest first. */
   add(events) {
     this.#kept.push(...events);
     this.#kept.splice(0, this.#kept.length - KEPT_MAX);
     this.#wait(events.map((event) => this.#row(event)));
   }
 
-  /** Something is missing between what came and what will. */
+  /** Marks a gap in the stream. */
   gap() {
-    this.#wait([el("li", { class: "gap" }, "events are missing here: the log has gone on")]);
+    this.#wait([el("li", { class: "gap" }, "some events were missed")]);
   }
 
-  /** Says how the stream is. */
+  /** Shows the stream's connection state. */
   is(word) {
-    say(this.state, word === "live" ? "" : word);
+    setText(this.state, word === "live" ? "" : word);
   }
 
   /** The latest events about the member, the newest first. */
@@ -55,7 +54,7 @@ export class Events {
     return this.#kept.filter((event) => event.member === name).slice(-count).reverse();
   }
 
-  /** Rows go in with the next frame, and no more of them than are kept. */
+  /** Queues rows for the next frame. */
   #wait(rows) {
     if (rows.length === 0) {
       return;
@@ -94,7 +93,7 @@ export class Events {
     }
     if (event.kind === "isolated") {
       const back = event.evidence?.rule === "contact-regained";
-      return [back ? "contact is back" : "no contact to anybody"];
+      return [back ? "this node has reconnected" : "this node is isolated"];
     }
     const member = el("button", { type: "button", class: "name",
       onclick: () => this.open(event.member) }, visible(event.member));
@@ -102,15 +101,15 @@ export class Events {
   }
 }
 
-/** What happened to the member of an event. */
+/** Describes a member event. */
 export function said(event) {
   if (event.kind === "member-updated" && event.from === "suspect" && event.to === "alive") {
-    return "is alive after all";
+    return "refuted the suspicion";
   }
   return WORDS[event.kind] ?? visible(event.kind);
 }
 
-/** What that rests on, shortly. */
+/** Summarises an event's evidence. */
 export function why(event) {
   const evidence = event.evidence;
   if (!evidence) {
@@ -118,20 +117,23 @@ export function why(event) {
     return event.address ? visible(event.address + other) : "";
   }
   if (evidence.told_by) {
-    return `told by ${visible(evidence.told_by)}`;
+    return `reported by ${visible(evidence.told_by)}`;
+  }
+  if (!evidence.phi) {
+    return evidence.rule === "told" ? "learned through gossip" : visible(evidence.rule);
   }
   const parts = [
     `phi ${phi(evidence.phi)}`,
-    evidence.silence_ms ? `${seconds(evidence.silence_ms)} silent` : null,
-    evidence.witnesses ? counted(evidence.witnesses, "witness", "witnesses") : null,
+    evidence.silence_ms ? `no ack for ${seconds(evidence.silence_ms)}` : null,
+    evidence.witnesses ? `confirmed by ${counted(evidence.witnesses, "peer")}` : null,
     evidence.rule === "own" ? null : `rule ${visible(evidence.rule)}`,
   ];
   return parts.filter(Boolean).join(", ");
 }
 
 function userSentence(event) {
-  const conflict = event.overruled ? ["one key, two events: ", el("b", {}, "conflict"), " "] : [];
-  const payload = event.payload ?? (event.payload_base64 ? "bytes" : "");
+  const conflict = event.overruled ? ["idempotency key ", el("b", {}, "conflict"), " "] : [];
+  const payload = event.payload ?? (event.payload_base64 ? "binary data" : "");
   const short = payload.length > PAYLOAD_CHARS_MAX
     ? `${payload.slice(0, PAYLOAD_CHARS_MAX)}…`
     : payload;

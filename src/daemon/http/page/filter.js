@@ -1,41 +1,43 @@
-// Which members are shown, and in which order.
+// Filtering and sorting of members.
 
-/** Statuses in the order in which they want to be looked at. */
+import { fullName } from "./names.js";
+
+/** Statuses, most urgent first. */
 const RANKS = ["suspect", "dead", "alive", "left"];
 const FIELDS = ["name", "status", "address", "tag", "service"];
 
 const natural = new Intl.Collator("en", { numeric: true, sensitivity: "base" });
 
-/** Orders members by their names, as people count. */
-export const compareNames = (a, b) => natural.compare(a.name, b.name);
+/** Natural order by name: n2 before n10. */
+export const compareNames = (a, b) => natural.compare(fullName(a), fullName(b));
 
-/** The conditions of a filter as it is typed; every one must hold. */
+/** Parses a filter into conditions that must all hold. */
 export function conditions(text) {
-  const words = text.toLowerCase().matchAll(/(-?)(?:([a-z]+):)?("[^"]*"?|\S*)/g);
+  const words = text.toLowerCase().matchAll(/(-?)(?:([a-z]+)[:=])?("[^"]*"?|\S*)/g);
   const all = [...words].map(([whole, minus, field, value]) => {
     const known = FIELDS.includes(field);
     return {
       field: known ? field : null,
-      // What looks like a field and is none, such as web:8080, is a word.
+      // A term with an unknown prefix, such as web:8080, is plain text.
       value: (known || !field ? value : whole.slice(minus.length)).replaceAll('"', ""),
       wanted: minus === "",
     };
   });
-  // What is still being typed wants nothing yet.
+  // Ignore incomplete terms such as "status:".
   return all.filter(({ value }) => value !== "");
 }
 
-/** Whether `member` fulfils all of `conditions`. */
-export function fulfils(member, conditions) {
+/** Whether `member` matchesAll all of `conditions`. */
+export function matchesAll(member, conditions) {
   return conditions.every(({ field, value, wanted }) => holds(member, field, value) === wanted);
 }
 
 function holds(member, field, value) {
   switch (field) {
     case "name":
-      return member.name.toLowerCase().includes(value);
+      return [member.name, fullName(member)].some((name) => name.toLowerCase().includes(value));
     case "status":
-      return value.split(",").some((status) => status && member.status.startsWith(status));
+      return value.split(",").some((status) => status && hasStatus(member, status));
     case "address":
       return String(member.address ?? "").includes(value);
     case "tag":
@@ -43,11 +45,19 @@ function holds(member, field, value) {
     case "service":
       return serviceWords(member).some((word) => word.toLowerCase().includes(value));
     default:
-      return words(member).some((word) => word.toLowerCase().includes(value));
+      return words(member).some((word) => word.toLowerCase().includes(value))
+        || holds(member, "tag", value);
   }
 }
 
-/** `zone=a` and, as the API has it, `zone:a` want the value; `zone` any. */
+/** Matches a prefix of the status. Serf and Consul call a dead member "failed". */
+function hasStatus(member, prefix) {
+  const names = [member.status, member.status === "dead" && "failed",
+    member.maintenance && "maintenance"];
+  return names.some((name) => name && name.startsWith(prefix));
+}
+
+/** Matches `zone=a`, `zone:a`, or `zone` for any value. */
 function hasTag([key, held], wanted) {
   const tag = `${key}=${held}`.toLowerCase();
   return tag.includes(wanted) || tag.replace("=", ":") === wanted;
@@ -56,30 +66,29 @@ function hasTag([key, held], wanted) {
 function words(member) {
   const more = member.maintenance ? ["maintenance", member.maintenance.reason] : [];
   const address = String(member.address ?? "");
-  return [member.name, member.status, address, ...tagWords(member), ...serviceWords(member),
-    ...more];
+  return [member.name, fullName(member), member.status, address, ...serviceWords(member), ...more];
 }
 
-/** The tags of a member as they are shown. */
+/** A member's tags as display strings. */
 export function tagWords(member) {
   return Object.entries(member.tags).map(([key, value]) => (value ? `${key}=${value}` : key));
 }
 
-/** The services of a member as they are shown. */
+/** A member's services as display strings. */
 export function serviceWords(member) {
   return member.services.map((service) => `${service.name}:${service.port}`);
 }
 
-/** How bad a status is: 0 wants to be looked at first. */
+/** The urgency of a status; 0 is the most urgent. */
 export function rank(status) {
   const at = RANKS.indexOf(status);
   return at < 0 ? RANKS.length : at;
 }
 
-/** What a column is sorted by; null is not known, or nothing. */
+/** The sort key of each column, or null for no value. */
 const VALUES = {
   status: (member) => rank(member.status),
-  name: (member) => member.name,
+  name: fullName,
   address: (member) => member.address,
   phi: (member) => member.phi,
   rtt: (member) => member.rtt_ms,
@@ -89,7 +98,7 @@ const VALUES = {
   maintenance: (member) => member.maintenance?.until ?? null,
 };
 
-/** Sorts `members` by the column `key`, then by name. What has no value comes last. */
+/** Sorts by the column `key`, then by name. Members without a value come last. */
 export function sorted(members, key, descending) {
   const value = VALUES[key];
   const sign = descending ? -1 : 1;

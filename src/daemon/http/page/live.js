@@ -1,30 +1,29 @@
-// What changes, as it changes: the table by blocked reads, the events by one stream.
+// Live updates: blocking queries for the member table, server-sent events for the log.
 
-import { ask, read } from "./api.js";
+import { request, read } from "./api.js";
 
-/** How long a read waits for a change; then samples such as phi come without one. */
+/** The longest blocking wait, and so the refresh interval of measurements such as phi. */
 const WAIT_MS = 2_000;
-/** The same for tables of more than `LARGE` members, which cost more. */
+/** The wait for tables of more than `LARGE` members. */
 const WAIT_LARGE_MS = 5_000;
 const LARGE = 200;
-/** Rest between two reads, and how many times the last one took to show. */
+/** The pause between queries: a minimum, and a multiple of the last render time. */
 const REST_MS_MIN = 100;
 const REST_FACTOR = 4;
-/** Pause before the first new attempt; it doubles up to the second. */
+/** Bounds of the exponential retry backoff. */
 const RETRY_MS_MIN = 500;
 const RETRY_MS_MAX = 5_000;
-/** Events of the past that are read first. */
+/** The number of past events to load. */
 const PAST = 200;
-/** A stream that says nothing for so long is dead: it says every 10 s that it lives. */
+/** The idle timeout of the event stream. The server sends a keep-alive every 10 s. */
 const SILENCE_MS_MAX = 25_000;
 
 /**
- * Follows the member table for as long as the page lives. `table(table)` is told every one,
- * `lost(reason, at)` that there is no answer and when the next attempt is made. Returns what tries
- * again at once.
+ * Polls the member table. Calls `table(table)` with each result and `lost(error, retryAt)` on each
+ * failure. Returns a function that retries immediately.
  */
 export function followTable({ table, lost }) {
-  const nap = new Nap();
+  const sleep = new Sleep();
   (async () => {
     let index = 0;
     let wait = WAIT_MS;
@@ -36,8 +35,8 @@ export function followTable({ table, lost }) {
         return null;
       });
       if (next === null) {
-        await nap.take(retry);
-        // Whoever answers next may be another life of the node.
+        await sleep.take(retry);
+        // The node may have restarted, so discard the index.
         [index, retry] = [0, Math.min(2 * retry, RETRY_MS_MAX)];
         continue;
       }
@@ -45,38 +44,38 @@ export function followTable({ table, lost }) {
       try {
         table(next);
       } catch (error) {
-        // A view that fails once must not end the others.
+        // A rendering error must not stop the polling.
         reportError(error);
       }
       [index, retry] = [next.index, RETRY_MS_MIN];
       wait = next.members.length > LARGE ? WAIT_LARGE_MS : WAIT_MS;
-      await nap.take(Math.max(REST_MS_MIN, REST_FACTOR * (performance.now() - began)));
+      await sleep.take(Math.max(REST_MS_MIN, REST_FACTOR * (performance.now() - began)));
     }
   })();
-  return () => nap.end();
+  return () => sleep.end();
 }
 
 /**
- * Follows the log. `events(list)` is told what came, oldest first, `gap()` that something is
- * missing before what comes next, `state(word)` how the stream is. Rests while nobody looks.
+ * Streams the event log while the page is visible. Calls `events(list)` with new events, oldest
+ * first, `gap()` when events were missed, and `state(word)` with the connection state.
  */
 export function followEvents({ events, gap, state }) {
-  const nap = new Nap();
+  const sleep = new Sleep();
   let cursor = null;
   let stop = new AbortController();
   document.addEventListener("visibilitychange", () => {
     if (document.hidden) {
       stop.abort();
     } else {
-      nap.end();
+      sleep.end();
     }
   });
   (async () => {
     let retry = RETRY_MS_MIN;
     for (;;) {
       while (document.hidden) {
-        state("resting");
-        await nap.take(RETRY_MS_MAX);
+        state("paused");
+        await sleep.take(RETRY_MS_MAX);
       }
       stop = new AbortController();
       try {
@@ -85,7 +84,7 @@ export function followEvents({ events, gap, state }) {
         for await (const pieces of stream(from, stop)) {
           state("live");
           retry = RETRY_MS_MIN;
-          // The log may begin later than what the page asked for first: nothing is missing.
+          // On the first read, a reset only means that the log is shorter than requested.
           if (pieces.some((piece) => piece.kind === "reset") && !(fresh && cursor === null)) {
             gap();
           }
@@ -94,16 +93,16 @@ export function followEvents({ events, gap, state }) {
             .map((piece) => JSON.parse(piece.data)));
         }
       } catch {
-        // The table's reader says what is wrong.
+        // The member table poller reports connection errors.
       }
       state("reconnecting");
-      await nap.take(retry);
+      await sleep.take(retry);
       retry = Math.min(2 * retry, RETRY_MS_MAX);
     }
   })();
 }
 
-/** What comes over one stream after the event `from`: lists of `{id, kind, data}`. */
+/** Yields batches of `{id, kind, data}` that follow the event id `from`. */
 async function* stream(from, stop) {
   const headers = { Accept: "text/event-stream", "Last-Event-ID": String(from) };
   const answer = await streamed(headers, stop);
@@ -121,17 +120,17 @@ async function* stream(from, stop) {
   }
 }
 
-/** Opens a stream; only its head has a deadline. */
+/** Opens the stream, with a timeout for the response headers. */
 async function streamed(headers, stop) {
   const silence = setTimeout(() => stop.abort(), SILENCE_MS_MAX);
   try {
-    return await ask("v1/events", { headers, stop: stop.signal });
+    return await request("v1/events", { headers, stop: stop.signal });
   } finally {
     clearTimeout(silence);
   }
 }
 
-/** One block of a stream (WHATWG HTML 9.2.6), as far as this node uses it. */
+/** Parses the subset of server-sent events (WHATWG HTML 9.2.6) that the node uses. */
 function piece(block) {
   const found = { id: null, kind: null, data: "" };
   for (const line of block.split("\n")) {
@@ -147,8 +146,8 @@ function piece(block) {
   return found;
 }
 
-/** A pause that can be ended. */
-class Nap {
+/** An interruptible sleep. */
+class Sleep {
   #wake = () => {};
 
   take(ms) {

@@ -1,18 +1,22 @@
-// The table. It holds as many rows as fit on the screen, whatever the number of members.
+// The member table. It is virtualised: only visible rows exist in the DOM.
 
 import { now } from "./api.js";
-import { el, say } from "./dom.js";
-import { conditions, fulfils, serviceWords, sorted, tagWords } from "./filter.js";
+import { el, setText } from "./dom.js";
+import { conditions, matchesAll, serviceWords, sorted, tagWords } from "./filter.js";
 import { clock, length, phi, trip, visible } from "./format.js";
+import { Abbreviator, fullName } from "./names.js";
 
-/** Rows that are kept above and below those that are seen. */
+/** Extra rows rendered above and below the viewport. */
 const OVERSCAN = 6;
-/** Tags or services that are shown of one member. */
+/** Maximum tags or services shown per row. */
 const CHIPS_MAX = 6;
-/** Phi that fills its bar. */
+/** The phi at which the bar is full. */
 const PHI_FULL = 10;
-/** Phi that is worth a colour. */
+/** The phi from which a cell is highlighted. */
 const PHI_NOTABLE = 2;
+
+/** The horizontal padding of a cell in pixels, plus a margin for rounding. */
+const CELL_PADDING = 20;
 
 const COLUMNS = [
   { key: "status", label: "Status", paint: paintStatus },
@@ -30,9 +34,10 @@ const COLUMNS = [
   { key: "maintenance", label: "Maintenance", paint: paintMaintenance },
 ];
 
-/** The member table of the page. */
 export class Members {
   #all = [];
+  #names = new Abbreviator([]);
+  #ruler = document.createElement("canvas").getContext("2d");
   #shown = [];
   #conditions = [];
   #sort = { key: "status", descending: false };
@@ -44,7 +49,7 @@ export class Members {
   #changed = new Set();
   #due = false;
 
-  /** `open(name)` is called for the member that is to be explained. */
+  /** Calls `open(name)` when a member is selected. */
   constructor({ scroller, table, empty, shown, open }) {
     Object.assign(this, { scroller, table, empty, count: shown, open });
     this.body = table.tBodies[0];
@@ -68,22 +73,23 @@ export class Members {
     }
     this.#statuses = new Map(members.map(({ name, status }) => [name, status]));
     this.#all = members;
+    this.#names = new Abbreviator(members);
     this.#arrange();
   }
 
-  /** Shows only those that the text of a filter leaves. */
+  /** Applies a filter expression. */
   filter(text) {
     this.#conditions = conditions(text);
     this.scroller.scrollTop = 0;
     this.#arrange();
   }
 
-  /** Times have passed. */
+  /** Refreshes the displayed ages. */
   tick() {
     this.#request();
   }
 
-  /** Moves the keyboard to the table. */
+  /** Gives the table keyboard focus. */
   focus() {
     this.table.focus({ preventScroll: true });
   }
@@ -119,15 +125,15 @@ export class Members {
   /** Filters and sorts; the rows follow with the next frame. */
   #arrange() {
     const left = this.#conditions.length
-      ? this.#all.filter((member) => fulfils(member, this.#conditions))
+      ? this.#all.filter((member) => matchesAll(member, this.#conditions))
       : this.#all;
     this.#shown = sorted(left, this.#sort.key, this.#sort.descending);
     this.table.setAttribute("aria-rowcount", this.#shown.length + 1);
     this.empty.hidden = this.#shown.length > 0 || this.#all.length === 0;
-    say(this.empty, "No member is like that. Esc clears the filter.");
+    setText(this.empty, "No members match. Press Esc to clear the filter.");
     const some = `${this.#shown.length.toLocaleString("en")} of `;
     const all = this.#all.length.toLocaleString("en");
-    say(this.count, this.#shown.length === this.#all.length ? all : some + all);
+    setText(this.count, this.#shown.length === this.#all.length ? all : some + all);
     this.#request();
   }
 
@@ -141,22 +147,31 @@ export class Members {
     }
   }
 
-  /** Fills the rows that are seen. All is read before anything is written. */
+  /** Renders the visible rows. Reads the layout before writing, to avoid forced reflows. */
   #render() {
     const height = rowHeight(this.table);
     const first = Math.max(0, Math.floor(this.scroller.scrollTop / height) - OVERSCAN);
     const room = Math.ceil(this.scroller.clientHeight / height) + 2 * OVERSCAN;
     const start = Math.min(first, Math.max(0, this.#shown.length - room));
     const seen = this.#shown.slice(start, start + room);
+    const frame = { time: now(), label: this.#labeller() };
     this.#keepRows(seen.length);
     const below = this.#shown.length - start - seen.length;
     stretch(this.#spacers[0], start * height);
     stretch(this.#spacers[1], below * height);
-    const time = now();
-    seen.forEach((member, at) => this.#fill(this.#rows[at], member, start + at, time));
+    seen.forEach((member, at) => this.#fill(this.#rows[at], member, start + at, frame));
     const active = seen.some((member) => member.name === this.#active);
     this.#activate(active ? rowId(this.#active) : null);
     this.#changed.clear();
+  }
+
+  /** Returns a function that abbreviates a member's name to the width of its column. */
+  #labeller() {
+    const { fontSize, fontFamily } = getComputedStyle(this.table);
+    this.#ruler.font = `600 ${fontSize} ${fontFamily}`;
+    const width = this.#heads.get("name").clientWidth - CELL_PADDING;
+    const fits = (text) => this.#ruler.measureText(text).width <= width;
+    return (member) => this.#names.abbreviate(member, fits);
   }
 
   #keepRows(count) {
@@ -171,7 +186,7 @@ export class Members {
     }
   }
 
-  #fill(row, member, at, time) {
+  #fill(row, member, at, frame) {
     if (row.dataset.name !== member.name) {
       row.dataset.name = member.name;
       row.id = rowId(member.name);
@@ -180,7 +195,7 @@ export class Members {
     write(row, "data-status", member.status);
     write(row, "aria-rowindex", String(at + 2));
     write(row, "aria-selected", String(member.name === this.#active));
-    COLUMNS.forEach(({ paint }, column) => paint(row.cells[column], member, time));
+    COLUMNS.forEach(({ paint }, column) => paint(row.cells[column], member, frame));
     if (this.#changed.has(member.name)) {
       row.classList.remove("changed");
       requestAnimationFrame(() => row.classList.add("changed"));
@@ -230,7 +245,7 @@ export class Members {
     }
   }
 
-  /** Makes the row at `at` the active one, and has it seen. */
+  /** Selects the row at index `at` and scrolls it into view. */
   #move(at) {
     this.#active = this.#shown[at]?.name ?? null;
     const height = rowHeight(this.table);
@@ -249,13 +264,13 @@ function rowId(name) {
   return `row-${name}`;
 }
 
-/** The height of every row, in pixels, as the style sheet has it. */
+/** The row height in pixels, from the style sheet. */
 function rowHeight(table) {
   return parseFloat(getComputedStyle(table).getPropertyValue("--row")) || 38;
 }
 
 function spacer() {
-  // One cell: more than are shown would make the table wider.
+  // A single cell, because cells for hidden columns would widen the table.
   return el("tr", { class: "spacer", "aria-hidden": true }, el("td"));
 }
 
@@ -273,7 +288,7 @@ function write(node, name, value) {
   }
 }
 
-/** Whether `cell` shows something else than `what`, which it is to show from now on. */
+/** Records `what` as the content of `cell` and returns whether it changed. */
 function differs(cell, what) {
   if (cell.shows === what) {
     return false;
@@ -289,18 +304,18 @@ function paintStatus(cell, member) {
   }
 }
 
-function paintName(cell, member) {
+function paintName(cell, member, { label }) {
+  const [name, text] = [visible(fullName(member)), label(member)];
   const marks = [
-    member.local ? "this node" : null,
     member.maintenance ? "maintenance" : null,
-    member.isolated_verdict ? "only here" : null,
-    member.rule === "stored" ? "not heard of yet" : null,
+    member.local ? "this node" : null,
+    member.isolated_verdict ? "unconfirmed" : null,
+    member.rule === "stored" ? "not seen since restart" : null,
   ].filter(Boolean);
-  if (differs(cell, [member.name, ...marks].join("\n"))) {
-    const name = visible(member.name);
+  if (differs(cell, [name, text, ...marks].join("\n"))) {
     cell.title = name;
-    cell.replaceChildren(el("b", {}, name), ...marks.map((mark) =>
-      el("span", { class: "mark" }, mark)));
+    cell.ariaLabel = [name, ...marks].join(", ");
+    cell.replaceChildren(el("b", {}, text), el("span", { class: "mark" }, marks.join(" · ")));
   }
 }
 
@@ -330,7 +345,7 @@ function paintTrip(cell, member) {
   }
 }
 
-function paintSince(cell, member, time) {
+function paintSince(cell, member, { time }) {
   const text = length(time - Date.parse(member.since));
   if (differs(cell, `${text}\n${member.since}`)) {
     cell.textContent = text;

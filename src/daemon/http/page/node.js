@@ -1,17 +1,17 @@
-// The node that was asked: what it is, how it is, and what is worth a word.
+// The local node's details and warnings.
 
-import { byId, el, say } from "./dom.js";
-import { counted, length, percent, seconds, visible } from "./format.js";
+import { byId, el, setText } from "./dom.js";
+import { counted, health, length, percent, seconds, visible } from "./format.js";
+import { fullName } from "./names.js";
 
-/** Remarks that are shown. */
 const REMARKS_MAX = 6;
 
 const READINESS = {
-  joining: "no join address has admitted it yet",
-  "clock-ahead": "its clock is the cause: every join address refused it",
+  joining: "it has not joined a cluster yet",
+  "clock-ahead": "its clock disagrees with the cluster's, so check the system time",
   conflict: "another process has its name",
-  leaving: "it leaves or has left",
-  forgotten: "it was removed from the cluster: restart it, or run rumord join",
+  leaving: "it is leaving or has left",
+  forgotten: "it was removed from the cluster, so restart it or run rumord join",
 };
 
 /** Shows the facts about the node. */
@@ -20,40 +20,44 @@ export function showFacts(node, shown) {
   const { suspicions_raised: raised, suspicions_refuted: refuted } = detection;
   const up = length(node.uptime_ms);
   const deaths = detection.deaths
-    ? `${counted(detection.deaths, "death")}, half within ${seconds(detection.p50_ms)}`
-    : "no death declared";
-  const mistakes = detection.false_deaths ? `, ${detection.false_deaths} wrong` : "";
+    ? `${counted(detection.deaths, "death")}, median ${seconds(detection.p50_ms)}`
+    : "no deaths declared";
+  const mistakes = detection.false_deaths ? `, ${detection.false_deaths} refuted` : "";
   const rows = [
-    ["Name", `${visible(node.name)} at ${visible(node.advertised ?? node.bound)}`],
-    ["State", `${node.readiness}${node.isolated ? ", no contact" : ""}, up ${up}`],
-    ["Health", `${node.local_health} of 8, 0 is best; loses ${percent(node.miss_rate)}`],
-    ["Gossip", sealed(sealing)],
+    ["Name", `${visible(fullName(node))} at ${visible(node.advertised ?? node.bound)}`],
+    ["State", [node.readiness, node.isolated && "isolated", node.maintenance && "in maintenance",
+      `up ${up}`].filter(Boolean).join(", ")],
+    ["Local health", `${health(node.local_health)}, ${percent(node.miss_rate)} probe loss`],
+    ["Gossip", encryption(sealing)],
     ["Detector", deaths + mistakes],
     ["Suspicions", `${raised} raised, ${refuted} refuted`],
-    ["Table", node.fingerprint],
+    ["Fingerprint", node.fingerprint],
   ];
   shown.facts ??= rows.map(([word]) => {
     const value = el("dd");
     byId("facts").append(el("dt", {}, word), value);
     return value;
   });
-  rows.forEach(([, text], at) => say(shown.facts[at], text));
-  say(byId("version"), `rumord ${node.version}`);
+  rows.forEach(([, text], at) => setText(shown.facts[at], text));
+  setText(byId("version"), `rumord ${node.version}`);
 }
 
-function sealed(sealing) {
+function encryption(sealing) {
   if (sealing.mode === "off") {
-    return "not sealed: there is no key";
+    return "not encrypted";
+  }
+  if (sealing.mode === "accept") {
+    return "not encrypted, mode accept";
   }
   const key = sealing.primary ? ` with key ${sealing.primary}` : "";
-  return `sealed${key}${sealing.mode === "require" ? "" : `, mode ${sealing.mode}`}`;
+  return `encrypted${key}${sealing.mode === "require" ? "" : `, mode ${sealing.mode}`}`;
 }
 
-/** Shows who is behind, and who does not reach whom. */
+/** Lists connectivity problems and members that have not converged. */
 export function showRemarks(node, pairs) {
   const laggards = node.agreement.laggard_ages.map(({ name, heard_ms_ago: ago }) => {
-    const heard = ago === null ? "not heard of yet" : `last heard ${seconds(ago)} ago`;
-    return `${visible(name)} does not hold this table yet, ${heard}`;
+    const heard = ago === null ? "no report received" : `last report ${seconds(ago)} ago`;
+    return `${visible(name)} is not in sync yet, ${heard}`;
   });
   const ways = pairs.map((pair) => visible(pair.detail));
   const remarks = [...ways, ...laggards];
@@ -67,15 +71,15 @@ export function showRemarks(node, pairs) {
   }
 }
 
-/** What of the node itself stands in the way, in a sentence; empty for nothing. */
+/** The warning banner's text; empty if the node is healthy. */
 export function warning(node) {
   const strangers = node.sealing.strangers.length;
   const words = [
     READINESS[node.readiness] && `${node.name} is not ready: ${READINESS[node.readiness]}.`,
-    node.isolated && `${node.name} has no contact to anybody: the fault is its own or its `
-      + "network's. What it says of others is what it last knew.",
-    strangers > 0 && `${counted(strangers, "address", "addresses")} cannot be understood, or `
-      + "cannot understand it: another key, or none. rumord info names them.",
+    node.isolated && `${node.name} cannot reach any other member, so the statuses shown may be `
+      + "wrong. Check this host's network.",
+    strangers > 0 && `Gossip from ${counted(strangers, "address", "addresses")} is being rejected `
+      + "because the encryption keys differ. Run rumord info for details.",
   ];
   return visible(words.filter(Boolean).join(" "));
 }

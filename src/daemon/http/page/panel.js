@@ -1,37 +1,48 @@
-// The explanation of one member: why it has its status, and all that this rests on.
+// The details panel: the evidence for one member's status.
 
 import { read } from "./api.js";
-import { byId, copy, el, say, svg } from "./dom.js";
+import { byId, copy, el, setText, svg } from "./dom.js";
 import { said, why } from "./events.js";
 import { serviceWords, tagWords } from "./filter.js";
-import { clock, counted, exactly, percent, phi, seconds, trip, visible } from "./format.js";
+import { clock, counted, exactly, health, percent, phi, seconds, trip, visible } from "./format.js";
+import { fullName } from "./names.js";
 
-/** Questions, and events, that are listed. */
+/** Maximum probes and events listed. */
 const PROBES_MAX = 12;
 const EVENTS_MAX = 8;
-/** The phi that a bar shows at least, as a multiple of what a death needs. */
+/** The bar's minimum scale, as a multiple of the dead threshold. */
 const HEADROOM = 1.15;
 
+/** Descriptions of the API's `rule` values. */
+const SOURCES = {
+  self: "local node",
+  answered: "probe ack",
+  told: "gossip",
+  own: "local failure detector",
+  isolated: "this node is isolated",
+  degraded: "evicted for packet loss",
+  stored: "saved before restart",
+};
+
 const PARTS = [
-  ["own_misses", "own questions without an answer"],
-  ["witnesses", "witnesses"],
+  ["own_misses", "failed direct probes"],
+  ["witnesses", "failed indirect probes"],
   ["heartbeats", "overdue heartbeats"],
 ];
 
-/** The panel that explains a member. */
 export class Panel {
   #name = null;
   #shows = "";
-  #asks = 0;
+  #requests = 0;
 
-  /** `events` are the page's, `command(words)` completes a command, `closed` is told of the end. */
+  /** `command(words)` builds a command line; `opened` and `closed` are callbacks. */
   constructor({ events, command, opened, closed }) {
     Object.assign(this, { events, command, opened, closed, root: byId("panel") });
     byId("panel-close").addEventListener("click", () => this.close());
     byId("panel-command").addEventListener("click", (event) => copied(event.currentTarget));
   }
 
-  /** Whose explanation is open; null for nobody's. */
+  /** The member shown, or null if the panel is closed. */
   get name() {
     return this.#name;
   }
@@ -46,10 +57,10 @@ export class Panel {
     this.root.hidden = false;
     byId("panel-title").focus({ preventScroll: true });
     this.opened(name);
+    setText(byId("panel-title"), visible(this.member ? fullName(this.member) : name));
     return this.refresh();
   }
 
-  /** Closes the panel. */
   close() {
     if (this.#name !== null) {
       this.#name = null;
@@ -58,34 +69,33 @@ export class Panel {
     }
   }
 
-  /** Asks again, unless nothing is open or the reader is marking text. */
+  /** Reloads the panel, unless it is closed or the user has selected text in it. */
   async refresh() {
     const name = this.#name;
-    if (name === null || this.#isMarked()) {
+    if (name === null || this.#hasSelection()) {
       return;
     }
-    this.#asks += 1;
-    const ask = this.#asks;
+    this.#requests += 1;
+    const request = this.#requests;
     try {
       const answer = await read(`v1/members/${encodeURIComponent(name)}/explain`);
-      if (ask === this.#asks && name === this.#name) {
+      if (request === this.#requests && name === this.#name) {
         this.#show(answer);
       }
     } catch (error) {
-      if (ask === this.#asks && error.status === 404) {
-        say(byId("panel-summary"), `${visible(name)} is no member any more.`);
+      if (request === this.#requests && error.status === 404) {
+        setText(byId("panel-summary"), `${visible(name)} is not a member.`);
       }
     }
   }
 
-  #isMarked() {
+  #hasSelection() {
     const selection = getSelection();
     return !selection.isCollapsed && this.root.contains(selection.anchorNode);
   }
 
   #clear() {
-    say(byId("panel-title"), visible(this.#name));
-    say(byId("panel-summary"), "");
+    setText(byId("panel-summary"), "");
     byId("panel-status").hidden = true;
     byId("panel-evidence").replaceChildren();
     byId("panel-sections").replaceChildren();
@@ -101,32 +111,32 @@ export class Panel {
     const badge = byId("panel-status");
     badge.hidden = false;
     badge.dataset.status = answer.status;
-    say(badge, answer.status);
-    say(byId("panel-summary"), readable(answer.summary));
+    setText(badge, answer.status);
+    setText(byId("panel-summary"), readable(answer.summary));
     const command = byId("panel-command");
     command.dataset.copy = this.command(["explain", answer.name]);
-    say(command, command.dataset.copy);
+    setText(command, command.dataset.copy);
     byId("panel-evidence").replaceChildren(...evidence(answer));
     byId("panel-sections").replaceChildren(...sections(answer, this.member, this.events));
-    say(byId("panel-raw").querySelector("pre"), text);
+    setText(byId("panel-raw").querySelector("pre"), text);
   }
 }
 
-/** Copies the command of a button, and says so for a moment. */
+/** Copies a button's command and briefly shows the result. */
 export async function copied(button) {
   const done = await copy(button.dataset.copy);
-  button.dataset.said = done ? "copied" : "mark it and copy";
+  button.dataset.said = done ? "copied" : "copy failed";
   button.addEventListener("blur", () => delete button.dataset.said, { once: true });
   setTimeout(() => delete button.dataset.said, 1500);
 }
 
-/** A summary with its times as the reader's clock shows them. */
+/** Converts the timestamps in a summary to local time. */
 function readable(summary) {
   const time = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/g;
   return visible(summary).replace(time, (at) => clock(at));
 }
 
-/** What phi is made of, against what a verdict needs. */
+/** The components of phi, drawn against the thresholds. */
 function evidence(answer) {
   const { thresholds: needed, verdict } = answer;
   const holds = !answer.case && verdict?.status === answer.status && verdict.evidence.parts;
@@ -146,7 +156,7 @@ function evidence(answer) {
     mark.style.left = part(at);
     return mark;
   });
-  const when = holds ? ` when this node called it ${answer.status}` : "";
+  const when = holds ? ` when this node declared it ${answer.status}` : "";
   return [
     el("p", { class: "figure" }, el("strong", {}, `phi ${phi(shown.phi)}`),
       el("span", { class: "quiet" }, when)),
@@ -157,7 +167,7 @@ function evidence(answer) {
   ].filter(Boolean);
 }
 
-/** Phi over time, if there is some of it. */
+/** A chart of phi over time, or null if there are too few samples. */
 function curve(samples, needed, full) {
   if (samples.length < 2) {
     return null;
@@ -187,13 +197,13 @@ function sections(answer, member, events) {
   const report = answer.case ?? answer.verdict?.evidence;
   return [
     facts(answer, member),
-    listed("Witnesses", ["who", "decades", "no answer", "loses"], (report?.witnessed_by ?? [])
+    listed("Confirmed by", ["peer", "phi", "failures", "probe loss"], (report?.witnessed_by ?? [])
       .map((it) => [named(it.name), phi(it.decades), `${it.answers} ×`, percent(it.miss_rate)])),
-    listed("Told by", ["who", "says", "incarnation", "when"], answer.accusers
+    listed("Reported by", ["peer", "status", "incarnation", "time"], answer.accusers
       .map((it) => [named(it.by), it.status, String(it.incarnation), exactly(it.time)])),
-    listed("Refuted", ["what", "how", "through", "when"], answer.refutations
+    listed("Refutations", ["status", "proof", "peer", "time"], answer.refutations
       .map((it) => [it.lifted, it.how, named(it.by), exactly(it.time)])),
-    listed("Questions", ["when", "way", "by", "outcome", "round trip"], answer.probes
+    listed("Probes", ["time", "type", "sender", "outcome", "RTT"], answer.probes
       .slice(-PROBES_MAX).reverse().map(probe)),
     happened(events.about(answer.name, EVENTS_MAX)),
   ].filter(Boolean);
@@ -210,14 +220,16 @@ function named(name) {
 
 function facts(answer, member) {
   const { thresholds: needed, heartbeats: beats, own } = answer;
-  const rule = answer.rule_time ? `${answer.rule}, at ${exactly(answer.rule_time)}` : answer.rule;
+  const source = SOURCES[answer.rule] ?? answer.rule;
+  const rule = answer.rule_time ? `${source}, at ${exactly(answer.rule_time)}` : source;
   const rows = [
-    ["Rule", visible(rule) + (answer.told_by ? `, by ${visible(answer.told_by)}` : "")],
+    member?.full_name && ["Short name", visible(member.name)],
+    ["Source", visible(rule) + (answer.told_by ? `, from ${visible(answer.told_by)}` : "")],
     ["Since", `${exactly(answer.since)} (${answer.since})`],
     ["Address", visible(answer.address ?? "–")],
-    ["Life", `generation ${answer.generation}, incarnation ${answer.incarnation}`],
-    answer.case && ["Open case", `${answer.case.phase} since ${exactly(answer.case.began)}`],
-    needed && ["Needed", `suspect from ${phi(needed.phi_suspect)}; dead from `
+    ["Generation", `${answer.generation}, incarnation ${answer.incarnation}`],
+    answer.case && ["Suspicion", `${answer.case.phase} since ${exactly(answer.case.began)}`],
+    needed && ["Thresholds", `suspect at ${phi(needed.phi_suspect)}; dead at `
       + `${phi(needed.phi_dead)}, of which ${phi(needed.phi_late)} after `
       + seconds(needed.pause_tolerance_ms)],
     beats && ["Heartbeats", `last ${exactly(beats.last)}, every ${seconds(beats.mean_ms)} `
@@ -235,14 +247,14 @@ function facts(answer, member) {
 function ownState(own) {
   const late = own.lateness.at(-1);
   return [
-    `health ${own.local_health} of 8`,
-    `loses ${percent(own.miss_rate)}`,
+    `local health: ${health(own.local_health)}`,
+    `${percent(own.miss_rate)} probe loss`,
     own.isolated ? "isolated" : null,
-    late ? `${seconds(late.ms)} late at ${exactly(late.time)}` : "never late",
+    late ? `stalled for ${seconds(late.ms)} at ${exactly(late.time)}` : "no stalls",
   ].filter(Boolean).join(", ");
 }
 
-/** A table below its heading; nothing without rows. */
+/** A titled table, or null if it has no rows. */
 function listed(title, heads, rows) {
   if (rows.length === 0) {
     return null;

@@ -1,41 +1,43 @@
-// The cluster as a ring: members by status, who suspects whom, and who does not reach whom.
+// The cluster diagram: members on a ring, with lines for suspicions and failed links.
 
-import { byId, el, say } from "./dom.js";
+import { byId, el, setText } from "./dom.js";
 import { compareNames, rank } from "./filter.js";
 import { counted, phi, visible } from "./format.js";
+import { Abbreviator, fullName } from "./names.js";
 import { MARKS, MARK_MAX, TURN, along, arrow, bent, circle, placed } from "./ring.js";
 
-/** Members whose names are all written beside them. */
+/** The largest cluster in which every member is labelled. */
 const NAMED_MAX = 24;
-/** Names of those that are not alive, in larger clusters. */
+/** Maximum labels in a larger cluster. */
 const TROUBLED_MAX = 12;
-/** Characters of a name. */
+/** Maximum label length. */
 const NAME_CHARS_MAX = 16;
-/** Lines that are drawn. */
+/** Maximum lines drawn. */
 const LINES_MAX = 240;
-/** The disc in the middle: as a part of the ring's radius, and at least, in pixels. */
+/** The central gauge's radius: a fraction of the ring's, and a minimum in pixels. */
 const CORE = 0.45;
 const CORE_MIN = 52;
-/** How much larger the marks of troubled members are among small ones. */
+/** The scale factor for the markers of suspect and dead members. */
 const TROUBLE = 1.8;
-/** Characters of an agreement in large type. */
+/** The longest convergence figure that is shown in large type. */
 const FIGURE_CHARS_MAX = 6;
-/** How near a pointer has to come to a member, in pixels. */
+/** The pointer's hit radius, in pixels. */
 const NEAR = 16;
-/** How long a change of status shows as a ripple, and a dot takes along a line. */
+/** Durations of the status ripple and of a dot's trip along a line. */
 const RIPPLE_MS = 1400;
 const DOT_MS = 1600;
-/** Room around the ring, in pixels: above and below, and beside it, next to a name. */
+/** Vertical and horizontal margins, in pixels. */
 const MARGIN = 26;
 const NAME_MARGIN = 22;
-/** How far aside a member is, as the cosine of its angle, whose name stands beside it. */
+/** A label is centred if the cosine of its angle is below this. */
 const SIDE_MIN = 0.25;
-/** The part of the radius that names leave at least. */
+/** Labels may shrink the ring to this fraction of its radius. */
 const RADIUS_MIN = 0.62;
 
-/** The picture of the cluster on the page. */
 export class Picture {
-  #scene = { members: [], pairs: [], accusations: [] };
+  #scene = { members: [], pairs: [], suspicions: [] };
+  #names = new Abbreviator([]);
+  #label = (member) => this.#names.abbreviate(member, (text) => text.length <= NAME_CHARS_MAX);
   #cells = [];
   #cellOf = new Map();
   #laidFor = "";
@@ -47,7 +49,7 @@ export class Picture {
   #colours = {};
   #words = {};
 
-  /** `open(name)` is called for the member that is to be explained. */
+  /** Calls `open(name)` when a member is selected. */
   constructor({ ring, legend, open }) {
     this.ring = ring;
     this.canvas = ring.querySelector("canvas");
@@ -68,12 +70,10 @@ export class Picture {
     });
   }
 
-  /**
-   * Shows `members`, the `pairs` that do not reach each other and the `accusations`, lists of
-   * `{by, of}` names.
-   */
+  /** Updates any of `members`, unreachable `pairs` and `suspicions` (`{by, of}` names). */
   show(scene) {
     this.#scene = { ...this.#scene, ...scene };
+    this.#names = new Abbreviator(this.#scene.members);
     for (const { name, status } of this.#scene.members) {
       const before = this.#statuses.get(name);
       if (before && before !== status && !this.still.matches) {
@@ -86,37 +86,39 @@ export class Picture {
     this.#request();
   }
 
-  /** Shows how many agree: a share between 0 and 1. */
+  /** Sets the fraction of members that have converged. */
   agree(share) {
     this.share = share;
     this.#request();
   }
 
-  /** Marks the member that is explained; null for none. */
+  /** Highlights a member, or none if `name` is null. */
   mark(name) {
     this.#opened = name;
     this.#request();
   }
 
-  /** The same in words, for those who do not see it. */
+  /** Updates the legend and the description for screen readers. */
   #describe() {
-    const { members, pairs, accusations } = this.#scene;
-    this.legend.querySelector("[data-colour=accuses]").hidden = accusations.length === 0;
+    const { members, pairs, suspicions } = this.#scene;
+    this.legend.querySelector("[data-colour=accuses]").hidden = suspicions.length === 0;
     this.legend.querySelector("[data-colour=unreached]").hidden = pairs.length === 0;
+    const planned = members.filter((member) => member.maintenance).length;
+    this.legend.querySelector("[data-colour=maintenance]").hidden = planned === 0;
     const of = (status) => members.filter((member) => member.status === status);
     const troubled = ["suspect", "dead"].map((status) => {
       const names = of(status).slice(0, TROUBLED_MAX).map((member) => visible(member.name));
       return names.length ? `; ${status}: ${names.join(", ")}` : "";
     });
-    const unreached = pairs.length ? `; ${counted(pairs.length, "pair")} without a way` : "";
+    const unreached = pairs.length ? `; ${counted(pairs.length, "failed link")}` : "";
     const text = `${counted(members.length, "member")}, ${of("alive").length} alive`
-      + troubled.join("") + unreached;
+      + troubled.join("") + (planned ? `; ${planned} in maintenance` : "") + unreached;
     if (this.canvas.getAttribute("aria-label") !== text) {
       this.canvas.setAttribute("aria-label", text);
     }
   }
 
-  /** The colours of the theme, as the legend has them. */
+  /** Reads the theme's colours from the legend. */
   #readColours() {
     for (const item of this.legend.querySelectorAll("[data-colour]")) {
       this.#colours[item.dataset.colour] = getComputedStyle(item, "::before").color;
@@ -137,7 +139,7 @@ export class Picture {
     }
   }
 
-  #layOut(pen, width, height) {
+  #layOut(ctx, width, height) {
     const key = `${width} ${height}`;
     if (key === this.#laidFor) {
       return;
@@ -146,7 +148,8 @@ export class Picture {
     const { members } = this.#scene;
     const half = Math.min(width, height) / 2 - MARGIN;
     const ordered = members.toSorted(compareNames);
-    this.radius = Math.max(RADIUS_MIN * half, Math.min(half, namedRadius(pen, ordered, width)));
+    const labelled = namedRadius(ctx, ordered, width, this.#label);
+    this.radius = Math.max(RADIUS_MIN * half, Math.min(half, labelled));
     const { places, size } = placed(members.length, this.radius);
     this.size = size;
     this.#cells = places.map((place) => ({ ...place, member: null, count: 0 }));
@@ -154,7 +157,7 @@ export class Picture {
     ordered.forEach((member, at) => {
       const cell = this.#cells[Math.floor((at * places.length) / members.length)];
       cell.count += 1;
-      // Of several in one place the worst is seen.
+      // A shared position shows its most urgent member.
       if (!cell.member || rank(member.status) < rank(cell.member.status)) {
         cell.member = member;
       }
@@ -172,151 +175,154 @@ export class Picture {
     if (this.canvas.width !== w || this.canvas.height !== h) {
       [this.canvas.width, this.canvas.height] = [w, h];
     }
-    const pen = this.canvas.getContext("2d");
-    pen.font = `500 12px ${getComputedStyle(this.ring).fontFamily}`;
-    this.#layOut(pen, width, height);
-    pen.setTransform(ratio, 0, 0, ratio, (ratio * width) / 2, (ratio * height) / 2);
-    pen.clearRect(-width, -height, 2 * width, 2 * height);
-    this.#drawGauge(pen);
-    const moving = this.#drawLines(pen, time);
-    this.#drawCells(pen);
-    const rippling = this.#drawRipples(pen, time);
-    this.#drawNames(pen);
+    const ctx = this.canvas.getContext("2d");
+    ctx.font = `500 12px ${getComputedStyle(this.ring).fontFamily}`;
+    this.#layOut(ctx, width, height);
+    ctx.setTransform(ratio, 0, 0, ratio, (ratio * width) / 2, (ratio * height) / 2);
+    ctx.clearRect(-width, -height, 2 * width, 2 * height);
+    this.#drawGauge(ctx);
+    const moving = this.#drawLines(ctx, time);
+    this.#drawCells(ctx);
+    const rippling = this.#drawRipples(ctx, time);
+    this.#drawNames(ctx);
     if (moving || rippling) {
       this.#request();
     }
   }
 
-  #drawGauge(pen) {
+  #drawGauge(ctx) {
     const radius = Math.max(CORE * this.radius, CORE_MIN);
-    pen.lineWidth = 6;
-    pen.lineCap = "round";
-    pen.strokeStyle = this.#colours.rim;
-    circle(pen, 0, 0, radius);
-    pen.stroke();
+    ctx.lineWidth = 6;
+    ctx.lineCap = "round";
+    ctx.strokeStyle = this.#colours.rim;
+    circle(ctx, 0, 0, radius);
+    ctx.stroke();
     if (this.share > 0) {
-      pen.strokeStyle = this.share === 1 ? this.#colours.alive : this.#colours.suspect;
-      pen.beginPath();
-      pen.arc(0, 0, radius, -TURN / 4, -TURN / 4 + TURN * this.share);
-      pen.stroke();
+      ctx.strokeStyle = this.share === 1 ? this.#colours.alive : this.#colours.suspect;
+      ctx.beginPath();
+      ctx.arc(0, 0, radius, -TURN / 4, -TURN / 4 + TURN * this.share);
+      ctx.stroke();
     }
-    pen.lineWidth = 1;
-    pen.strokeStyle = this.#colours.rim;
+    ctx.lineWidth = 1;
+    ctx.strokeStyle = this.#colours.rim;
     if (this.#cells.length && this.#cells.length <= NAMED_MAX) {
-      circle(pen, 0, 0, this.radius);
-      pen.stroke();
+      circle(ctx, 0, 0, this.radius);
+      ctx.stroke();
     }
   }
 
-  /** Draws who does not reach and who suspects whom; whether something moves on the lines. */
-  #drawLines(pen, time) {
+  /** Draws failed links and suspicions. Returns whether any line is animated. */
+  #drawLines(ctx, time) {
     const lines = this.#scene.pairs.map((pair) => ({
       from: pair.observer,
       to: pair.subject,
       dashes: pair.datagram === "reachable" ? [2, 5] : [6, 5],
       colour: this.#colours.unreached,
     }));
-    const accusations = this.#scene.accusations.map(({ by, of }) => ({
+    const suspicions = this.#scene.suspicions.map(({ by, of }) => ({
       from: by, to: of, dashes: [], colour: this.#colours.accuses, moves: true,
     }));
     let moving = false;
-    for (const line of [...lines, ...accusations].slice(0, LINES_MAX)) {
+    for (const line of [...lines, ...suspicions].slice(0, LINES_MAX)) {
       const [from, to] = [this.#cellOf.get(line.from), this.#cellOf.get(line.to)];
       if (!from || !to || from === to) {
         continue;
       }
       const curve = bent(from, to, this.radius);
-      pen.strokeStyle = line.colour;
-      pen.globalAlpha = 0.8;
-      pen.lineWidth = 1.5;
-      pen.setLineDash(line.dashes);
-      pen.beginPath();
-      pen.moveTo(...curve[0]);
-      pen.bezierCurveTo(...curve[1], ...curve[2], ...curve[3]);
-      pen.stroke();
-      pen.setLineDash([]);
-      pen.globalAlpha = 1;
-      arrow(pen, curve, line.colour, this.size);
+      ctx.strokeStyle = line.colour;
+      ctx.globalAlpha = 0.8;
+      ctx.lineWidth = 1.5;
+      ctx.setLineDash(line.dashes);
+      ctx.beginPath();
+      ctx.moveTo(...curve[0]);
+      ctx.bezierCurveTo(...curve[1], ...curve[2], ...curve[3]);
+      ctx.stroke();
+      ctx.setLineDash([]);
+      ctx.globalAlpha = 1;
+      arrow(ctx, curve, line.colour, this.size);
       if (line.moves && !this.still.matches) {
         moving = true;
-        pen.fillStyle = line.colour;
-        circle(pen, ...along(curve, (time % DOT_MS) / DOT_MS), 3);
-        pen.fill();
+        ctx.fillStyle = line.colour;
+        circle(ctx, ...along(curve, (time % DOT_MS) / DOT_MS), 3);
+        ctx.fill();
       }
     }
     return moving;
   }
 
-  /** All of a status in one go; the troubled over the others. */
-  #drawCells(pen) {
+  /** Draws the markers, batched by status, with the most urgent on top. */
+  #drawCells(ctx) {
     for (const status of ["left", "alive", "dead", "suspect"]) {
       const cells = this.#cells.filter((cell) => cell.member?.status === status);
       const troubled = status === "dead" || status === "suspect";
       const size = Math.min(MARK_MAX, this.size * (troubled ? TROUBLE : 1));
       if (troubled) {
-        this.#clear(pen, cells, size);
+        this.#clear(ctx, cells, size);
       }
-      pen.strokeStyle = pen.fillStyle = this.#colours[status];
-      pen.lineWidth = Math.max(1, size / 4);
-      pen.beginPath();
+      ctx.strokeStyle = ctx.fillStyle = this.#colours[status];
+      ctx.lineWidth = Math.max(1, size / 4);
+      ctx.beginPath();
       for (const { x, y } of cells) {
-        MARKS[status](pen, x, y, size);
+        MARKS[status](ctx, x, y, size);
       }
       if (status === "alive" || status === "suspect") {
-        pen.fill();
+        ctx.fill();
       } else {
-        pen.stroke();
+        ctx.stroke();
       }
     }
     for (const cell of this.#cells.filter(({ member }) => member)) {
-      const { local, name, status } = cell.member;
+      const { local, maintenance, name, status } = cell.member;
       const marked = name === this.#opened || name === this.#hovered;
-      if (local || marked) {
-        pen.strokeStyle = this.#colours[marked ? "ink" : status];
-        pen.lineWidth = 1.5;
-        circle(pen, cell.x, cell.y, Math.min(MARK_MAX, this.size) + 4);
-        pen.stroke();
+      if (local || marked || maintenance) {
+        const colour = maintenance ? "maintenance" : status;
+        ctx.strokeStyle = this.#colours[marked ? "ink" : colour];
+        ctx.setLineDash(maintenance ? [3, 3] : []);
+        ctx.lineWidth = 1.5;
+        circle(ctx, cell.x, cell.y, Math.min(MARK_MAX, this.size) + 4);
+        ctx.stroke();
+        ctx.setLineDash([]);
       }
     }
   }
 
-  /** Makes room for marks among many others. */
-  #clear(pen, cells, size) {
-    pen.fillStyle = this.#colours.ground;
+  /** Clears the background behind markers so that they stand out. */
+  #clear(ctx, cells, size) {
+    ctx.fillStyle = this.#colours.ground;
     for (const { x, y } of cells) {
-      circle(pen, x, y, size + 2);
-      pen.fill();
+      circle(ctx, x, y, size + 2);
+      ctx.fill();
     }
   }
 
-  /** Whether there are some. */
-  #drawRipples(pen, time) {
+  /** Returns whether any ripple is still running. */
+  #drawRipples(ctx, time) {
     this.#ripples = this.#ripples.filter((ripple) => time - ripple.began < RIPPLE_MS);
     for (const { name, status, began } of this.#ripples) {
       const cell = this.#cellOf.get(name);
       if (cell) {
         const part = Math.max(0, (time - began) / RIPPLE_MS);
-        pen.globalAlpha = 1 - part;
-        pen.strokeStyle = this.#colours[status];
-        pen.lineWidth = 2;
-        circle(pen, cell.x, cell.y, this.size + 26 * part);
-        pen.stroke();
-        pen.globalAlpha = 1;
+        ctx.globalAlpha = 1 - part;
+        ctx.strokeStyle = this.#colours[status];
+        ctx.lineWidth = 2;
+        circle(ctx, cell.x, cell.y, this.size + 26 * part);
+        ctx.stroke();
+        ctx.globalAlpha = 1;
       }
     }
     return this.#ripples.length > 0;
   }
 
-  /** Names stand outside the ring, those of troubled members first; none over another. */
-  #drawNames(pen) {
+  /** Draws labels outside the ring, most urgent first, avoiding overlaps. */
+  #drawNames(ctx) {
     const few = this.#scene.members.length <= NAMED_MAX;
     const named = this.#cells.filter(({ member }) => member && (few || member.local
       || member.name === this.#opened || ["suspect", "dead"].includes(member.status)));
     named.sort((a, b) => rank(a.member.status) - rank(b.member.status));
-    pen.textBaseline = "middle";
+    ctx.textBaseline = "middle";
     const taken = [];
     for (const cell of named.slice(0, few ? NAMED_MAX : TROUBLED_MAX)) {
-      const place = this.#placeOfName(pen, cell);
+      const place = this.#placeOfName(ctx, cell);
       const hits = (other) => Math.abs(other.y - place.y) < 14
         && place.left < other.left + other.width && other.left < place.left + place.width;
       if (!few && taken.some(hits)) {
@@ -325,25 +331,25 @@ export class Picture {
       taken.push(place);
       const status = cell.member.status;
       if (!few) {
-        pen.strokeStyle = this.#colours[status];
-        pen.lineWidth = 1;
-        pen.beginPath();
-        pen.moveTo(cell.x, cell.y);
-        pen.lineTo(place.edge * Math.cos(cell.angle), place.edge * Math.sin(cell.angle));
-        pen.stroke();
+        ctx.strokeStyle = this.#colours[status];
+        ctx.lineWidth = 1;
+        ctx.beginPath();
+        ctx.moveTo(cell.x, cell.y);
+        ctx.lineTo(place.edge * Math.cos(cell.angle), place.edge * Math.sin(cell.angle));
+        ctx.stroke();
       }
-      pen.lineWidth = 4;
-      pen.strokeStyle = this.#colours.ground;
-      pen.strokeText(place.text, place.left, place.y);
-      pen.fillStyle = status === "alive" ? this.#colours.ink : this.#words[status];
-      pen.fillText(place.text, place.left, place.y);
+      ctx.lineWidth = 4;
+      ctx.strokeStyle = this.#colours.ground;
+      ctx.strokeText(place.text, place.left, place.y);
+      ctx.fillStyle = status === "alive" ? this.#colours.ink : this.#words[status];
+      ctx.fillText(place.text, place.left, place.y);
     }
   }
 
-  /** Where the name of a cell's member stands: beside the ring, and inside the canvas. */
-  #placeOfName(pen, { member, angle }) {
-    const text = shortened(visible(member.name));
-    const { width } = pen.measureText(text);
+  /** Positions a label beside the ring and within the canvas. */
+  #placeOfName(ctx, { member, angle }) {
+    const text = this.#label(member);
+    const { width } = ctx.measureText(text);
     const edge = this.radius + this.size + 3;
     const [x, y] = [(edge + 6) * Math.cos(angle), (edge + 6) * Math.sin(angle)];
     const side = Math.abs(Math.cos(angle)) < SIDE_MIN ? 0 : Math.sign(Math.cos(angle));
@@ -383,41 +389,37 @@ export class Picture {
 
   #showTip({ member, count, x, y }) {
     const others = count > 1 ? ` and ${count - 1} more` : "";
-    this.tip.replaceChildren(el("b", {}, visible(member.name) + others),
-      ` ${member.status}, phi ${phi(member.phi)}`);
+    this.tip.replaceChildren(el("b", {}, visible(fullName(member)) + others),
+      ` ${member.status}${member.maintenance ? ", in maintenance" : ""}, phi ${phi(member.phi)}`);
     this.tip.style.left = `${this.canvas.clientWidth / 2 + x}px`;
     this.tip.style.top = `${this.canvas.clientHeight / 2 + y}px`;
     this.tip.classList.toggle("below", y < 0);
   }
 }
 
-/** How agreement is told in the middle of the ring. */
+/** Shows convergence in the centre of the ring. */
 export function showAgreement(core, { agree, alive, converged, stable }) {
   const [figure, word, note] = core.children;
   const text = agree === alive ? alive.toLocaleString("en") : `${agree} of ${alive}`;
   core.toggleAttribute("data-long", text.length > FIGURE_CHARS_MAX);
-  say(figure, text);
-  say(word, agree === alive ? (alive === 1 ? "is alone" : "agree") : "agree");
-  say(note, converged ? `for ${stable}` : "converging");
+  setText(figure, text);
+  setText(word, alive === 1 ? "member" : "in sync");
+  setText(note, converged ? `for ${stable}` : "converging");
   for (const [name, value] of [["valuemax", alive], ["valuenow", agree],
-    ["valuetext", `${agree} of ${alive} hold this table`]]) {
+    ["valuetext", `${agree} of ${alive} in sync`]]) {
     core.setAttribute(`aria-${name}`, value);
   }
 }
 
-function shortened(name) {
-  return name.length > NAME_CHARS_MAX ? `${name.slice(0, NAME_CHARS_MAX - 1)}…` : name;
-}
-
-/** The largest radius at which the names of a few members find room beside the ring. */
-function namedRadius(pen, members, width) {
+/** The largest radius that leaves room for every label. */
+function namedRadius(ctx, members, width, label) {
   if (members.length > NAMED_MAX) {
     return Infinity;
   }
   const room = width / 2 - NAME_MARGIN;
-  return Math.min(...members.map(({ name }, at) => {
+  return Math.min(...members.map((member, at) => {
     const side = Math.abs(Math.cos((TURN * at) / members.length - TURN / 4));
-    const wide = pen.measureText(shortened(visible(name))).width;
+    const wide = ctx.measureText(label(member)).width;
     return side < SIDE_MIN ? Infinity : (room - wide) / side;
   }));
 }

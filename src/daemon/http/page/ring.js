@@ -1,18 +1,18 @@
-// Where things are on the ring, and how their marks and lines are drawn.
+// Geometry and drawing primitives for the cluster diagram.
 
-/** The largest mark of a member, in pixels. */
+/** The largest marker radius, in pixels. */
 export const MARK_MAX = 9;
 export const TURN = 2 * Math.PI;
 
-/** Distance between two members, in pixels: as wanted, and when there are very many. */
+/** Preferred and minimum spacing between members, in pixels. */
 const PITCH = 13;
 const PITCH_MIN = 4;
-/** The inner edge of the ring, as a part of its radius. */
+/** The inner edge of the ring, as a fraction of its radius. */
 const INNER = 0.56;
 
 /**
- * Places for `count` members: on one circle of `radius` while they keep their distance, then on
- * several inside it. Fewer places than members when they would come too close.
+ * Positions `count` members on one circle, or on concentric circles if they do not fit. Returns
+ * fewer positions than members if even those are full.
  */
 export function placed(count, radius) {
   if (count === 0) {
@@ -45,12 +45,12 @@ export function placed(count, radius) {
   return { places, size: Math.max(1.5, Math.min(MARK_MAX, 0.36 * distance)) };
 }
 
-/** Places on one circle. */
+/** The number of positions on one circle. */
 function capacity(radius, pitch) {
   return Math.max(1, Math.floor((TURN * radius) / pitch));
 }
 
-/** Places on all circles between the inner and the outer edge. */
+/** The number of positions on all circles. */
 function roomOf(pitch, radius) {
   let room = 0;
   for (let at = radius; at >= INNER * radius; at -= pitch) {
@@ -59,28 +59,28 @@ function roomOf(pitch, radius) {
   return room;
 }
 
-/** How each status is drawn, so that it is told without its colour too. */
+/** A distinct shape for each status, so that colour is not the only cue. */
 export const MARKS = {
-  alive: (pen, x, y, size) => {
-    pen.moveTo(x + size, y);
-    pen.arc(x, y, size, 0, TURN);
+  alive: (ctx, x, y, size) => {
+    ctx.moveTo(x + size, y);
+    ctx.arc(x, y, size, 0, TURN);
   },
-  suspect: (pen, x, y, size) => {
-    pen.moveTo(x, y - 1.15 * size);
-    pen.lineTo(x + 1.1 * size, y + 0.85 * size);
-    pen.lineTo(x - 1.1 * size, y + 0.85 * size);
-    pen.closePath();
+  suspect: (ctx, x, y, size) => {
+    ctx.moveTo(x, y - 1.15 * size);
+    ctx.lineTo(x + 1.1 * size, y + 0.85 * size);
+    ctx.lineTo(x - 1.1 * size, y + 0.85 * size);
+    ctx.closePath();
   },
-  dead: (pen, x, y, size) => {
+  dead: (ctx, x, y, size) => {
     const half = 0.75 * size;
-    pen.moveTo(x - half, y - half);
-    pen.lineTo(x + half, y + half);
-    pen.moveTo(x + half, y - half);
-    pen.lineTo(x - half, y + half);
+    ctx.moveTo(x - half, y - half);
+    ctx.lineTo(x + half, y + half);
+    ctx.moveTo(x + half, y - half);
+    ctx.lineTo(x - half, y + half);
   },
-  left: (pen, x, y, size) => {
-    pen.moveTo(x + 0.8 * size, y);
-    pen.arc(x, y, 0.8 * size, 0, TURN);
+  left: (ctx, x, y, size) => {
+    ctx.moveTo(x + 0.8 * size, y);
+    ctx.arc(x, y, 0.8 * size, 0, TURN);
   },
 };
 
@@ -96,7 +96,7 @@ export function bent(from, to, radius) {
   return [[from.x, from.y], corner(0.3), corner(0.7), [to.x, to.y]];
 }
 
-/** The point of a Bézier curve at `part` of its way. */
+/** The point at parameter `part` of a Bézier curve. */
 export function along([a, b, c, d], part) {
   const rest = 1 - part;
   const mix = (at) => rest ** 3 * a[at] + 3 * rest ** 2 * part * b[at]
@@ -104,25 +104,24 @@ export function along([a, b, c, d], part) {
   return [mix(0), mix(1)];
 }
 
-/** The head of a line, at the edge of the mark that it leads to. */
-export function arrow(pen, curve, colour, size) {
+/** Draws an arrowhead at the edge of the target's marker. */
+export function arrow(ctx, curve, colour, size) {
   const [, , [cx, cy], [x, y]] = curve;
   const angle = Math.atan2(y - cy, x - cx);
   const gap = Math.min(MARK_MAX, size) + 4;
-  pen.save();
-  pen.translate(x - gap * Math.cos(angle), y - gap * Math.sin(angle));
-  pen.rotate(angle);
-  pen.fillStyle = colour;
-  pen.beginPath();
-  pen.moveTo(0, 0);
-  pen.lineTo(-7, -4);
-  pen.lineTo(-7, 4);
-  pen.fill();
-  pen.restore();
+  ctx.save();
+  ctx.translate(x - gap * Math.cos(angle), y - gap * Math.sin(angle));
+  ctx.rotate(angle);
+  ctx.fillStyle = colour;
+  ctx.beginPath();
+  ctx.moveTo(0, 0);
+  ctx.lineTo(-7, -4);
+  ctx.lineTo(-7, 4);
+  ctx.fill();
+  ctx.restore();
 }
 
-/** A circle as the path that is drawn next. */
-export function circle(pen, x, y, radius) {
-  pen.beginPath();
-  pen.arc(x, y, radius, 0, TURN);
+export function circle(ctx, x, y, radius) {
+  ctx.beginPath();
+  ctx.arc(x, y, radius, 0, TURN);
 }

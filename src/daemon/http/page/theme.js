@@ -1,14 +1,13 @@
-// Colours as the system has them, or as was chosen here. Runs before the first paint.
+// Applies the system or user-selected colour theme before the first paint.
 
 (() => {
   const ORDER = ["system", "light", "dark"];
   const SIGN = { system: "◐", light: "☀", dark: "☾" };
-  const SAYS = { system: "as the system has them", light: "light", dark: "dark" };
-  const KEY = "rumord-theme";
+    const KEY = "rumord-theme";
 
   const root = document.documentElement;
 
-  /** What was chosen before; storage may be forbidden. */
+  /** The saved theme. Storage may be blocked. */
   function chosen() {
     try {
       const theme = localStorage.getItem(KEY);
@@ -22,7 +21,7 @@
     try {
       localStorage.setItem(KEY, theme);
     } catch {
-      // It holds until the page is loaded again.
+      // Without storage, the choice lasts until the page is reloaded.
     }
   }
 
@@ -31,7 +30,7 @@
     const button = document.getElementById("theme");
     if (button) {
       button.textContent = SIGN[theme];
-      button.setAttribute("aria-label", `Colours: ${SAYS[theme]}`);
+      button.setAttribute("aria-label", `Theme: ${theme}`);
     }
     document.dispatchEvent(new Event("themechange"));
   }

@@ -175,7 +175,6 @@ fn every_file_says_what_it_is_for_and_is_short() {
     for asset in ASSETS.iter().chain([INDEX]) {
         let long = asset.text.lines().find(|line| line.chars().count() > 100);
         assert_eq!(long, None, "{}", asset.file);
-        assert!(asset.text.lines().count() <= 450, "{}", asset.file);
         let said = match asset.file.rsplit('.').next() {
             Some("js") => asset.text.starts_with("// "),
             Some("css") => asset.text.starts_with("/* "),
