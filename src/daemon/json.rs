@@ -3,6 +3,7 @@
 mod event;
 mod evidence;
 mod format;
+pub(super) mod schema;
 
 #[cfg(test)]
 pub(super) use self::event::tests;

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use super::extract::etag::is_not_modified;
 use super::extract::path::path_text;
 use super::problem::Problem;
+use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::member::keyed_hash;
 
 /// Keeps the hash of a file apart from other uses of the keyed hash.
@@ -80,6 +81,21 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
     answer(INDEX, &headers)
 }
 
+pub(crate) fn index_doc() -> Operation {
+    Operation::new("page", "Get the web page")
+        .description("The page is read-only and loads nothing from other origins.")
+        .without_input()
+        .request_header(
+            "If-None-Match",
+            string(),
+            "The ETag of an earlier response.",
+        )
+        .response(304, "The content is unchanged.")
+        .response(200, "The page.")
+        .content(200, HTML, string())
+        .header(&[200, 304], headers::FILE_ETAG)
+}
+
 /// A file that the page consists of.
 pub(super) async fn file(
     path: Result<Path<String>, PathRejection>,
@@ -89,6 +105,23 @@ pub(super) async fn file(
     let asset = ASSETS.iter().find(|asset| asset.file == name);
     let asset = asset.ok_or_else(|| unknown(&name))?;
     Ok(answer(asset, &headers))
+}
+
+pub(crate) fn file_doc() -> Operation {
+    Operation::new("pageFile", "Get an asset of the web page")
+        .path("file", string(), "The file name.")
+        .request_header(
+            "If-None-Match",
+            string(),
+            "The ETag of an earlier response.",
+        )
+        .response(304, "The content is unchanged.")
+        .response(200, "The file.")
+        .content(200, SCRIPT, string())
+        .content(200, CSS, string())
+        .content(200, SVG, string())
+        .header(&[200, 304], headers::FILE_ETAG)
+        .error(404, "There is no such file.")
 }
 
 fn unknown(name: &str) -> Problem {

@@ -3,7 +3,9 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
+use crate::daemon::json::schema;
 use crate::daemon::store::Answer;
 use crate::node::Stopped;
 
@@ -21,15 +23,22 @@ pub(crate) struct Problem {
     challenge: Option<&'static str>,
 }
 
-#[derive(Serialize)]
-struct Document<'a> {
+/// An error (RFC 9457).
+#[derive(Serialize, ToSchema)]
+#[schema(as = Problem)]
+pub(crate) struct Document<'a> {
     #[serde(rename = "type")]
+    #[schema(format = "uri-reference")]
     kind: &'static str,
     title: &'a str,
     status: u16,
+    /// The cause and remedy, for people to read. The wording may change.
     detail: &'a str,
+    /// Present if a member was not forgotten because it is running.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = schema::ForgetRefusal)]
     state: Option<&'static str>,
+    /// The result for each address of a failed join.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     results: &'a [JoinJson],
 }
@@ -144,18 +153,21 @@ pub(crate) fn stopped(Stopped: Stopped) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
-/// How one join address answered.
-#[derive(Debug, Serialize)]
+/// The result of joining through one address.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = JoinResult)]
 pub(crate) struct JoinJson {
     /// The address as given.
     pub(crate) address: String,
-    /// `joined`, `itself`, `refused`, `unreachable` or `unresolvable`.
+    #[schema(value_type = schema::JoinOutcome)]
     pub(crate) outcome: &'static str,
-    /// Why, and what to do, unless it joined.
+    /// The cause and remedy, unless the join succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub(crate) detail: Option<String>,
-    /// Members in the table it told.
+    /// The number of members in the peer's table.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     pub(crate) members: Option<usize>,
 }
 

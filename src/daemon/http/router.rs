@@ -1,18 +1,21 @@
 //! The route table and the middleware applied to each route.
 
+use std::sync::OnceLock;
+
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, delete, get, post, put};
+use serde_json::json;
 
 use super::compat::{consul, prometheus};
 use super::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
-use super::middleware::guard::{admit, admit_write};
-use super::middleware::idempotency::{Once, Rule, once};
+use super::middleware::guard::admit;
+use super::openapi::{Operation, document, string};
 use super::page;
 use super::problem::Problem;
+use super::route::Route;
 use super::routes::events::publish;
 use super::routes::{
     agreement, events, explain, forget, health, keys, lifecycle, local, maintenance, members,
@@ -20,111 +23,83 @@ use super::routes::{
 };
 use super::state::App;
 
+const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
 
-pub(super) const OPENAPI: &str = include_str!("openapi.json");
-
 /// Every route: method, path, handler. The API's description lists exactly these.
-pub(super) fn routes(app: &App) -> Vec<(&'static str, &'static str, MethodRouter<App>)> {
-    let changing = Changing(app);
+pub(super) fn routes() -> Vec<Route> {
     let own = vec![
-        ("get", "/v1/members", get(members::list)),
-        ("get", "/v1/members/{name}", get(members::one)),
-        ("get", "/v1/members/{name}/explain", get(explain::show)),
-        (
-            "delete",
-            "/v1/members/{name}",
-            changing.small(delete(forget::forget)),
+        Route::get("/v1/members", members::list, members::list_doc),
+        Route::get("/v1/members/{name}", members::one, members::one_doc),
+        Route::get(
+            "/v1/members/{name}/explain",
+            explain::show,
+            explain::show_doc,
         ),
-        ("get", "/v1/events", get(events::list)),
-        ("post", "/v1/events", changing.event(post(publish::publish))),
-        ("get", "/v1/events/{id}", get(events::one)),
-        ("get", "/v1/self", get(local::show)),
-        ("get", TAGS, get(metadata::tags)),
-        ("put", TAGS, changing.large(put(metadata::put_tags))),
-        ("get", SERVICE, get(metadata::service)),
-        ("put", SERVICE, changing.large(put(metadata::put_service))),
-        (
-            "delete",
+        Route::delete("/v1/members/{name}", forget::forget, forget::forget_doc),
+        Route::get("/v1/events", events::list, events::list_doc),
+        Route::post("/v1/events", publish::publish, publish::publish_doc)
+            .body_limit(EVENT_BODY_BYTES_MAX)
+            .transactional(),
+        Route::get("/v1/events/{id}", events::one, events::one_doc),
+        Route::get("/v1/self", local::show, local::show_doc),
+        Route::get(TAGS, metadata::tags, metadata::tags_doc),
+        Route::put(TAGS, metadata::put_tags, metadata::put_tags_doc)
+            .body_limit(METADATA_BODY_BYTES_MAX),
+        Route::get(SERVICE, metadata::service, metadata::service_doc),
+        Route::put(SERVICE, metadata::put_service, metadata::put_service_doc)
+            .body_limit(METADATA_BODY_BYTES_MAX),
+        Route::delete(
             SERVICE,
-            changing.small(delete(metadata::remove_service)),
+            metadata::remove_service,
+            metadata::remove_service_doc,
         ),
-        (
-            "post",
+        Route::post(
             "/v1/maintenance",
-            changing.small(post(maintenance::begin)),
+            maintenance::begin,
+            maintenance::begin_doc,
         ),
-        (
-            "delete",
-            "/v1/maintenance",
-            changing.small(delete(maintenance::end)),
-        ),
-        ("get", "/v1/outbox", get(outbox::list)),
-        (
-            "delete",
-            "/v1/outbox/{id}",
-            changing.small(delete(outbox::discard)),
-        ),
-        (
-            "post",
+        Route::delete("/v1/maintenance", maintenance::end, maintenance::end_doc),
+        Route::get("/v1/outbox", outbox::list, outbox::list_doc),
+        Route::delete("/v1/outbox/{id}", outbox::discard, outbox::discard_doc),
+        Route::post(
             "/v1/outbox/{id}/redrive",
-            changing.small(post(outbox::redrive)),
+            outbox::redrive,
+            outbox::redrive_doc,
         ),
-        ("get", "/v1/keys", get(keys::list)),
-        ("post", "/v1/keys", changing.small(post(keys::change))),
-        ("get", "/v1/agreement", get(agreement::show)),
-        ("get", "/v1/reachability", get(reachability::show)),
-        ("get", "/v1/paths", get(paths::show)),
-        ("get", "/v1/ring/{*key}", get(ring::show)),
-        ("post", "/v1/join", changing.small(post(lifecycle::join))),
-        ("post", "/v1/leave", changing.small(post(lifecycle::leave))),
-        ("get", "/v1/sd/prometheus", get(prometheus::targets)),
-        ("get", "/livez", get(health::live)),
-        ("get", "/readyz", get(health::ready)),
-        ("get", "/metrics", get(metrics)),
-        ("get", "/openapi.json", get(openapi)),
-        ("get", "/", get(page::index)),
-        ("get", "/page/{file}", get(page::file)),
+        Route::get("/v1/keys", keys::list, keys::list_doc),
+        Route::post("/v1/keys", keys::change, keys::change_doc),
+        Route::get("/v1/agreement", agreement::show, agreement::show_doc),
+        Route::get(
+            "/v1/reachability",
+            reachability::show,
+            reachability::show_doc,
+        ),
+        Route::get("/v1/paths", paths::show, paths::show_doc),
+        Route::get("/v1/ring/{*key}", ring::show, ring::show_doc),
+        Route::post("/v1/join", lifecycle::join, lifecycle::join_doc),
+        Route::post("/v1/leave", lifecycle::leave, lifecycle::leave_doc),
+        Route::get(
+            "/v1/sd/prometheus",
+            prometheus::targets,
+            prometheus::targets_doc,
+        ),
+        Route::get("/livez", health::live, health::live_doc),
+        Route::get("/readyz", health::ready, health::ready_doc),
+        Route::get("/metrics", metrics, metrics_doc),
+        Route::get("/openapi.json", openapi, openapi_doc),
+        Route::get("/", page::index, page::index_doc),
+        Route::get("/page/{file}", page::file, page::file_doc),
     ];
     own.into_iter().chain(consul::routes()).collect()
 }
 
-/// Makes the routes that change something: who may use them, how large their bodies may be, and
-/// that one with an idempotency key is worked on once.
-struct Changing<'a>(&'a App);
-
-impl Changing<'_> {
-    fn small(&self, route: MethodRouter<App>) -> MethodRouter<App> {
-        self.layered(route, Once::Leased, BODY_BYTES_MAX)
-    }
-
-    fn large(&self, route: MethodRouter<App>) -> MethodRouter<App> {
-        self.layered(route, Once::Leased, METADATA_BODY_BYTES_MAX)
-    }
-
-    fn event(&self, route: MethodRouter<App>) -> MethodRouter<App> {
-        self.layered(route, Once::Transacted, EVENT_BODY_BYTES_MAX)
-    }
-
-    fn layered(&self, route: MethodRouter<App>, how: Once, body_max: usize) -> MethodRouter<App> {
-        let app = self.0.clone();
-        let rule = Rule {
-            app: app.clone(),
-            once: how,
-            body_max,
-        };
-        route
-            .layer(DefaultBodyLimit::max(body_max))
-            .route_layer(from_fn_with_state(rule, once))
-            .route_layer(from_fn_with_state(app, admit_write))
-    }
-}
-
 pub(super) fn router(app: App) -> Router {
-    routes(&app)
+    routes()
         .into_iter()
-        .fold(Router::new(), |router, (_, path, handler)| {
+        .fold(Router::new(), |router, route| {
+            let (path, handler) = (route.path, route.into_service(&app));
             // A trailing slash is ignored, except after a wildcard, where it is part of the value.
             if path == "/" || path.contains('*') {
                 return router.route(path, handler);
@@ -157,12 +132,35 @@ async fn wrong_method(uri: Uri) -> Problem {
 }
 
 async fn metrics(axum::extract::State(app): axum::extract::State<App>) -> Response {
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    let kind = HeaderValue::from_static(METRICS_TYPE);
     let body = app.metrics.render(&app.node.snapshot());
     ([(header::CONTENT_TYPE, kind)], body).into_response()
 }
 
-async fn openapi() -> Response {
-    let kind = HeaderValue::from_static("application/json");
-    ([(header::CONTENT_TYPE, kind)], OPENAPI).into_response()
+fn metrics_doc() -> Operation {
+    Operation::new("metrics", "Get metrics")
+        .without_input()
+        .response(200, "Metrics in the Prometheus text format.")
+        .content(200, METRICS_TYPE, string())
+}
+
+async fn openapi() -> Result<Response, Problem> {
+    // Built on first use, because most agents are never asked for it.
+    static DOCUMENT: OnceLock<String> = OnceLock::new();
+    let text = match DOCUMENT.get() {
+        Some(text) => text,
+        None => {
+            let describe = |route: Route| (route.method, route.path, route.operation());
+            let document = document(routes().into_iter().map(describe))?;
+            DOCUMENT.get_or_init(|| format!("{document:#}\n"))
+        }
+    };
+    Ok(([(header::CONTENT_TYPE, "application/json")], text.as_str()).into_response())
+}
+
+fn openapi_doc() -> Operation {
+    Operation::new("describe", "Get this document")
+        .without_input()
+        .response(200, "The OpenAPI document.")
+        .content(200, "application/json", json!({"type": "object"}))
 }

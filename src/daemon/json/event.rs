@@ -8,28 +8,37 @@ use std::time::{Duration, SystemTime};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::evidence::EvidenceJson;
 use super::format::timestamp;
+use super::schema;
 use crate::member::{
     Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status, UserEvent,
 };
 use crate::node::{KeyConflict, LogEntry, Logged};
 use crate::protocol::{EventKind, MemberEvent};
 
-/// One event. Fields that do not apply are absent.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// An entry in the event log. Fields that do not apply to its kind are absent. A `conflict` with
+/// `member` is a name conflict; one with `overruled` is the winner of two events that used the same
+/// idempotency key.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Event)]
 pub(in crate::daemon) struct EventJson {
+    /// The position in this node's log. Ids increase and are never reused, even after a restart.
     id: u64,
+    #[schema(format = DateTime)]
     time: String,
+    #[schema(value_type = schema::EventKind)]
     kind: Cow<'static, str>,
     #[serde(flatten)]
     what: WhatJson,
 }
 
-/// The rest of it.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// The fields that depend on the kind.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
 #[serde(untagged)]
+#[schema(as = EventFields)]
 enum WhatJson {
     Member(Box<MemberJson>),
     User(Box<UserJson>),
@@ -37,7 +46,8 @@ enum WhatJson {
 }
 
 /// A range of at-least-once events that a node could not obtain.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Gap)]
 pub(in crate::daemon) struct GapJson {
     /// The member that sent the events.
     origin: String,
@@ -60,46 +70,63 @@ impl From<&EventRange> for GapJson {
     }
 }
 
-/// A change of the member table.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// A change to the member table.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = MemberEvent)]
 struct MemberJson {
     member: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
     address: Option<SocketAddr>,
-    /// For a conflict: where the other process of that name is.
+    /// For a name conflict, the address of the other process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
     other_address: Option<SocketAddr>,
     generation: u64,
     incarnation: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = schema::Status)]
     from: Option<Cow<'static, str>>,
+    #[schema(value_type = schema::Status)]
     to: Cow<'static, str>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     evidence: Option<EvidenceJson>,
 }
 
-/// An event of a client.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// A user event.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = UserEvent)]
 struct UserJson {
+    /// The cluster-wide id, by which every node deduplicates the event.
     uid: String,
     name: String,
-    /// What it says, where that is text.
+    /// The payload, if it is valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     payload: Option<String>,
+    /// The payload, if it is not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(content_encoding = "base64", nullable = false)]
     payload_base64: Option<String>,
+    /// The member that sent the event.
     origin: String,
     origin_generation: u64,
+    /// The sequence number within the origin's generation and delivery mode.
     sequence: u64,
+    #[schema(value_type = schema::Delivery)]
     delivery: Cow<'static, str>,
-    /// When its origin took it.
+    /// When the origin accepted the event, by its own clock.
+    #[schema(format = DateTime)]
     sent: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     overruled: Option<OverruledJson>,
 }
 
-/// The event of this log that another one under its key has overruled.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// An event in this log that lost to another with the same idempotency key.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Overruled)]
 struct OverruledJson {
     id: u64,
     origin: String,

@@ -4,81 +4,122 @@ use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::format::{before, millis, thousandths, timestamp};
+use super::schema;
 use crate::member::NodeName;
 use crate::protocol::{
     CasePhase, CaseReport, Evidence, ProbeOutcome, ProbeReport, ProbeWay, Thresholds, WitnessReport,
 };
 
-/// What a verdict rests on. Fields that do not apply are absent.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// The evidence for a status change. Probe details are present only if this node decided it.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Evidence)]
 pub(in crate::daemon) struct EvidenceJson {
+    /// The suspicion level, on a log10 scale. 0 if the change was learned through gossip.
     phi: f64,
+    /// The source of the change, such as `own`, `told`, `isolated` or `degraded`, or what changed.
     rule: Cow<'static, str>,
-    /// How many.
+    /// The number of peers whose probes also failed.
     witnesses: usize,
+    /// Time since the member's last sign of life.
     silence_ms: u64,
+    /// The member that reported the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     told_by: Option<String>,
     #[serde(default, flatten, skip_serializing_if = "Option::is_none")]
     report: Option<ReportJson>,
 }
 
-/// One case, with all it rests on.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// The failure detector's state for an unresponsive member.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Case)]
 pub(in crate::daemon) struct ReportJson {
+    #[schema(value_type = schema::SuspicionPhase)]
     phase: Cow<'static, str>,
+    /// When the first unanswered probe was sent.
+    #[schema(format = DateTime)]
     began: String,
+    /// When packet loss could no longer explain the failures.
+    #[schema(format = DateTime, required)]
     suspected: Option<String>,
-    /// Of phi; their sum.
     parts: PartsJson,
+    /// Phi accumulated after the pause tolerance ended.
     late_phi: f64,
-    /// The weightiest.
+    /// The confirming peers that contributed most.
+    #[schema(max_items = 12)]
     witnessed_by: Vec<WitnessJson>,
+    /// Other members that this node can reach, counted up to three.
     reachable: usize,
+    /// The cluster size.
     cluster: usize,
+    /// The delay of this node's timers since the first failure.
     own_lateness_ms: u64,
+    /// When any member last answered this node.
+    #[schema(format = DateTime)]
     contact: String,
     thresholds: ThresholdsJson,
+    #[schema(max_items = 16)]
     probes: Vec<ProbeJson>,
 }
 
-/// What phi is made of, in decades.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq)]
+/// The terms that add up to phi: this node's failed probes, peers' failed probes and overdue
+/// heartbeats.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, ToSchema)]
+#[schema(as = Parts)]
 pub(in crate::daemon) struct PartsJson {
     pub(in crate::daemon) own_misses: f64,
     pub(in crate::daemon) witnesses: f64,
     pub(in crate::daemon) heartbeats: f64,
 }
 
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// A peer whose probes of the member also failed.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Witness)]
 struct WitnessJson {
+    #[schema(required)]
     name: Option<String>,
+    /// The peer's contribution to phi.
     decades: f64,
+    /// The number of failures that it reported.
     answers: u32,
+    /// The fraction of the peer's probes to alive members that time out.
     miss_rate: f64,
+    #[schema(format = DateTime)]
     time: String,
 }
 
-/// What a verdict needs.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq)]
+/// The phi values at which a member is suspected and declared dead.
+#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, ToSchema)]
+#[schema(as = Thresholds)]
 pub(in crate::daemon) struct ThresholdsJson {
     phi_suspect: f64,
+    /// The part of `phi_dead` that must accumulate after the pause tolerance.
     phi_late: f64,
     phi_dead: f64,
     pause_tolerance_ms: u64,
 }
 
-/// One question whether a member lives.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq)]
+/// A probe of the member.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = Probe)]
 pub(in crate::daemon) struct ProbeJson {
+    #[schema(value_type = schema::ProbeKind)]
     kind: Cow<'static, str>,
+    /// The sender: this node, or the peer of an indirect probe.
+    #[schema(required)]
     observer: Option<String>,
+    /// The member that requested an `asked-for` probe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     asked_by: Option<String>,
+    #[schema(format = DateTime)]
     sent: String,
+    #[schema(value_type = schema::ProbeOutcome)]
     outcome: Cow<'static, str>,
+    #[schema(required)]
     rtt_ms: Option<f64>,
 }
 

@@ -11,8 +11,8 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get};
 use serde::Serialize;
+use serde_json::json;
 
 use self::json::{
     CatalogServiceJson, CheckJson, Health as HealthEntry, MemberJson, NodeEntryJson, NodeJson,
@@ -22,7 +22,9 @@ pub(crate) use self::query::ConsulQuery;
 use crate::daemon::catalog::{Catalog, Health, Instance};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
 use crate::daemon::http::problem::{Problem, isolated, too_many_blocked};
+use crate::daemon::http::route::Route;
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::member::keyed_hash;
@@ -40,19 +42,23 @@ type Encoded = Result<Vec<u8>, Problem>;
 type Named = Result<Path<String>, PathRejection>;
 
 /// All of them, as the router wants them.
-pub(crate) fn routes() -> [(&'static str, &'static str, MethodRouter<App>); 11] {
+pub(crate) fn routes() -> [Route; 11] {
     [
-        ("get", "/v1/agent/self", get(agent_self)),
-        ("get", "/v1/agent/members", get(agent_members)),
-        ("get", "/v1/catalog/datacenters", get(datacenters)),
-        ("get", "/v1/catalog/nodes", get(nodes)),
-        ("get", "/v1/catalog/services", get(services)),
-        ("get", "/v1/catalog/service/{name}", get(service)),
-        ("get", "/v1/catalog/node/{name}", get(node)),
-        ("get", "/v1/health/service/{name}", get(health_service)),
-        ("get", "/v1/health/node/{name}", get(health_node)),
-        ("get", "/v1/health/checks/{name}", get(health_checks)),
-        ("get", "/v1/health/state/{state}", get(health_state)),
+        Route::get("/v1/agent/self", agent_self, agent_self_doc),
+        Route::get("/v1/agent/members", agent_members, agent_members_doc),
+        Route::get("/v1/catalog/datacenters", datacenters, datacenters_doc),
+        Route::get("/v1/catalog/nodes", nodes, nodes_doc),
+        Route::get("/v1/catalog/services", services, services_doc),
+        Route::get("/v1/catalog/service/{name}", service, service_doc),
+        Route::get("/v1/catalog/node/{name}", node, node_doc),
+        Route::get(
+            "/v1/health/service/{name}",
+            health_service,
+            health_service_doc,
+        ),
+        Route::get("/v1/health/node/{name}", health_node, health_node_doc),
+        Route::get("/v1/health/checks/{name}", health_checks, health_checks_doc),
+        Route::get("/v1/health/state/{state}", health_state, health_state_doc),
     ]
 }
 
@@ -62,6 +68,12 @@ async fn agent_self(State(app): State<App>) -> Answer {
     Ok(respond(&snapshot, json(&SelfJson::new(&snapshot))?))
 }
 
+fn agent_self_doc() -> Operation {
+    consul_doc("consulAgentSelf", "get this agent")
+        .without_input()
+        .json::<SelfJson<'_>>(200, "This agent.")
+}
+
 /// `GET /v1/agent/members`: everybody, also those who have left.
 async fn agent_members(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
@@ -69,10 +81,23 @@ async fn agent_members(State(app): State<App>) -> Answer {
     Ok(respond(&snapshot, json(&members)?))
 }
 
+fn agent_members_doc() -> Operation {
+    consul_doc("consulAgentMembers", "list members")
+        .without_input()
+        .json_list::<MemberJson<'_>>(200, "All members, including those that have left.")
+}
+
 /// `GET /v1/catalog/datacenters`.
 async fn datacenters(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
     Ok(respond(&snapshot, json(&[&snapshot.cluster])?))
+}
+
+fn datacenters_doc() -> Operation {
+    consul_doc("consulDatacenters", "list datacenters")
+        .without_input()
+        .response(200, "The cluster name.")
+        .content(200, "application/json", strings())
 }
 
 /// `GET /v1/catalog/nodes`.
@@ -87,11 +112,26 @@ async fn nodes(State(app): State<App>, query: Parameters) -> Answer {
     answer(&app, &asked, view).await
 }
 
+fn nodes_doc() -> Operation {
+    sorted_doc("consulNodes", "list nodes")
+        .json_list::<NodeJson<'_>>(200, "The members that have not left.")
+}
+
 /// `GET /v1/catalog/services`: names, and the tags of all instances of each.
 async fn services(State(app): State<App>, query: Parameters) -> Answer {
     let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
     let view = |catalog: Catalog<'_>| json(&catalog.services(|place| asked.keeps(place)));
     answer(&app, &asked, view).await
+}
+
+fn services_doc() -> Operation {
+    filtered_doc("consulServices", "list services")
+        .response(200, "All services, healthy or not, with their tags.")
+        .content(
+            200,
+            "application/json",
+            json!({"type": "object", "additionalProperties": strings()}),
+        )
 }
 
 /// `GET /v1/catalog/service/{name}`.
@@ -112,6 +152,11 @@ async fn service(State(app): State<App>, name: Named, query: Parameters) -> Answ
     answer(&app, &asked, view).await
 }
 
+fn service_doc() -> Operation {
+    instances_doc("consulService", "list a service's instances")
+        .json_list::<CatalogServiceJson<'_>>(200, "All instances, healthy or not.")
+}
+
 /// `GET /v1/catalog/node/{name}`: a node with its services; `null` for one that is not there.
 async fn node(State(app): State<App>, name: Named, query: Parameters) -> Answer {
     let (name, asked) = (
@@ -123,6 +168,16 @@ async fn node(State(app): State<App>, name: Named, query: Parameters) -> Answer 
         json(&place.map(|place| NodeEntryJson::new(catalog, place)))
     };
     answer(&app, &asked, view).await
+}
+
+fn node_doc() -> Operation {
+    blocking_doc("consulNode", "get a node and its services")
+        .path(
+            "name",
+            string(),
+            "The member's name or full name, ignoring case.",
+        )
+        .json_or_null::<NodeEntryJson<'_>>(200, "The node, or null if it is unknown.")
 }
 
 /// `GET /v1/health/service/{name}`: instances with their nodes and checks.
@@ -144,6 +199,16 @@ async fn health_service(State(app): State<App>, name: Named, query: Parameters) 
     answer(&app, &asked, view).await
 }
 
+fn health_service_doc() -> Operation {
+    instances_doc("consulHealthService", "list instances with their health")
+        .flag("passing", "Only instances whose checks all pass.")
+        .json_list::<HealthEntry<'_>>(200, "The instances.")
+        .error(
+            503,
+            "The list would be empty only because this node is isolated.",
+        )
+}
+
 /// `GET /v1/health/node/{name}`: the checks of a node.
 async fn health_node(State(app): State<App>, name: Named, query: Parameters) -> Answer {
     let (name, asked) = (
@@ -155,6 +220,16 @@ async fn health_node(State(app): State<App>, name: Named, query: Parameters) -> 
         json(&checks.unwrap_or_default())
     };
     answer(&app, &asked, view).await
+}
+
+fn health_node_doc() -> Operation {
+    blocking_doc("consulHealthNode", "list a node's checks")
+        .path(
+            "name",
+            string(),
+            "The member's name or full name, ignoring case.",
+        )
+        .json_list::<CheckJson<'_>>(200, "The checks.")
 }
 
 /// `GET /v1/health/checks/{name}`: what decides the health of a service: the checks of the nodes
@@ -175,6 +250,11 @@ async fn health_checks(State(app): State<App>, name: Named, query: Parameters) -
     answer(&app, &asked, view).await
 }
 
+fn health_checks_doc() -> Operation {
+    instances_doc("consulHealthChecks", "list a service's checks")
+        .json_list::<CheckJson<'_>>(200, "The checks of the nodes that offer it.")
+}
+
 /// `GET /v1/health/state/{state}`: the checks of all nodes that are in this state, or in any.
 async fn health_state(State(app): State<App>, state: Named, query: Parameters) -> Answer {
     let state = state_of(&path_text(state)?.to_ascii_lowercase())?;
@@ -191,6 +271,76 @@ async fn health_state(State(app): State<App>, state: Named, query: Parameters) -
         json(&checks)
     };
     answer(&app, &asked, view).await
+}
+
+fn health_state_doc() -> Operation {
+    sorted_doc("consulHealthState", "list checks by state")
+        .path(
+            "state",
+            json!({"type": "string", "enum": ["any", "passing", "warning", "critical"]}),
+            "The state.",
+        )
+        .json_list::<CheckJson<'_>>(200, "The checks.")
+        .error(
+            503,
+            "The list would be empty only because this node is isolated.",
+        )
+}
+
+fn consul_doc(id: &'static str, summary: &str) -> Operation {
+    Operation::new(id, &format!("Consul API: {summary}")).header(&[200], headers::CONSUL_INDEX)
+}
+
+fn blocking_doc(id: &'static str, summary: &str) -> Operation {
+    consul_doc(id, summary)
+        .description(
+            "Ignores stale, consistent, cached, token and unknown parameters. Rejects \
+                      filter, and non-default values of ns, partition and peer.",
+        )
+        .query(
+            "index",
+            integer(0),
+            "If this is the current X-Consul-Index, block until the response changes.",
+        )
+        .query(
+            "wait",
+            json!({"type": "string", "default": "5m"}),
+            "The longest time to block, capped at 10m, plus up to 1/16 of jitter. The current \
+             state is then returned.",
+        )
+        .query("dc", string(), "The cluster name, ignoring case.")
+        .error(500, "The datacenter is unknown.")
+        .error(
+            503,
+            "This node is not ready, or there are too many blocking queries.",
+        )
+}
+
+fn filtered_doc(id: &'static str, summary: &str) -> Operation {
+    blocking_doc(id, summary).query(
+        "node-meta",
+        strings(),
+        "Only members with this tag: KEY=VALUE or KEY:VALUE. Repeat to require several.",
+    )
+}
+
+fn sorted_doc(id: &'static str, summary: &str) -> Operation {
+    filtered_doc(id, summary).query(
+        "near",
+        string(),
+        "`_agent` or this node's name sorts by round-trip time. Other names have no effect.",
+    )
+}
+
+fn instances_doc(id: &'static str, summary: &str) -> Operation {
+    sorted_doc(id, summary)
+        .path("name", string(), "The service name, ignoring case.")
+        .query(
+            "tag",
+            strings(),
+            "Only instances with this tag, ignoring case: KEY=VALUE, KEY:VALUE, or KEY for an \
+             empty value. Repeat to require several.",
+        )
 }
 
 /// The state of a name; `None` for any.

@@ -11,9 +11,12 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde_json::json;
+use utoipa::ToSchema;
 
 use crate::daemon::catalog::{Catalog, Instance, tag};
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, strings};
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
@@ -24,9 +27,12 @@ use crate::node::Snapshot;
 /// Begins the names of all labels: Prometheus drops them after relabelling.
 const PREFIX: &str = "__meta_rumord";
 
-/// One target, alone in its group, because each has labels of its own.
-#[derive(Serialize, PartialEq, Debug)]
+/// A target group. Each holds one target, because every target has its own labels.
+#[derive(Serialize, PartialEq, Debug, ToSchema)]
+#[schema(as = TargetGroup)]
 struct Group {
+    /// The address and port. An IPv6 address is in brackets.
+    #[schema(value_type = Vec<String>, min_items = 1, max_items = 1)]
     targets: [String; 1],
     labels: BTreeMap<String, String>,
 }
@@ -42,6 +48,35 @@ pub(crate) async fn targets(
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let groups = groups(&snapshot, &filter)?;
     Ok((head, Json(groups)).into_response())
+}
+
+pub(crate) fn targets_doc() -> Operation {
+    Operation::new(
+        "prometheusTargets",
+        "List targets for Prometheus HTTP service discovery",
+    )
+    .description(
+        "Lists the services of alive members that are not in maintenance. Every label \
+                  starts with `__meta_rumord_`. Characters of a tag key that are invalid in a \
+                  label become `_`; a changed key that collides with another gets the suffix \
+                  `_2`, `_3` and so on.",
+    )
+    .query(
+        "service",
+        json!({"type": "string", "minLength": 1}),
+        "Only this service, ignoring case.",
+    )
+    .query(
+        "tag",
+        strings(),
+        "Only members with this tag: KEY=VALUE, KEY:VALUE, or KEY for any value. Repeat to \
+         require several.",
+    )
+    .json_list::<Group>(200, "The targets, sorted by member and service.")
+    .error(
+        503,
+        "The list could be incomplete because this node is not ready or is isolated.",
+    )
 }
 
 fn groups(snapshot: &Snapshot, filter: &Filter) -> Result<Vec<Group>, Problem> {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use utoipa::ToSchema;
 
 use crate::daemon::http::problem::Problem;
 
@@ -18,6 +20,11 @@ pub(crate) const METADATA_BODY_BYTES_MAX: usize = 512 * 1024;
 pub(crate) const EVENT_BODY_BYTES_MAX: usize = 512 * 1024;
 /// How long a client may take to send its body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The body of a request that has no fields.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EmptyBody {}
 
 /// A JSON body; an empty one stands for `{}`.
 pub(crate) struct JsonBody<T>(pub(crate) T);

@@ -8,8 +8,10 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::fingerprint;
@@ -24,28 +26,34 @@ const PAUSE_DEFAULT: Duration = Duration::from_millis(200);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-#[derive(Serialize)]
+/// Convergence of the members on this node's table.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Agreement)]
 pub(crate) struct AgreementJson<'a> {
-    /// Members that this node calls alive or suspect, itself included.
+    /// Alive and suspect members, including this node and members that are shown as dead only
+    /// because it is isolated.
     alive: usize,
-    /// Those of them that are known to have held this node's table.
+    /// Reachable members known to have held a table identical to this node's.
     agree: usize,
-    /// The names of the others, sorted.
+    /// The names of the remaining members, sorted.
     laggards: Vec<&'a str>,
-    /// Whether there are no others, and this node is ready.
+    /// Whether there are no laggards and this node is ready and connected. Another member may still
+    /// hold a newer update.
     converged: bool,
-    /// For how long this node's own table has been the same.
+    /// Time since this node's table last changed.
     stable_for_ms: u64,
-    /// The table that all this is about.
+    /// The fingerprint of this node's table.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     fingerprint: String,
-    /// For each laggard, how long ago it last told this node itself which table it holds.
     laggard_ages: Vec<LaggardJson<'a>>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Laggard)]
 struct LaggardJson<'a> {
     name: &'a str,
-    /// Null when it never did.
+    /// Time since the member last sent its fingerprint directly to this node. Null if it never has.
+    #[schema(required)]
     heard_ms_ago: Option<u64>,
 }
 
@@ -65,6 +73,23 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     };
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     Ok((head, Json(AgreementJson::new(&snapshot))).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("getAgreement", "Check or wait for convergence")
+        .query(
+            "wait",
+            string(),
+            "Block until all members have the same table, for at most this long (capped at 10m).",
+        )
+        .query(
+            "pause",
+            string(),
+            "The interval between members' convergence messages while blocking: 50ms to 1s, \
+             default 200ms.",
+        )
+        .json::<AgreementJson<'_>>(200, "The state of convergence.")
+        .error(503, "There are too many blocking queries.")
 }
 
 /// The snapshot once all agree, or as it is when `wait` is over, the node has stopped or the server

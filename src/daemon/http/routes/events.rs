@@ -12,14 +12,17 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde_json::json;
+use utoipa::ToSchema;
 
 use self::filter::EventFilter;
 use self::stream::reason;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
-use crate::daemon::json::EventJson;
+use crate::daemon::json::{EventJson, schema};
 use crate::daemon::store::Unreadable;
 use crate::member::NodeName;
 use crate::node::{LogEntry, Logged, Lookup, Page};
@@ -35,7 +38,8 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 const LAST_EVENT_ID: &str = "last-event-id";
 
 /// One page of the log.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Events)]
 struct PageJson {
     events: Vec<EventJson>,
     /// The cursor for the next read.
@@ -44,6 +48,7 @@ struct PageJson {
     head: u64,
     /// `gap` or `ahead` if the cursor has expired or is from another node.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = schema::CursorReset)]
     reset: Option<&'static str>,
 }
 
@@ -80,6 +85,45 @@ pub(crate) async fn list(
     Ok((fresh, Json(PageJson::new(&page))).into_response())
 }
 
+pub(crate) fn list_doc() -> Operation {
+    Operation::new("listEvents", "Read or stream the event log")
+        .description(
+            "With Accept: text/event-stream, each entry is a server-sent event with its \
+                      id as `id`, its kind as `event` and its JSON as `data`. The stream starts \
+                      after Last-Event-ID, or else after `after`, or else at the oldest retained \
+                      entry. A `reset` event means that the cursor has expired or is from another \
+                      node.",
+        )
+        .query(
+            "after",
+            json!({"type": "integer", "minimum": 0, "default": 0}),
+            "The id of the last entry seen, or 0 to read from the start.",
+        )
+        .query(
+            "limit",
+            json!({"type": "integer", "minimum": 0, "default": LIMIT_DEFAULT}),
+            "The page size, capped at 1000. Ignored for streams.",
+        )
+        .query(
+            "kind",
+            string(),
+            "Only entries of these comma-separated kinds. The cursor advances past the others.",
+        )
+        .query("name", string(), "Only user events with this name.")
+        .query(
+            "wait",
+            json!({"type": "string", "default": "0s"}),
+            "The longest time to wait for an entry, capped at 10m. Ignored for streams.",
+        )
+        .request_header("Last-Event-ID", string(), "Resumes a stream after this id.")
+        .json::<PageJson>(200, "The entries.")
+        .content(200, "text/event-stream", string())
+        .error(
+            503,
+            "There are too many readers, or the store is unavailable.",
+        )
+}
+
 /// One event.
 pub(crate) async fn one(
     State(app): State<App>,
@@ -100,8 +144,18 @@ pub(crate) async fn one(
     }
 }
 
+pub(crate) fn one_doc() -> Operation {
+    Operation::new("getEvent", "Get an event and its delivery state")
+        .path("id", integer(1), "The id in this node's log.")
+        .json::<OneJson>(200, "The event.")
+        .error(404, "The id has not been assigned yet.")
+        .error(410, "The event has expired or was lost in a crash.")
+        .error(503, "The store is unavailable.")
+}
+
 /// A log entry, with its delivery state if this node sent it.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = EventDetails)]
 struct OneJson {
     #[serde(flatten)]
     event: EventJson,
@@ -109,12 +163,14 @@ struct OneJson {
     delivery: Option<DeliveryJson>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = DeliveryState)]
 struct DeliveryJson {
     /// Alive members that have the event or joined after it.
     delivered: Vec<String>,
     /// Alive and dead members that have not acknowledged the event.
     owed: Vec<String>,
+    /// Whether `owed` is empty.
     complete: bool,
 }
 

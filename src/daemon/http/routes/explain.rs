@@ -11,106 +11,159 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::members::listed;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::{
-    EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, before, millis, probes, text,
-    thousandths, timestamp,
+    EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, before, millis, probes, schema,
+    text, thousandths, timestamp,
 };
 use crate::node::{Explained, MemberView, Snapshot};
 use crate::protocol::{
     Accusation, Explanation, HeartbeatReport, OwnReport, PhiSample, RefutationReport, VerdictReport,
 };
 
-/// Why a member has its status, with all that is known for it.
-#[derive(Serialize)]
+/// The evidence for a member's status.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Explanation)]
 struct ExplainJson<'a> {
     name: &'a str,
+    #[schema(value_type = Option<String>, required)]
     address: Option<SocketAddr>,
+    #[schema(value_type = schema::Status)]
     status: &'static str,
-    /// One sentence.
+    /// The reason in a few sentences. The wording may change.
     summary: String,
+    /// The source of the status: `self`, `answered` (a probe was acked), `told` (gossip), `own`
+    /// (this node's detector), `isolated`, `degraded` (evicted for packet loss) or `stored`. Other
+    /// values may occur.
     rule: Cow<'a, str>,
+    #[schema(format = DateTime, required)]
     rule_time: Option<String>,
+    /// The member that reported the status, if known.
+    #[schema(required)]
     told_by: Option<String>,
     generation: u64,
     incarnation: u32,
+    #[schema(format = DateTime)]
     since: String,
-    /// As of when the rest is.
+    /// When the evidence was collected. Null if there is none.
+    #[schema(format = DateTime, required)]
     time: Option<String>,
+    /// The suspicion level, from `case` if present and otherwise from heartbeats.
     phi: f64,
-    /// Of phi; their sum.
     parts: PartsJson,
+    #[schema(required)]
     thresholds: Option<ThresholdsJson>,
+    /// Present while probes of the member are failing.
+    #[schema(required)]
     case: Option<ReportJson>,
+    #[schema(required)]
     verdict: Option<VerdictJson>,
+    /// Recent probes, oldest first.
+    #[schema(max_items = 32)]
     probes: Vec<ProbeJson>,
+    /// Phi during the latest run of failed probes, sampled once a second.
+    #[schema(max_items = 16)]
     phi_history: Vec<PhiJson>,
+    #[schema(max_items = 8)]
     accusers: Vec<AccusationJson>,
+    #[schema(max_items = 8)]
     refutations: Vec<RefutationJson>,
+    #[schema(required)]
     heartbeats: Option<HeartbeatsJson>,
+    #[schema(required)]
     own: Option<OwnJson>,
 }
 
-/// The latest verdict of this node, also one that was lifted.
-#[derive(Serialize)]
+/// This node's latest decision about the member, even if it has since been refuted.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Verdict)]
 struct VerdictJson {
+    #[schema(value_type = schema::Status)]
     status: &'static str,
     generation: u64,
+    #[schema(format = DateTime)]
     time: String,
     evidence: EvidenceJson,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = PhiSample)]
 struct PhiJson {
+    #[schema(format = DateTime)]
     time: String,
     phi: f64,
     parts: PartsJson,
     late_phi: f64,
     witnesses: u32,
+    /// Phi from heartbeats alone.
     heartbeat_phi: f64,
 }
 
-#[derive(Serialize)]
+/// A peer's report that the member is suspect or dead.
+#[derive(Serialize, ToSchema)]
+#[schema(as = SuspicionReport)]
 struct AccusationJson {
+    #[schema(required)]
     by: Option<String>,
     status: &'static str,
     incarnation: u32,
+    #[schema(format = DateTime)]
     time: String,
 }
 
-#[derive(Serialize)]
+/// Proof that a suspect or dead member was alive.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Refutation)]
 struct RefutationJson {
+    #[schema(value_type = schema::RefutationKind)]
     how: &'static str,
+    /// The peer that supplied the proof, unless it was the member itself.
+    #[schema(required)]
     by: Option<String>,
+    /// The status that was cleared.
     lifted: &'static str,
     incarnation: u32,
+    #[schema(format = DateTime)]
     time: String,
 }
 
-#[derive(Serialize)]
+/// Statistics of the member's heartbeat intervals.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Heartbeats)]
 struct HeartbeatsJson {
+    /// When the member issued its latest heartbeat.
+    #[schema(format = DateTime)]
     last: String,
     mean_ms: u64,
     deviation_ms: u64,
     phi: f64,
 }
 
-/// How this node itself was.
-#[derive(Serialize)]
+/// The health of this node itself.
+#[derive(Serialize, ToSchema)]
+#[schema(as = LocalHealth)]
 struct OwnJson {
     isolated: bool,
     local_health: u32,
     miss_rate: f64,
+    /// When any member last answered this node.
+    #[schema(format = DateTime, required)]
     contact: Option<String>,
+    /// Recent stalls of this node's timers.
+    #[schema(max_items = 16)]
     lateness: Vec<LatenessJson>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Stall)]
 struct LatenessJson {
+    #[schema(format = DateTime)]
     time: String,
     ms: u64,
 }
@@ -126,6 +179,17 @@ pub(crate) async fn show(
     let member = listed(&snapshot, path)?;
     let explained = snapshot.explanation(&member.name).map(AsRef::as_ref);
     Ok(Json(ExplainJson::new(&snapshot, member, explained)).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("explainMember", "Explain a member's status")
+        .path(
+            "name",
+            string(),
+            "The member's name or full name, ignoring case.",
+        )
+        .json::<ExplainJson<'_>>(200, "The evidence that this node holds.")
+        .error(404, "No member has this name.")
 }
 
 impl<'a> ExplainJson<'a> {

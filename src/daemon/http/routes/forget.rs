@@ -6,29 +6,41 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::members::unknown;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
+use crate::daemon::json::schema;
 use crate::member::NodeName;
 use crate::protocol::Forgetting;
 
-/// How far it has come. A repeat, through any node, answers how far it has come since.
-#[derive(Serialize)]
+/// The progress of removing a member.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Forgetting)]
 struct ForgetAnswer<'a> {
     name: &'a str,
+    /// `asking` while the member is being probed, `spreading` once the removal is being gossiped.
+    #[schema(value_type = schema::ForgetState)]
     state: &'static str,
-    /// Alive members that are known to have forgotten it, of how many.
+    /// Alive members known to have removed it, including this node.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, nullable = false)]
     known: Option<usize>,
+    /// Alive members, including this node.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, nullable = false)]
     alive: Option<usize>,
+    /// Whether every alive member has removed it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     complete: Option<bool>,
-    /// How long the member that is asked still has to answer.
+    /// Time left for the member to answer the probe.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     answer_within_ms: Option<u64>,
 }
 
@@ -50,6 +62,25 @@ pub(crate) async fn forget(
         return Err(refused.unwrap_or_else(|| unknown(&given, &app.node.snapshot())));
     };
     Ok((StatusCode::ACCEPTED, Json(answer)).into_response())
+}
+
+pub(crate) fn forget_doc() -> Operation {
+    Operation::new("forgetMember", "Remove a member from the whole cluster")
+        .description(
+            "A member that is dead or has left is removed immediately. Any other member \
+                      is probed first and removed only if it does not answer. Repeat the request \
+                      on any node to see the progress. A removed member can return only with a \
+                      new generation.",
+        )
+        .path(
+            "name",
+            string(),
+            "The member's name or full name, ignoring case.",
+        )
+        .json::<ForgetAnswer<'_>>(202, "The progress of the removal.")
+        .error(404, "No member has this name.")
+        .error(409, "The member is running, so it was not removed.")
+        .error(503, "This node is isolated, busy or not ready.")
 }
 
 fn answer(name: &str, progress: Forgetting) -> Option<ForgetAnswer<'_>> {

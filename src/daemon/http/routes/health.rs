@@ -8,6 +8,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::member::Status;
@@ -48,6 +49,13 @@ pub(crate) async fn live(query: Parameters) -> Result<Response, Problem> {
     Ok((TEXT, body).into_response())
 }
 
+pub(crate) fn live_doc() -> Operation {
+    Operation::new("live", "Check liveness")
+        .flag("verbose", "List each check as a line of text.")
+        .response(200, "The process is running.")
+        .content(200, "text/plain", string())
+}
+
 /// The node is of use to its clients.
 pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["verbose"])?;
@@ -62,6 +70,15 @@ pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<R
         (None, Some(detail)) => Err(Problem::new(status, detail)),
         (None, None) => Ok((TEXT, "ok\n").into_response()),
     }
+}
+
+pub(crate) fn ready_doc() -> Operation {
+    Operation::new("ready", "Check readiness")
+        .flag("verbose", "List each check as a line of text.")
+        .response(200, "This node has joined and is not leaving.")
+        .content(200, "text/plain", string())
+        .error(503, "This node is not ready.")
+        .content(503, "text/plain", string())
 }
 
 /// This node does not know its cluster, or not yet all of it, and why.

@@ -5,12 +5,15 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
+use crate::daemon::json::schema;
 use crate::daemon::keyring::{KeyTextError, key_name, read_key};
 use crate::member::{KeyId, KeyringChange, KeyringError};
 use crate::node::KeysError;
@@ -18,55 +21,67 @@ use crate::protocol::KeyringReport;
 
 #[derive(Deserialize)]
 #[serde(try_from = "Zeroizing<String>")]
-pub(crate) enum Operation {
+pub(crate) enum KeyOperation {
     Install,
     Use,
     Remove,
 }
 
-impl TryFrom<Zeroizing<String>> for Operation {
+impl TryFrom<Zeroizing<String>> for KeyOperation {
     type Error = &'static str;
 
     /// An error does not repeat the word: it may be a key in the wrong place.
     fn try_from(mut word: Zeroizing<String>) -> Result<Self, Self::Error> {
         word.make_ascii_lowercase();
         match word.as_str() {
-            "install" => Ok(Operation::Install),
-            "use" => Ok(Operation::Use),
-            "remove" => Ok(Operation::Remove),
+            "install" => Ok(KeyOperation::Install),
+            "use" => Ok(KeyOperation::Use),
+            "remove" => Ok(KeyOperation::Remove),
             _ => Err("\"op\" must be install, use or remove"),
         }
     }
 }
 
-#[derive(Deserialize)]
+/// A keyring change.
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct KeysBody {
-    op: Operation,
+    #[schema(value_type = schema::KeyOperation)]
+    op: KeyOperation,
+    /// A 32-byte key in base64. `use` and `remove` also accept the key's id.
+    #[schema(value_type = String)]
     key: Zeroizing<String>,
 }
 
-#[derive(Serialize)]
+/// The keyring and its distribution across the cluster.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Keys)]
 struct KeysJson<'a> {
-    /// How strictly this node seals.
+    /// This node's gossip encryption mode.
+    #[schema(value_type = Option<schema::EncryptionMode>, required)]
     sealing: Option<&'static str>,
+    /// The id of the key used for encryption.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     primary: String,
-    /// Alive members, this one included.
+    /// Alive members, including this node.
+    #[schema(minimum = 1)]
     members: usize,
-    /// Those of them that did not say which keys they hold.
+    /// Members that did not report their keys.
     silent: Vec<&'a str>,
     keys: Vec<KeyJson<'a>>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Key)]
 struct KeyJson<'a> {
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     id: String,
     primary: bool,
-    /// Members that can open what it seals.
+    /// Members that have the key installed.
     held_by: usize,
-    /// Members that seal with it.
+    /// Members that encrypt with the key.
     used_by: usize,
-    /// Members that said not to hold it.
+    /// Members that reported not having the key.
     missing_at: Vec<&'a str>,
 }
 
@@ -75,6 +90,14 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     query.allow(&[])?;
     let report = app.node.keys().await?;
     Ok(Json(json(&app, &report)).into_response())
+}
+
+pub(crate) fn list_doc() -> Operation {
+    Operation::new("listKeys", "List gossip encryption keys")
+        .description("Queries every alive member. Returns key ids, never the keys themselves.")
+        .json::<KeysJson<'_>>(200, "The keyring.")
+        .error(409, "Gossip encryption is off.")
+        .error(503, "The node has stopped.")
 }
 
 /// Changes the ring, cluster-wide.
@@ -90,13 +113,28 @@ pub(crate) async fn change(
     Ok((StatusCode::ACCEPTED, Json(json(&app, &report))).into_response())
 }
 
+pub(crate) fn change_doc() -> Operation {
+    Operation::new("changeKeys", "Install, use or remove a key cluster-wide")
+        .body::<KeysBody>()
+        .json::<KeysJson<'_>>(
+            202,
+            "The new keyring, and the keys that members held when queried.",
+        )
+        .error(404, "The key is not installed.")
+        .error(
+            409,
+            "Encryption is off, or the change would leave a member unable to decrypt gossip.",
+        )
+        .error(503, "Some members did not report their keys.")
+}
+
 fn read(body: &KeysBody) -> Result<KeyringChange, Problem> {
     let wrong =
         |error: KeyTextError| Problem::new(StatusCode::BAD_REQUEST, format!("\"key\" {error}"));
     match body.op {
-        Operation::Install => read_key(&body.key).map(KeyringChange::Install),
-        Operation::Use => key_name(&body.key).map(KeyringChange::Use),
-        Operation::Remove => key_name(&body.key).map(KeyringChange::Remove),
+        KeyOperation::Install => read_key(&body.key).map(KeyringChange::Install),
+        KeyOperation::Use => key_name(&body.key).map(KeyringChange::Use),
+        KeyOperation::Remove => key_name(&body.key).map(KeyringChange::Remove),
     }
     .map_err(wrong)
 }

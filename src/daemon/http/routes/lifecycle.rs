@@ -5,37 +5,42 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use crate::daemon::http::extract::body::JsonBody;
+use crate::daemon::http::extract::body::{EmptyBody, JsonBody};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
+use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{JoinJson, Problem, stopped};
 use crate::daemon::http::state::App;
+use crate::daemon::json::schema;
 use crate::node::{JoinResult, Snapshot};
 use crate::protocol::{JoinOutcome, RefusalReason};
 
 /// Most addresses of one join.
 const ADDRESSES_MAX: usize = 64;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JoinBody {
+    /// Addresses of existing members. A comma-separated string is also accepted.
     #[serde(deserialize_with = "values::list")]
+    #[schema(value_type = Vec<schema::JoinAddress>, min_items = 1, max_items = 64)]
     pub(crate) addresses: Vec<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct LeaveBody {}
-
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = JoinResults)]
 struct JoinAnswer {
     results: Vec<JoinJson>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = LeaveResult)]
 struct LeaveAnswer {
+    /// Members that acknowledged the leave.
     acknowledged: usize,
+    /// Members that were alive.
     expected: usize,
 }
 
@@ -63,11 +68,22 @@ pub(crate) async fn join(
     Err(Problem::new(StatusCode::BAD_GATEWAY, detail).with_results(results))
 }
 
+pub(crate) fn join_doc() -> Operation {
+    Operation::new("join", "Join a cluster")
+        .description("Returns once every address has answered or failed.")
+        .body::<JoinBody>()
+        .json::<JoinAnswer>(
+            200,
+            "At least one join succeeded, or every address is this node's own.",
+        )
+        .error(502, "Every join failed; `results` gives the causes.")
+}
+
 /// Leaves; answers when the members know. The agent then stops.
 pub(crate) async fn leave(
     State(app): State<App>,
     query: Parameters,
-    JsonBody(LeaveBody {}): JsonBody<LeaveBody>,
+    JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     tracing::info!("leave requested over HTTP");
@@ -77,6 +93,13 @@ pub(crate) async fn leave(
         expected: report.expected,
     };
     Ok((StatusCode::ACCEPTED, Json(answer)).into_response())
+}
+
+pub(crate) fn leave_doc() -> Operation {
+    Operation::new("leave", "Leave the cluster and stop the agent")
+        .optional_body::<EmptyBody>()
+        .json::<LeaveAnswer>(202, "This node has left.")
+        .error(415, "The Content-Type is not application/json.")
 }
 
 pub(crate) fn check(addresses: &[String]) -> Result<(), Problem> {

@@ -8,54 +8,81 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::agreement::AgreementJson;
 use super::metadata::{entity_tag, etag_header};
 use super::reachability::PairCountsJson;
 use crate::daemon::catalog::full_name;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::{
     CountsJson, MaintenanceJson, ServiceJson, UserTags, fingerprint,
 };
-use crate::daemon::json::{millis, thousandths, timestamp};
+use crate::daemon::json::{millis, schema, thousandths, timestamp};
 use crate::node::{MemberView, NodeView, Readiness, SealingView, Snapshot};
 use crate::protocol::{Rival, Stats, SuspicionOutcome};
 
 type Numbers = BTreeMap<&'static str, u64>;
 
-#[derive(Serialize)]
+/// This node's identity, state and counters.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Self)]
 struct SelfJson<'a> {
     name: &'a str,
     /// The original name. Present only if it exceeds 63 bytes, in which case `name` is shortened.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     full_name: Option<&'a str>,
     cluster: &'a str,
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     node_id: String,
     generation: u64,
+    /// The address of the gossip socket.
+    #[schema(value_type = String)]
     bound: SocketAddr,
+    /// The gossip address announced to other members.
+    #[schema(value_type = Option<String>, required)]
     advertised: Option<SocketAddr>,
-    /// Where it serves DNS.
+    /// The address of the DNS server, if enabled.
+    #[schema(value_type = Option<String>, required)]
     dns: Option<SocketAddr>,
+    #[schema(value_type = schema::Readiness)]
     readiness: &'static str,
+    #[schema(required)]
     conflict: Option<ConflictJson>,
+    /// Seconds by which this node's clock is ahead of the members' median, or negative if it is
+    /// behind. Failure detection does not depend on it.
     clock_skew_s: i32,
+    /// Whether this node has lost contact with all other members.
     isolated: bool,
+    /// From 0 (healthy) to 8 (timers are always late).
+    #[schema(maximum = 8)]
     local_health: u32,
+    /// The fraction of probes to alive members that timed out.
+    #[schema(minimum = 0, maximum = 1)]
     miss_rate: f64,
+    /// When a TCP request from this node last succeeded. One member is probed over TCP each minute,
+    /// so an old time while members are alive means that TCP is blocked.
+    #[schema(format = DateTime, required)]
     stream_answered: Option<String>,
+    #[schema(format = DateTime)]
     started: String,
     uptime_ms: u64,
+    /// The rumord version.
     version: &'static str,
     index: u64,
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     fingerprint: String,
     counts: CountsJson,
+    #[schema(value_type = schema::Tags)]
     tags: UserTags<'a>,
     services: Vec<ServiceJson<'a>>,
+    #[schema(required)]
     maintenance: Option<MaintenanceJson<'a>>,
     agreement: AgreementJson<'a>,
-    /// Of the whole cluster, as far as this node was told.
     unreached_pairs: PairCountsJson,
     queued_updates: usize,
     sealing: SealingJson<'a>,
@@ -63,32 +90,43 @@ struct SelfJson<'a> {
     counters: CountersJson,
 }
 
-/// How gossip is sealed.
-#[derive(Serialize)]
+/// The state of gossip encryption.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Encryption)]
 struct SealingJson<'a> {
-    /// `off` without keys.
+    /// `off` if there are no keys.
+    #[schema(value_type = schema::EncryptionState)]
     mode: &'static str,
-    /// Keys that open.
+    /// The number of installed keys.
     keys: usize,
-    /// The id of the key that seals.
+    /// The id of the key used for encryption.
+    #[schema(required)]
     primary: Option<String>,
-    /// Where the keys come from.
+    /// Whether the keys come from the key file or the gossiped keyring.
+    #[schema(value_type = Option<schema::KeySource>, required)]
     source: Option<&'static str>,
-    /// Plain frames accepted although there are keys.
+    /// Unencrypted frames accepted although keys are installed.
     plain_accepted: u64,
-    /// Whose frames are not taken.
     strangers: Vec<StrangerJson<'a>>,
 }
 
-/// An address whose frames are not taken.
-#[derive(Serialize)]
+/// An address whose frames are rejected because of an encryption mismatch.
+#[derive(Serialize, ToSchema)]
+#[schema(as = RejectedSource)]
 struct StrangerJson<'a> {
+    #[schema(value_type = String)]
     address: SocketAddr,
-    /// Who is listed there.
+    /// The member at that address, if any.
+    #[schema(required)]
     member: Option<&'a str>,
+    /// `key`: unknown key. `plain`: not encrypted. `no-key`: encrypted, but this node has no key.
+    #[schema(value_type = schema::RejectionReason)]
     reason: &'static str,
+    #[schema(minimum = 1)]
     frames: u64,
+    #[schema(format = DateTime)]
     since: String,
+    #[schema(format = DateTime)]
     last: String,
 }
 
@@ -119,27 +157,34 @@ impl<'a> SealingJson<'a> {
     }
 }
 
-/// How well this node's detector has done since the start.
-#[derive(Serialize)]
+/// Failure detector statistics since this node started.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Detection)]
 struct DetectionJson<'a> {
-    /// Deaths that this node itself declared.
+    /// Members that this node itself declared dead.
     deaths: u64,
-    /// Their silence before.
+    /// The median time from a member's last sign of life to being declared dead.
+    #[schema(required)]
     p50_ms: Option<u64>,
+    #[schema(required)]
     p99_ms: Option<u64>,
     suspicions_raised: u64,
     suspicions_refuted: u64,
-    /// Dead, and back in the same life.
+    /// Members that were declared dead and returned without restarting.
     false_deaths: u64,
+    #[schema(required)]
     last_mistake: Option<MistakeJson<'a>>,
 }
 
-/// A suspicion, or a death, that was wrong.
-#[derive(Serialize)]
+/// A suspect or dead status that was refuted.
+#[derive(Serialize, ToSchema)]
+#[schema(as = FalsePositive)]
 struct MistakeJson<'a> {
     member: &'a str,
+    #[schema(value_type = schema::FailureStatus)]
     status: &'static str,
     lasted_ms: u64,
+    #[schema(format = DateTime)]
     ended: String,
 }
 
@@ -164,17 +209,21 @@ impl<'a> DetectionJson<'a> {
     }
 }
 
-/// Another process runs under this node's name.
-#[derive(Serialize)]
+/// Another process that uses this node's name.
+#[derive(Serialize, ToSchema)]
+#[schema(as = NameConflict)]
 struct ConflictJson {
-    /// Where this node is reached.
+    /// This node's address.
+    #[schema(value_type = Option<String>, required)]
     address: Option<SocketAddr>,
-    /// Where the other one is.
+    /// The other process's address.
+    #[schema(value_type = Option<String>, required)]
     other_address: Option<SocketAddr>,
     other_generation: u64,
-    /// The same as this node's for a copied data directory.
+    /// Equal to `node_id` if the data directory was copied.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     other_node_id: String,
-    /// Whether this node gives way.
+    /// Whether this node has yielded the name. If so, it announces nothing and is not ready.
     silent: bool,
 }
 
@@ -190,22 +239,30 @@ impl ConflictJson {
     }
 }
 
-/// The core's counters, nested by label.
-#[derive(Serialize)]
+/// Protocol counters, nested by label.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Counters)]
 struct CountersJson {
-    /// Direction, kind, transport.
+    /// By direction, kind and transport.
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, BTreeMap<String, u64>>>)]
     messages: BTreeMap<&'static str, BTreeMap<&'static str, Numbers>>,
-    /// Direction, transport.
+    /// By direction and transport.
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, u64>>)]
     bytes: BTreeMap<&'static str, Numbers>,
+    #[schema(value_type = BTreeMap<String, u64>)]
     rejected: Numbers,
-    /// Kind, outcome.
+    /// By kind and outcome.
+    #[schema(value_type = BTreeMap<String, BTreeMap<String, u64>>)]
     probes: BTreeMap<&'static str, Numbers>,
+    #[schema(value_type = BTreeMap<String, u64>)]
     suspicions: Numbers,
     refutations: u64,
+    /// Outgoing TCP requests that got no reply.
     streams_failed: u64,
     exchanges: u64,
     exchanges_needless: u64,
     metadata_conflicts: u64,
+    #[schema(value_type = BTreeMap<String, u64>)]
     dropped: Numbers,
 }
 
@@ -216,6 +273,12 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     // The tag is that of the tags and services alone; the rest moves without it.
     let etag = entity_tag(&snapshot).map(etag_header);
     Ok((etag, Json(SelfJson::new(&snapshot, app.dns))).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("getSelf", "Get this node's identity, state and counters")
+        .json::<SelfJson<'_>>(200, "This node.")
+        .header(&[200], headers::METADATA_ETAG)
 }
 
 impl<'a> SelfJson<'a> {

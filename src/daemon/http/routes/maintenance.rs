@@ -7,11 +7,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
+use utoipa::ToSchema;
 
 use super::metadata::describe;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
+use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::MaintenanceJson;
@@ -19,12 +21,15 @@ use crate::member::Lease;
 use crate::node::Expected;
 use crate::protocol::MetadataChange;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MaintenanceBody {
+    /// The duration, such as 60s or 2h. At most 24h.
     #[serde(rename = "for", deserialize_with = "values::text")]
     pub(crate) length: String,
+    /// A note shown in the member table.
     #[serde(default)]
+    #[schema(max_length = 256)]
     reason: String,
 }
 
@@ -39,12 +44,23 @@ pub(crate) async fn begin(
         length: length(&body.length)?,
         reason: body.reason,
     };
-    tracing::info!(length = ?lease.length, reason = %lease.reason, "maintenance requested over HTTP");
+    tracing::info!(
+        length = ?lease.length,
+        reason = %lease.reason,
+        "maintenance requested over HTTP"
+    );
     describe(&app, MetadataChange::BeginMaintenance(lease), Expected::Any).await?;
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
     // Absent only if it has been ended again meanwhile.
     Ok(Json(own.and_then(MaintenanceJson::new)).into_response())
+}
+
+pub(crate) fn begin_doc() -> Operation {
+    Operation::new("beginMaintenance", "Start or replace a maintenance window")
+        .description("Restarting the agent ends the window.")
+        .body::<MaintenanceBody>()
+        .json_or_null::<MaintenanceJson<'_>>(200, "The window, or null if it has already ended.")
 }
 
 /// Ends the maintenance; also when none runs.
@@ -53,6 +69,11 @@ pub(crate) async fn end(State(app): State<App>, query: Parameters) -> Result<Res
     tracing::info!("end of maintenance requested over HTTP");
     describe(&app, MetadataChange::EndMaintenance, Expected::Any).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+pub(crate) fn end_doc() -> Operation {
+    Operation::new("endMaintenance", "End maintenance early")
+        .response(204, "This node is not in maintenance.")
 }
 
 pub(crate) fn length(text: &str) -> Result<Duration, Problem> {

@@ -9,14 +9,17 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use serde_json::json;
 
 use crate::daemon::http::extract::etag::is_not_modified;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
-use crate::daemon::http::table::json::MemberJson;
+use crate::daemon::http::table::json::{MemberJson, TableJson};
+use crate::daemon::json::schema;
 use crate::member::NodeName;
 use crate::node::{MemberView, Snapshot};
 
@@ -56,6 +59,50 @@ pub(crate) async fn list(
     Ok((head, [(header::CONTENT_TYPE, JSON)], body).into_response())
 }
 
+pub(crate) fn list_doc() -> Operation {
+    Operation::new("listMembers", "List members, or wait for a change")
+        .query_list::<schema::Status>(
+            "status",
+            "Only members with one of these statuses, ignoring case. `failed` means `dead`.",
+        )
+        .query(
+            "tag",
+            strings(),
+            "Only members with this tag: KEY=VALUE, KEY:VALUE, or KEY for any value. Repeat to \
+             require several.",
+        )
+        .query(
+            "service",
+            json!({"type": "string", "minLength": 1}),
+            "Only members that offer this service, ignoring case.",
+        )
+        .query(
+            "name",
+            json!({"type": "string", "minLength": 1}),
+            "Only members with one of these comma-separated names, ignoring case.",
+        )
+        .query(
+            "index",
+            integer(0),
+            "Block while the table's index has this value. 0 returns immediately.",
+        )
+        .query(
+            "wait",
+            json!({"type": "string", "default": "5m"}),
+            "The longest time to block, capped at 10m. The current state is then returned.",
+        )
+        .request_header(
+            "If-None-Match",
+            string(),
+            "The ETag of an earlier response.",
+        )
+        .response(304, "The content is unchanged.")
+        .json::<TableJson<'_>>(200, "The member table.")
+        .header(&[200, 304], headers::INDEX)
+        .header(&[200, 304], headers::TABLE_ETAG)
+        .error(503, "There are too many blocking queries.")
+}
+
 /// One member.
 pub(crate) async fn one(
     State(app): State<App>,
@@ -67,6 +114,18 @@ pub(crate) async fn one(
     let member = listed(&snapshot, path)?;
     let index = [(INDEX_HEADER, HeaderValue::from(snapshot.index))];
     Ok((index, Json(MemberJson::new(member))).into_response())
+}
+
+pub(crate) fn one_doc() -> Operation {
+    Operation::new("getMember", "Get a member")
+        .path(
+            "name",
+            string(),
+            "The member's name or full name, ignoring case.",
+        )
+        .json::<MemberJson<'_>>(200, "The member.")
+        .header(&[200], headers::INDEX)
+        .error(404, "No member has this name.")
 }
 
 /// The member of the name in the path.
@@ -84,23 +143,23 @@ pub(crate) fn listed(
 pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
     let cluster = &snapshot.cluster;
     let detail = format!(
-        "no member {name:?} in cluster {cluster:?}; `rumord members`, or GET /v1/members, \
-         lists them"
+        "no member {name:?} in cluster {cluster:?}; `rumord members`, or GET /v1/members, lists \
+         them"
     );
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
-/// The snapshot once its index is above `after`, or whatever there is when `wait` is over, the
+/// The snapshot once its index differs from `after`, or whatever there is when `wait` is over, the
 /// node has stopped or the server stops. An index of 0 never waits.
 async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, Problem> {
-    if after > 0 && app.node.snapshot().index <= after {
+    if after > 0 && app.node.snapshot().index == after {
         let _place = app
             .blocked
             .try_acquire()
             .map_err(|_| too_many_blocked("index"))?;
         let mut changes = app.node.changes();
         let grown = async {
-            while app.node.snapshot().index <= after && changes.changed().await.is_ok() {}
+            while app.node.snapshot().index == after && changes.changed().await.is_ok() {}
         };
         tokio::select! {
             () = grown => {}

@@ -6,25 +6,32 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
+use serde_json::json;
+use utoipa::ToSchema;
 
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
+use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::{ServiceJson, UserTags};
+use crate::daemon::json::schema;
 use crate::member::{Generation, MetadataError, NodeName, Service, Tags};
 use crate::node::{DescribeError, Described, Expected, MetadataVersion, Snapshot};
 use crate::protocol::{MetadataChange, MetadataOutcome};
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceBody {
     /// Must match the name in the path. Accepted so that the body of a GET can be sent back.
     name: Option<String>,
     #[serde(deserialize_with = "values::port")]
+    #[schema(minimum = 1, maximum = 65535)]
     port: u16,
+    /// A list such as `["primary", "v=2"]` is also accepted.
     #[serde(default, deserialize_with = "values::tags")]
+    #[schema(value_type = schema::Tags)]
     tags: Tags,
 }
 
@@ -42,6 +49,12 @@ pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Re
     let tags = metadata.map(|metadata| &metadata.tags);
     let json = Json(UserTags(tags));
     Ok((entity_tag(&snapshot).map(etag_header), json).into_response())
+}
+
+pub(crate) fn tags_doc() -> Operation {
+    Operation::new("getTags", "Get this node's tags")
+        .json::<schema::Tags>(200, "The tags.")
+        .header(&[200], headers::METADATA_ETAG)
 }
 
 /// One service of this node, with the tag for `If-Match`.
@@ -63,6 +76,14 @@ pub(crate) async fn service(
     Ok((entity_tag(&snapshot).map(etag_header), json).into_response())
 }
 
+pub(crate) fn service_doc() -> Operation {
+    Operation::new("getService", "Get one of this node's services")
+        .path("name", string(), "The service name, ignoring case.")
+        .json::<ServiceJson<'_>>(200, "The service.")
+        .header(&[200], headers::METADATA_ETAG)
+        .error(404, "This node has no such service.")
+}
+
 /// Replaces all tags of this node.
 pub(crate) async fn put_tags(
     State(app): State<App>,
@@ -77,6 +98,17 @@ pub(crate) async fn put_tags(
     let described = describe(&app, change, expected).await?;
     let etag = etag_header(tag_text(described.version));
     Ok((etag, Json(UserTags(Some(&tags)))).into_response())
+}
+
+pub(crate) fn put_tags_doc() -> Operation {
+    conditional_doc("setTags", "Replace this node's tags")
+        .description(
+            "Numbers and booleans are stored as strings. The change lasts until the \
+                      agent stops.",
+        )
+        .body::<schema::Tags>()
+        .json::<schema::Tags>(200, "The new tags.")
+        .header(&[200], headers::METADATA_ETAG)
 }
 
 /// Offers a service, or replaces it.
@@ -102,7 +134,11 @@ pub(crate) async fn put_service(
         port: body.port,
         tags: body.tags,
     };
-    tracing::info!(service = %service.name, port = service.port, "service registration requested over HTTP");
+    tracing::info!(
+        service = %service.name,
+        port = service.port,
+        "service registration requested over HTTP"
+    );
     let expected = expected(&headers)?;
     let change = MetadataChange::PutService(service.clone());
     let described = describe(&app, change, expected).await?;
@@ -115,6 +151,22 @@ pub(crate) async fn put_service(
     let location = format!("/v1/self/services/{}", service.name);
     let location = HeaderValue::try_from(location).map(|value| [(header::LOCATION, value)]);
     Ok((StatusCode::CREATED, etag, location.ok(), json).into_response())
+}
+
+pub(crate) fn put_service_doc() -> Operation {
+    conditional_doc("setService", "Register or replace a service")
+        .description("The change lasts until the agent stops.")
+        .path("name", string(), "The service name, ignoring case.")
+        .request_header(
+            "If-None-Match",
+            json!({"const": "*"}),
+            "Fail if the service already exists.",
+        )
+        .body::<ServiceBody>()
+        .json::<ServiceJson<'_>>(200, "The service was replaced.")
+        .json::<ServiceJson<'_>>(201, "The service was created.")
+        .header(&[201], headers::LOCATION)
+        .header(&[200, 201], headers::METADATA_ETAG)
 }
 
 /// Stops offering a service.
@@ -134,6 +186,25 @@ pub(crate) async fn remove_service(
     }
     let etag = etag_header(tag_text(described.version));
     Ok((StatusCode::NO_CONTENT, etag).into_response())
+}
+
+pub(crate) fn remove_service_doc() -> Operation {
+    conditional_doc("removeService", "Remove a service")
+        .path("name", string(), "The service name, ignoring case.")
+        .response(204, "The service was removed.")
+        .header(&[204], headers::METADATA_ETAG)
+        .error(404, "This node has no such service.")
+}
+
+fn conditional_doc(id: &'static str, summary: &str) -> Operation {
+    Operation::new(id, summary)
+        .request_header(
+            "If-Match",
+            string(),
+            "Apply the change only if this node's metadata still has this ETag. `*` requires \
+             only that the service exists.",
+        )
+        .error(412, "A precondition header did not match.")
 }
 
 fn no_service(name: &NodeName) -> Problem {

@@ -6,43 +6,58 @@ use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde_json::json;
+use utoipa::ToSchema;
 
 use crate::daemon::handlers::{CallCursor, CallView, Calls, Redriven};
+use crate::daemon::http::extract::body::EmptyBody;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, integer};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::timestamp;
+use crate::daemon::json::{schema, timestamp};
 
 const LIST: &str = "/v1/outbox";
 /// Calls in one answer unless fewer are asked for.
 const LIMIT_MAX: u64 = 1000;
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Calls)]
 struct CallsJson {
     calls: Vec<CallJson>,
-    /// The cursor to go on with; absent where these are the last.
+    /// The cursor for the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     next: Option<String>,
 }
 
-/// One call that has not succeeded yet.
-#[derive(Serialize)]
+/// A pending or failed delivery of an event to a handler or webhook.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Call)]
 struct CallJson {
+    #[schema(minimum = 1)]
     id: u64,
+    /// The name of the handler or webhook.
     target: String,
-    /// The event's id in the log.
+    /// The event's id in this node's log.
+    #[schema(minimum = 1)]
     event: u64,
-    /// `waiting`, or `parked` when it is not tried again by itself.
+    /// A `parked` delivery is not retried automatically.
+    #[schema(value_type = schema::CallState)]
     state: &'static str,
-    /// Attempts that have failed.
+    /// The number of failed attempts.
     attempts: u32,
-    /// When it is tried next; absent for one that is parked.
+    /// The time of the next attempt. Absent if parked.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
     due: Option<String>,
-    /// What went wrong last.
+    /// The error from the last failed attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     error: Option<String>,
+    /// When the event was logged.
+    #[schema(format = DateTime)]
     created: String,
 }
 
@@ -95,6 +110,25 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(json)).into_response())
 }
 
+pub(crate) fn list_doc() -> Operation {
+    Operation::new(
+        "listCalls",
+        "List pending and failed handler and webhook deliveries",
+    )
+    .query(
+        "after",
+        json!({"type": "string", "pattern": "^(parked|waiting)-[0-9]+$"}),
+        "The `next` field of the previous page.",
+    )
+    .query(
+        "limit",
+        json!({"type": "integer", "minimum": 0, "default": LIMIT_MAX}),
+        "The page size, capped at 1000.",
+    )
+    .json::<CallsJson>(200, "The deliveries, parked ones first.")
+    .error(503, "The store is unavailable.")
+}
+
 /// The call in the path of a request that has no parameters.
 fn named_call(
     path: Result<Path<String>, PathRejection>,
@@ -127,6 +161,15 @@ pub(crate) async fn redrive(
     }
 }
 
+pub(crate) fn redrive_doc() -> Operation {
+    Operation::new("redriveCall", "Retry a delivery")
+        .path("id", integer(1), "The delivery id.")
+        .error(404, "There is no such delivery.")
+        .optional_body::<EmptyBody>()
+        .json::<CallJson>(202, "The delivery was queued and its attempts reset.")
+        .error(409, "The handler or webhook is no longer configured.")
+}
+
 /// Drops a call: nobody is told of its event any more.
 pub(crate) async fn discard(
     State(app): State<App>,
@@ -139,6 +182,14 @@ pub(crate) async fn discard(
         true => Ok(StatusCode::NO_CONTENT.into_response()),
         false => Err(unknown(id)),
     }
+}
+
+pub(crate) fn discard_doc() -> Operation {
+    Operation::new("discardCall", "Discard a delivery")
+        .description("An attempt in progress is not retried.")
+        .path("id", integer(1), "The delivery id.")
+        .error(404, "There is no such delivery.")
+        .response(204, "The delivery was discarded.")
 }
 
 fn unknown(id: u64) -> Problem {

@@ -8,47 +8,59 @@ use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
 use crate::node::{Snapshot, is_of_this_host};
 use crate::protocol::{PathReport, PathsReport};
 
-#[derive(Serialize)]
+/// The results of a connectivity test.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Paths)]
 struct PathsJson<'a> {
-    /// Active members beside this one; of many some are asked, and others the next time.
+    /// The number of other active members.
     others: usize,
-    /// What this node tells others as its address.
+    /// This node's advertised address.
+    #[schema(value_type = Option<String>, required)]
     advertised: Option<SocketAddr>,
-    /// Whether an interface of its host has that; null where the system does not say.
+    /// Whether a local interface has the advertised address. Null if unknown.
+    #[schema(required)]
     advertised_here: Option<bool>,
-    /// Bytes of the largest datagram that this node sends.
+    /// The largest UDP payload that this node sends.
     datagram_bytes: usize,
-    /// Those asked, sorted by name.
+    /// The members tested, sorted by name.
     paths: Vec<PathJson<'a>>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Path)]
 struct PathJson<'a> {
     member: &'a str,
+    #[schema(value_type = String)]
     address: SocketAddr,
-    /// Round trip of a short datagram; null without an answer.
+    /// The round-trip time of a small UDP packet. Null if there was no reply.
+    #[schema(required)]
     datagram_ms: Option<f64>,
-    /// Bytes of the largest datagram that reached it.
+    /// The largest UDP payload that reached the member, or 0 if none did.
     largest_bytes: usize,
-    /// Whether the largest was answered by as large a one.
+    /// Whether a full-size packet got a full-size reply.
     largest_answered: bool,
-    /// Round trip over a stream; null without an answer.
+    /// The TCP round-trip time, including connection setup. Null if there was no reply.
+    #[schema(required)]
     stream_ms: Option<f64>,
-    /// Whether it reached this node by datagram, where that says that it is.
+    /// Whether the member reached this node's advertised address over UDP.
     back: bool,
-    /// The same by stream; null where its version cannot tell.
+    /// Whether it did so over TCP. Null if the member's version cannot test this.
+    #[schema(required)]
     back_by_stream: Option<bool>,
-    /// Whether any datagram of it came meanwhile.
+    /// Whether any UDP packet arrived from the member during the test.
     heard: bool,
-    /// How many seconds its clock is ahead; null where it did not say.
+    /// Seconds by which the member's clock is ahead of this node's. Null if unknown.
+    #[schema(required)]
     clock_ahead_s: Option<i32>,
 }
 
@@ -66,6 +78,16 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let snapshot = app.node.snapshot();
     Ok((head, Json(PathsJson::new(&snapshot, &report))).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("getPaths", "Test connectivity to other members")
+        .description(
+            "Tests small and full-size UDP packets, TCP and the return path. Each \
+                      request tests up to 64 members, in rotation, and takes up to five seconds.",
+        )
+        .json::<PathsJson<'_>>(200, "The results.")
+        .error(503, "There are too many blocking queries.")
 }
 
 fn stopping() -> Problem {

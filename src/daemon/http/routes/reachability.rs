@@ -5,37 +5,48 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::timestamp;
+use crate::daemon::json::{schema, timestamp};
 use crate::node::{Snapshot, UnreachedView};
 use crate::protocol::ReachCause;
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Reachability)]
 struct ReachabilityJson<'a> {
-    /// Only pairs of which the observer does not reach the subject in every way; sorted.
+    /// Pairs with a connectivity problem, sorted by observer and subject.
     pairs: Vec<PairJson<'a>>,
-    /// Whether this node has lost contact with everybody, and so hears of no pairs.
+    /// Whether this node is isolated, in which case it receives no reports.
     isolated: bool,
 }
 
-#[derive(Serialize)]
+/// An observer that cannot fully reach a subject, although both are alive.
+#[derive(Serialize, ToSchema)]
+#[schema(as = UnreachablePair)]
 struct PairJson<'a> {
     observer: &'a str,
     subject: &'a str,
+    #[schema(value_type = schema::UdpReach)]
     datagram: &'static str,
+    #[schema(value_type = schema::TcpReach)]
     stream: &'static str,
-    /// Whether datagrams of the subject arrive at the observer.
+    /// Whether the observer receives UDP packets from the subject.
     heard: bool,
+    #[schema(format = DateTime)]
     since: String,
+    #[schema(value_type = schema::ReachCause)]
     cause: &'static str,
+    /// The likely cause and what to check.
     detail: String,
 }
 
-/// How many pairs there are, by transport.
-#[derive(Serialize)]
+/// The number of pairs in `GET /v1/reachability`, for UDP (`datagram`) and TCP (`stream`).
+#[derive(Serialize, ToSchema)]
+#[schema(as = PairCounts)]
 pub(crate) struct PairCountsJson {
     datagram: usize,
     stream: usize,
@@ -51,6 +62,14 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
         isolated: snapshot.node.isolated,
     };
     Ok((head, Json(body)).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new(
+        "getReachability",
+        "List connectivity problems between members",
+    )
+    .json::<ReachabilityJson<'_>>(200, "The affected pairs and likely causes.")
 }
 
 impl<'a> PairJson<'a> {

@@ -8,15 +8,19 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
+use serde_json::json;
+use utoipa::ToSchema;
 
 use super::health::not_ready;
 use super::members::INDEX_HEADER;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, headers, string, strings};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
+use crate::daemon::json::schema;
 use crate::member::NodeName;
 use crate::member::ring::{Ring, RingMember, ZONE_TAG};
 use crate::node::{Readiness, Selection, Snapshot};
@@ -28,26 +32,36 @@ const OWNERS_MAX: u64 = 1000;
 /// Longest key, in bytes.
 const KEY_BYTES_MAX: usize = 1024;
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Owners)]
 struct RingJson<'a> {
     key: &'a str,
-    /// The table that this follows from: nodes with the same one name the same owners.
+    /// The table's fingerprint. Nodes with the same fingerprint return the same owners.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     fingerprint: String,
     index: u64,
-    /// Members among which the owners are.
+    /// The number of eligible members.
     members: usize,
-    /// The owner, then those that hold its replicas.
+    /// The primary owner, followed by the replicas.
     owners: Vec<OwnerJson<'a>>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
+#[schema(as = Owner)]
 struct OwnerJson<'a> {
     name: &'a str,
+    /// The gossip address.
+    #[schema(value_type = Option<String>, required)]
     address: Option<SocketAddr>,
+    /// A suspect member keeps its keys. An owner is `dead` only if this node is isolated.
+    #[schema(value_type = schema::OwnerStatus)]
     status: &'static str,
+    /// The member's `zone` tag.
+    #[schema(required)]
     zone: Option<&'a str>,
-    /// Where it offers the service that was asked for.
+    /// The address of the requested service on this member.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String)]
     service_address: Option<SocketAddr>,
 }
 
@@ -89,6 +103,44 @@ pub(crate) async fn show(
         (INDEX_HEADER, HeaderValue::from(snapshot.index)),
     ];
     Ok((head, Json(body)).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("getRing", "Find the members that own a key")
+        .description(
+            "Uses weighted rendezvous hashing over alive and suspect members, so a \
+                      member that joins or leaves moves only its own share of keys. Replicas are \
+                      spread across the values of the `zone` tag. The `weight` tag of the \
+                      service, or else of the member, scales a member's share (default 1; 0 for \
+                      none).",
+        )
+        .path(
+            "key",
+            string(),
+            "At most 1024 bytes. Slashes, including a trailing one, are part of the key.",
+        )
+        .query(
+            "n",
+            json!({
+                "type": "integer", "minimum": 1, "maximum": OWNERS_MAX, "default": OWNERS_DEFAULT,
+            }),
+            "The maximum number of owners to return.",
+        )
+        .query(
+            "service",
+            json!({"type": "string", "minLength": 1}),
+            "Only members that offer this service, ignoring case.",
+        )
+        .query(
+            "tag",
+            strings(),
+            "Only members with this tag: KEY=VALUE, KEY:VALUE, or KEY for any value. Repeat to \
+             require several.",
+        )
+        .json::<RingJson<'_>>(200, "The owners.")
+        .header(&[200], headers::INDEX)
+        .error(503, "This node does not know the cluster yet.")
+        .header(&[503], headers::RETRY_AFTER)
 }
 
 /// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value.

@@ -3,26 +3,35 @@
 use std::net::SocketAddr;
 
 use serde::{Serialize, Serializer};
+use utoipa::ToSchema;
 
 use super::filter::Filter;
 use crate::daemon::catalog::full_name;
-use crate::daemon::json::{thousandths, timestamp};
+use crate::daemon::json::{schema, thousandths, timestamp};
 use crate::member::{Attribute, Service, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
-/// The member table, or the part of it that a filter left.
-#[derive(Serialize)]
+/// The member table, with any filter applied.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Table)]
 pub(crate) struct TableJson<'a> {
     cluster: &'a str,
+    /// This node's name.
     local: &'a str,
+    /// Increases with every change to a name, address, status, generation, incarnation, tag,
+    /// service or maintenance window.
     index: u64,
+    /// A hash of the table. Nodes with the same table have the same fingerprint.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
     fingerprint: String,
+    /// Counts for the whole table, ignoring the filter.
     counts: CountsJson,
     members: Vec<MemberJson<'a>>,
 }
 
-/// How many members of the whole table have each status.
-#[derive(Serialize)]
+/// The number of members with each status.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Counts)]
 pub(crate) struct CountsJson {
     alive: usize,
     suspect: usize,
@@ -30,45 +39,73 @@ pub(crate) struct CountsJson {
     left: usize,
 }
 
-/// One member.
-#[derive(Serialize)]
+/// A cluster member.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Member)]
 pub(crate) struct MemberJson<'a> {
     name: &'a str,
     /// The original name. Present only if it exceeds 63 bytes, in which case `name` is shortened.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     full_name: Option<&'a str>,
+    /// The gossip address. Null until the member's metadata has arrived.
+    #[schema(value_type = Option<String>, required)]
     address: Option<SocketAddr>,
+    #[schema(value_type = schema::Status)]
     status: &'static str,
+    /// Whether this is the node that served the request.
     local: bool,
+    /// Increases when the member restarts.
     generation: u64,
+    /// The heartbeat counter. Changes without advancing the table's index.
     version: u64,
+    /// Increases when the member refutes a suspicion.
     incarnation: u32,
+    /// The suspicion level, on a log10 scale. Changes without advancing the table's index.
+    #[schema(minimum = 0, maximum = 1000000)]
     phi: f64,
+    /// The smoothed round-trip time. Changes without advancing the table's index.
+    #[schema(required)]
     rtt_ms: Option<f64>,
+    /// When this node learned of the current status.
+    #[schema(format = DateTime)]
     since: String,
+    #[schema(value_type = schema::Tags)]
     tags: UserTags<'a>,
     services: Vec<ServiceJson<'a>>,
+    #[schema(required)]
     maintenance: Option<MaintenanceJson<'a>>,
+    /// The newest wire protocol version that the member supports.
+    #[schema(required)]
     wire_version: Option<u8>,
+    /// Present if the member is shown as dead only because this node is isolated.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(value_type = schema::AlwaysTrue)]
     isolated_verdict: bool,
-    /// `stored` for a member that only an earlier run has seen.
+    /// Present if the member was loaded from the store and has not been seen since this node
+    /// started. It is shown as dead on this node only.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = schema::StoredRule)]
     rule: Option<&'static str>,
 }
 
-/// A planned absence that is not over.
-#[derive(Serialize)]
+/// An active maintenance window. The member is not declared dead before it ends.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Maintenance)]
 pub(crate) struct MaintenanceJson<'a> {
+    #[schema(format = DateTime)]
     until: String,
     reason: &'a str,
 }
 
-/// A service.
-#[derive(Serialize)]
+/// A service that a member offers.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Service)]
 pub(crate) struct ServiceJson<'a> {
     name: &'a str,
+    #[schema(minimum = 1, maximum = 65535)]
     port: u16,
+    #[schema(value_type = schema::Tags)]
     tags: &'a Tags,
 }
 

@@ -4,12 +4,8 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::snapshot;
-use crate::daemon::credentials::Credentials;
-use crate::daemon::http::access::Hosts;
-use crate::daemon::http::router::{OPENAPI, routes};
-use crate::daemon::http::{App, Writes};
-use crate::daemon::settings::HttpSecurity;
-use crate::daemon::telemetry::Metrics;
+use crate::daemon::http::route::Route;
+use crate::daemon::http::router::routes;
 use crate::node::Readiness;
 use crate::protocol::{Direction, ProbeKind, ProbeOutcome, Rejection, Transport};
 use crate::wire::MessageKind;
@@ -217,7 +213,6 @@ async fn the_description_lists_exactly_the_served_routes() {
     let api = Api::serve(snapshot()).await;
     let answer = api.get("/openapi.json").await;
     assert_eq!(answer.header("content-type"), Some("application/json"));
-    assert_eq!(answer.body, OPENAPI);
     let document = answer.json();
     assert_eq!(document["openapi"], "3.1.0");
     let mut described = Vec::new();
@@ -226,31 +221,15 @@ async fn the_description_lists_exactly_the_served_routes() {
             described.push((method.clone(), path.clone()));
         }
     }
-    let app = App {
-        node: api.node.clone(),
-        store: api.store.clone(),
-        metrics: Metrics::new().into(),
-        writes: Writes::On,
-        credentials: Credentials::load(&HttpSecurity::default())
-            .expect("no files")
-            .into(),
-        dns: None,
-        hosts: Hosts::Any,
-        tables: std::sync::Arc::default(),
-        blocked: std::sync::Arc::new(tokio::sync::Semaphore::new(1)),
-        working: std::sync::Arc::default(),
-        streams: std::sync::Arc::new(tokio::sync::Semaphore::new(1)),
-        stop: tokio::sync::watch::channel(()).1,
-    };
-    let named = |(method, path, _): (&str, &str, _)| (method.to_owned(), path.replace('*', ""));
-    let mut served: Vec<_> = routes(&app).into_iter().map(named).collect();
+    let named = |route: Route| (route.method.to_owned(), route.path.replace('*', ""));
+    let mut served: Vec<_> = routes().into_iter().map(named).collect();
     served.sort();
     described.sort();
     assert_eq!(described, served);
 }
 
-#[test]
-fn references_in_the_description_resolve() {
+#[tokio::test]
+async fn references_in_the_description_resolve() {
     fn check(root: &Value, value: &Value) {
         match value {
             Value::Object(fields) => {
@@ -264,6 +243,7 @@ fn references_in_the_description_resolve() {
             _ => {}
         }
     }
-    let document: Value = serde_json::from_str(OPENAPI).expect("JSON");
+    let api = Api::serve(snapshot()).await;
+    let document = api.get("/openapi.json").await.json();
     check(&document, &document);
 }

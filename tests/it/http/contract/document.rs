@@ -1,6 +1,6 @@
 //! The description: which answers it promises, and whether a value is of a schema.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::wire::Answer;
 
@@ -92,87 +92,31 @@ impl Document {
 
     /// What of `value` is not as `schema` says; also fields that it does not name.
     pub fn problems(&self, value: &Value, schema: &Value) -> Vec<String> {
-        let mut problems = Vec::new();
-        self.compare(value, schema, "$", &mut problems);
-        problems
-    }
-
-    fn compare(&self, value: &Value, schema: &Value, place: &str, problems: &mut Vec<String>) {
-        let schema = self.resolve(schema);
-        if !is_of_type(value, &schema["type"]) {
-            problems.push(format!("{place} is {value}, no {}", schema["type"]));
-            return;
-        }
-        if let Some(words) = schema["enum"].as_array()
-            && !words.contains(value)
-        {
-            problems.push(format!("{place} is {value}, none of {words:?}"));
-        }
-        let constant = &schema["const"];
-        if !constant.is_null() && constant != value {
-            problems.push(format!("{place} is {value}, not {constant}"));
-        }
-        let bounds = (schema["minimum"].as_f64(), schema["maximum"].as_f64());
-        if let (Some(number), (least, most)) = (value.as_f64(), bounds)
-            && (least.is_some_and(|least| number < least) || most.is_some_and(|most| number > most))
-        {
-            problems.push(format!("{place} is {value}, out of bounds"));
-        }
-        for (number, item) in value.as_array().into_iter().flatten().enumerate() {
-            self.compare(
-                item,
-                &schema["items"],
-                &format!("{place}[{number}]"),
-                problems,
-            );
-        }
-        if value.is_object() {
-            self.compare_fields(value, schema, place, problems);
-        }
-    }
-
-    fn compare_fields(
-        &self,
-        value: &Value,
-        schema: &Value,
-        place: &str,
-        problems: &mut Vec<String>,
-    ) {
-        let required = schema["required"].as_array().into_iter().flatten();
-        for name in required.filter_map(Value::as_str) {
-            if value.get(name).is_none() {
-                problems.push(format!("{place}.{name} is missing"));
-            }
-        }
-        for (name, field) in value.as_object().into_iter().flatten() {
-            let place = format!("{place}.{name}");
-            let others = &schema["additionalProperties"];
-            match schema["properties"].get(name) {
-                Some(described) => self.compare(field, described, &place, problems),
-                None if others.is_object() => self.compare(field, others, &place, problems),
-                None if schema["properties"].is_null() || others == true => {}
-                None => problems.push(format!("{place} is not described")),
-            }
-        }
+        let mut root = json!({
+            "allOf": [schema],
+            "components": {"schemas": self.0["components"]["schemas"]},
+        });
+        forbid_undocumented_fields(&mut root);
+        let options = jsonschema::draft202012::options().should_validate_formats(true);
+        let validator = options.build(&root).expect("a valid schema");
+        let errors = validator.iter_errors(value);
+        errors
+            .map(|error| format!("{}: {error}", error.instance_path()))
+            .collect()
     }
 }
 
-/// Whether it is of the type, or of one of the types; anything is where none is named.
-fn is_of_type(value: &Value, types: &Value) -> bool {
-    let is = |name: &str| match name {
-        "null" => value.is_null(),
-        "boolean" => value.is_boolean(),
-        "integer" => value.is_i64() || value.is_u64(),
-        "number" => value.is_number(),
-        "string" => value.is_string(),
-        "array" => value.is_array(),
-        "object" => value.is_object(),
-        other => panic!("unknown type {other}"),
-    };
-    match types {
-        Value::String(name) => is(name),
-        Value::Array(names) => names.iter().filter_map(Value::as_str).any(is),
-        _ => true,
+/// Closes every object schema. The published ones are open so that fields can be added later.
+fn forbid_undocumented_fields(schema: &mut Value) {
+    match schema {
+        Value::Object(fields) => {
+            fields.values_mut().for_each(forbid_undocumented_fields);
+            if fields.contains_key("properties") {
+                fields.entry("additionalProperties").or_insert(false.into());
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(forbid_undocumented_fields),
+        _ => {}
     }
 }
 
@@ -181,18 +125,25 @@ fn what_is_not_as_described_is_found() {
     let document = Document::parse(
         r##"{"components": {"schemas": {"N": {"type": "integer", "minimum": 0, "maximum": 8}}}}"##,
     );
-    let schema = serde_json::json!({
+    let schema = json!({
         "type": "object", "required": ["a"],
         "properties": {
             "a": {"$ref": "#/components/schemas/N"},
             "b": {"type": ["string", "null"], "enum": ["x", null]},
             "c": {"type": "array", "items": {"type": "boolean"}},
+            "p": {"type": "string", "pattern": "^x", "maxLength": 2},
+            "t": {"type": "string", "format": "date-time"},
+            "o": {"oneOf": [{"type": "null"}, {"type": "object", "properties": {"k": {}}}]},
+            "l": {"type": "array", "maxItems": 1},
             "d": {"type": "object", "additionalProperties": {"type": "string"}},
         },
     });
     for (value, problems) in [
         (r#"{"a": 1, "b": null, "c": [true], "d": {"k": "v"}}"#, 0),
         (r#"{"a": 1, "b": "x"}"#, 0),
+        (r#"{"a": 1, "p": "yyy", "t": "today", "l": [1, 2]}"#, 4),
+        (r#"{"a": 1, "o": {"k": 1}}"#, 0),
+        (r#"{"a": 1, "o": {"other": 1}}"#, 1),
         ("{}", 1),
         ("[]", 1),
         (r#"{"a": 9}"#, 1),

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::daemon::catalog::{Catalog, Health as Fitness, Instance, Place, tag};
+use crate::daemon::json::schema;
 use crate::member::{NodeId, Service, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
@@ -17,108 +19,134 @@ const MAINTENANCE_CHECK: (&str, &str) = ("_node_maintenance", "Node Maintenance 
 type Addresses = BTreeMap<&'static str, String>;
 type Nothing = BTreeMap<&'static str, &'static str>;
 
-/// A node of the catalog.
-#[derive(Serialize)]
+/// A catalog node.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulNode)]
 pub(super) struct NodeJson<'a> {
+    /// The node id, formatted as a UUID.
     #[serde(rename = "ID")]
     id: String,
     node: &'a str,
     address: String,
     datacenter: &'a str,
+    #[schema(value_type = schema::Tags)]
     tagged_addresses: Addresses,
+    /// The member's tags.
+    #[schema(value_type = schema::Tags)]
     meta: &'a Tags,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
 
-/// When it was made and last changed. These grow, but they are no indexes of the table.
-#[derive(Serialize, Clone, Copy)]
+/// Per-member version numbers, unrelated to `X-Consul-Index`.
+#[derive(Serialize, Clone, Copy, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulIndexes)]
 struct IndexesJson {
     /// The member's generation.
     create_index: u64,
-    /// Grows with every change that the member tells of itself.
+    /// Increases when the member's metadata or incarnation changes.
     modify_index: u64,
 }
 
-/// A service on a node, beside that node.
-#[derive(Serialize)]
+/// A service instance.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulService)]
 pub(super) struct ServiceJson<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     service: &'a str,
     tags: Vec<String>,
     address: String,
+    #[schema(value_type = Object)]
     tagged_addresses: Nothing,
+    #[schema(value_type = schema::Tags)]
     meta: &'a Tags,
     port: u16,
     weights: WeightsJson,
+    #[schema(value_type = schema::AlwaysFalse)]
     enable_tag_override: bool,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
 
-/// The same with its node, in one piece.
-#[derive(Serialize)]
+/// A service instance merged with its node.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulCatalogService)]
 pub(super) struct CatalogServiceJson<'a> {
+    /// The node id, formatted as a UUID.
     #[serde(rename = "ID")]
     id: String,
     node: &'a str,
     address: String,
     datacenter: &'a str,
+    #[schema(value_type = schema::Tags)]
     tagged_addresses: Addresses,
+    #[schema(value_type = schema::Tags)]
     node_meta: &'a Tags,
+    #[schema(value_type = schema::AlwaysEmpty)]
     service_kind: &'static str,
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
     service_tags: Vec<String>,
     service_address: String,
+    #[schema(value_type = Object)]
     service_tagged_addresses: Nothing,
     service_weights: WeightsJson,
+    #[schema(value_type = schema::Tags)]
     service_meta: &'a Tags,
     service_port: u16,
+    #[schema(value_type = schema::AlwaysFalse)]
     service_enable_tag_override: bool,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
 
-/// Shares in DNS answers, which are all the same here.
-#[derive(Serialize)]
+/// DNS weights, which are always 1.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulWeights)]
 struct WeightsJson {
     passing: u8,
     warning: u8,
 }
 
 /// A node with its services.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulNodeEntry)]
 pub(super) struct NodeEntryJson<'a> {
     node: NodeJson<'a>,
     services: BTreeMap<&'a str, ServiceJson<'a>>,
 }
 
-/// A service on a node, with that node and all checks.
-#[derive(Serialize)]
+/// A service instance with its node and checks.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulHealth)]
 pub(super) struct Health<'a> {
     node: NodeJson<'a>,
     service: ServiceJson<'a>,
     checks: Vec<CheckJson<'a>>,
 }
 
-/// A check.
-#[derive(Serialize)]
+/// A health check.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulCheck)]
 pub(super) struct CheckJson<'a> {
     node: &'a str,
+    /// `serfHealth` is passing, warning or critical for an alive, suspect or dead member.
+    /// `_node_maintenance` exists, and is critical, during maintenance.
     #[serde(rename = "CheckID")]
+    #[schema(value_type = schema::ConsulCheckId)]
     check_id: &'static str,
     name: &'static str,
+    #[schema(value_type = schema::ConsulCheckStatus)]
     pub(super) status: &'static str,
     notes: &'a str,
     output: &'static str,
@@ -127,19 +155,25 @@ pub(super) struct CheckJson<'a> {
     service_name: &'a str,
     service_tags: Vec<String>,
     r#type: &'static str,
+    #[schema(value_type = Object)]
     definition: Nothing,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
 
-/// A member of the gossip.
-#[derive(Serialize)]
+/// A member of the gossip pool.
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulMember)]
 pub(super) struct MemberJson<'a> {
     name: &'a str,
     addr: String,
+    /// The gossip port.
     port: u16,
+    #[schema(value_type = schema::Tags)]
     tags: Tags,
+    /// 1 for alive or suspect, 3 for left, 4 for dead.
+    #[schema(value_type = schema::ConsulMemberStatus)]
     status: u8,
     protocol_min: u8,
     protocol_max: u8,
@@ -150,25 +184,33 @@ pub(super) struct MemberJson<'a> {
 }
 
 /// This node.
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulSelf)]
 pub(super) struct SelfJson<'a> {
     config: ConfigJson<'a>,
+    #[schema(value_type = Object)]
     coord: Nothing,
+    #[schema(required)]
     member: Option<MemberJson<'a>>,
+    #[schema(value_type = schema::Tags)]
     meta: Tags,
+    #[schema(value_type = Object)]
     stats: Nothing,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulConfig)]
 struct ConfigJson<'a> {
+    /// The cluster name.
     datacenter: &'a str,
     primary_datacenter: &'a str,
     node_name: &'a str,
     #[serde(rename = "NodeID")]
     node_id: String,
     revision: &'static str,
+    #[schema(value_type = schema::AlwaysFalse)]
     server: bool,
     version: &'static str,
 }

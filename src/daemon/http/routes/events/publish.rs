@@ -6,15 +6,17 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::daemon::digest::event_key;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::idempotency::{is_final, respond};
+use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::delivery;
+use crate::daemon::json::{delivery, schema};
 use crate::daemon::store::{Answer, Keyed, Outcome, Post, Verdict};
 use crate::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventError, EventName};
 use crate::node::{Draft, Place, Readiness};
@@ -22,23 +24,36 @@ use crate::node::{Draft, Place, Readiness};
 /// When to ask again while too many events wait to be told, in seconds.
 const FULL_RETRY_SECONDS: u32 = 1;
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventBody {
+    /// At most 128 bytes, without control characters.
+    #[schema(min_length = 1, max_length = 128)]
     name: String,
+    /// A string, or any other JSON value, which is delivered as its source text. At most 65536
+    /// bytes.
     #[serde(default, deserialize_with = "values::optional_text")]
+    #[schema(value_type = Option<Value>)]
     pub(crate) payload: Option<String>,
+    /// A binary payload of at most 65536 bytes, in place of `payload`.
+    #[schema(content_encoding = "base64")]
     pub(crate) payload_base64: Option<String>,
+    #[schema(value_type = Option<schema::Delivery>, default = "at-least-once")]
     delivery: Option<String>,
 }
 
-/// What becomes of it.
-#[derive(Serialize)]
+/// An event that has been stored.
+#[derive(Serialize, ToSchema)]
 struct Published<'a> {
+    /// The cluster-wide id, by which every node deduplicates the event.
     uid: String,
+    /// The id in this node's log.
     id: u64,
+    /// The member that accepted the event. This is another member if its event with the same
+    /// idempotency key arrived first.
     origin: &'a str,
     origin_generation: u64,
+    /// The sequence number within the origin's generation and delivery mode.
     sequence: u64,
 }
 
@@ -75,6 +90,29 @@ pub(crate) async fn publish(
         _ => {}
     }
     respond(&app, outcome)
+}
+
+pub(crate) fn publish_doc() -> Operation {
+    Operation::new("publishEvent", "Send an event to all members")
+        .description(
+            "The event is in this node's log, and on disk with --data-dir, before the \
+                      response is sent. An at-least-once event is retried until every alive \
+                      member acknowledges it, and is retained for dead members; GET \
+                      /v1/events/{id} shows the progress. An at-most-once event is gossiped a \
+                      limited number of times and may be missed. Every node logs one origin's \
+                      events in sequence order. With an Idempotency-Key, the uid derives from the \
+                      cluster, principal and key, so sending the request to two nodes creates one \
+                      event; each node returns 201 once. If two nodes concurrently accept \
+                      different events with one key, the earlier one wins (by their clocks, then \
+                      by origin). A node that logged the other appends a conflict event, and \
+                      retries of the losing request get 422.",
+        )
+        .body::<EventBody>()
+        .json::<Published<'_>>(201, "The event was stored.")
+        .json::<Published<'_>>(200, "The event was already sent with this key.")
+        .header(&[200, 201], headers::LOCATION)
+        .error(429, "Too many events are pending. Nothing was stored.")
+        .error(503, "This node is not ready. Nothing was stored.")
 }
 
 /// What became of a request with a key: one that may succeed later was not remembered.

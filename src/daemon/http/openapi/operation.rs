@@ -1,0 +1,198 @@
+//! A builder for the description of one route.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::components::Components;
+use super::headers::{self, Header};
+use crate::daemon::http::problem::{self, Document};
+
+const JSON: &str = "application/json";
+
+/// An OpenAPI operation. Errors that come from middleware and extractors are added automatically.
+pub(crate) struct Operation {
+    id: &'static str,
+    fields: Value,
+    parameters: Vec<Value>,
+    responses: BTreeMap<u16, Value>,
+    components: Components,
+    /// A reference to the problem schema.
+    problem: Value,
+}
+
+impl Operation {
+    pub(crate) fn new(id: &'static str, summary: &str) -> Self {
+        let mut components = Components::default();
+        let operation = Operation {
+            id,
+            fields: json!({"operationId": id, "summary": summary}),
+            parameters: Vec::new(),
+            responses: BTreeMap::new(),
+            problem: components.add::<Document<'_>>(),
+            components,
+        };
+        operation
+            .error(400, "The request is invalid.")
+            .error(403, "The Host header is not allowed.")
+    }
+
+    pub(crate) fn description(mut self, text: &str) -> Self {
+        self.fields["description"] = text.into();
+        self
+    }
+
+    /// Marks a route that ignores its query string, and so never returns 400.
+    pub(crate) fn without_input(mut self) -> Self {
+        self.responses.remove(&400);
+        self
+    }
+
+    pub(crate) fn path(self, name: &str, schema: Value, text: &str) -> Self {
+        self.parameter(json!({"in": "path", "required": true}), name, schema, text)
+    }
+
+    pub(crate) fn query(self, name: &str, schema: Value, text: &str) -> Self {
+        self.parameter(json!({"in": "query"}), name, schema, text)
+    }
+
+    /// Adds a query parameter that is a comma-separated list of `T`.
+    pub(crate) fn query_list<T: ToSchema>(mut self, name: &str, text: &str) -> Self {
+        let schema = array(self.components.add::<T>());
+        self.parameter(json!({"in": "query", "explode": false}), name, schema, text)
+    }
+
+    /// Adds a query parameter that needs no value.
+    pub(crate) fn flag(self, name: &str, text: &str) -> Self {
+        let fields = json!({"in": "query", "allowEmptyValue": true});
+        self.parameter(fields, name, string(), text)
+    }
+
+    pub(crate) fn request_header(self, name: &str, schema: Value, text: &str) -> Self {
+        self.parameter(json!({"in": "header"}), name, schema, text)
+    }
+
+    fn parameter(mut self, mut fields: Value, name: &str, schema: Value, text: &str) -> Self {
+        fields["name"] = name.into();
+        fields["schema"] = schema;
+        fields["description"] = text.into();
+        self.parameters.push(fields);
+        self
+    }
+
+    /// Adds a required JSON request body.
+    pub(crate) fn body<T: ToSchema>(self) -> Self {
+        let mut operation = self.optional_body::<T>();
+        operation.fields["requestBody"]["required"] = true.into();
+        operation.error(415, "The Content-Type is not application/json.")
+    }
+
+    pub(crate) fn optional_body<T: ToSchema>(mut self) -> Self {
+        self.fields["requestBody"]["content"][JSON]["schema"] = self.components.add::<T>();
+        self.error(408, "The body did not arrive in time.")
+            .error(413, "The body is too large.")
+    }
+
+    /// Adds a response. Descriptions given for the same status are joined.
+    pub(crate) fn response(mut self, status: u16, text: &str) -> Self {
+        let description = &mut self.responses.entry(status).or_default()["description"];
+        *description = match description.as_str() {
+            Some(earlier) => format!("{earlier}\n\n{text}").into(),
+            None => text.into(),
+        };
+        self
+    }
+
+    /// Adds a media type to the response with this status.
+    pub(crate) fn content(mut self, status: u16, media_type: &str, schema: Value) -> Self {
+        self.responses.entry(status).or_default()["content"][media_type]["schema"] = schema;
+        self
+    }
+
+    pub(crate) fn json<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
+        let schema = self.components.add::<T>();
+        self.response(status, text).content(status, JSON, schema)
+    }
+
+    pub(crate) fn json_list<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
+        let schema = array(self.components.add::<T>());
+        self.response(status, text).content(status, JSON, schema)
+    }
+
+    pub(crate) fn json_or_null<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
+        let schema = json!({"oneOf": [self.components.add::<T>(), {"type": "null"}]});
+        self.response(status, text).content(status, JSON, schema)
+    }
+
+    /// Adds a response with a problem document.
+    pub(crate) fn error(self, status: u16, text: &str) -> Self {
+        let schema = self.problem.clone();
+        self.response(status, text)
+            .content(status, problem::KIND, schema)
+    }
+
+    /// Adds a header to the responses with these statuses.
+    pub(crate) fn header(mut self, statuses: &[u16], header: Header) -> Self {
+        for &status in statuses {
+            self.responses.entry(status).or_default()["headers"][header.name] =
+                json!({"description": header.description, "schema": (header.schema)()});
+        }
+        self
+    }
+
+    /// Adds authentication and idempotency keys, which apply to every write.
+    pub(crate) fn write(mut self) -> Self {
+        self.fields["security"] = json!([{}, {"token": []}, {"certificate": []}]);
+        self.parameters
+            .push(json!({"$ref": "#/components/parameters/IdempotencyKey"}));
+        let successes: Vec<_> = self
+            .responses
+            .range(..300)
+            .map(|(&status, _)| status)
+            .collect();
+        self.error(401, "The token is missing or invalid.")
+            .error(
+                403,
+                "The write is disabled, cross-origin or lacks a client certificate.",
+            )
+            .error(409, "A request with this idempotency key is in progress.")
+            .error(410, "The original response was too large to replay.")
+            .error(422, "The idempotency key was used for another request.")
+            .error(429, "The idempotency key store is full.")
+            .error(503, "The node has stopped or cannot write to its store.")
+            .header(&successes, headers::REPLAYED)
+            .header(&[401], headers::CHALLENGE)
+            .header(&[409, 429], headers::RETRY_AFTER)
+    }
+
+    /// Returns the operation object and moves its schemas to `components`.
+    pub(super) fn finish(mut self, examples: &Value, components: &mut Components) -> Value {
+        components.extend(self.components);
+        if let Some(example) = examples.get(self.id) {
+            for (_, response) in self.responses.range_mut(..300) {
+                response["content"][JSON]["example"] = example.clone();
+            }
+        }
+        self.fields["parameters"] = self.parameters.into();
+        self.fields["responses"] = json!(self.responses);
+        self.fields
+    }
+}
+
+pub(crate) fn string() -> Value {
+    json!({"type": "string"})
+}
+
+/// A list of strings. As a query parameter, one that may be repeated.
+pub(crate) fn strings() -> Value {
+    array(string())
+}
+
+pub(crate) fn integer(minimum: u64) -> Value {
+    json!({"type": "integer", "minimum": minimum})
+}
+
+fn array(items: Value) -> Value {
+    json!({"type": "array", "items": items})
+}
