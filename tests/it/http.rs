@@ -3,5 +3,6 @@
 mod contract;
 mod discovery;
 mod idempotency;
+mod manual;
 mod metrics;
 mod security;

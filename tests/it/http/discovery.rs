@@ -4,6 +4,7 @@
 mod dig;
 mod foreign;
 mod haproxy;
+mod isolation;
 mod prometheus;
 mod refusing;
 mod victoria_metrics;

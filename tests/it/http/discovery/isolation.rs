@@ -1,0 +1,28 @@
+//! Discovery on an agent that has lost all its peers.
+
+use super::{offer, offering};
+use crate::tools::{clean, has, run};
+
+#[test]
+fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
+    let mut agents = offering(3, &[]);
+    let agent = agents.remove(0);
+    // Only the peers keep the tag `green`.
+    let untagged = agent.put("/v1/self/services/web", r#"{"port": 80}"#);
+    assert_eq!(untagged.expect("a response").status, 200);
+    drop(agents);
+
+    let passing = "/v1/health/service/web?passing&tag=green";
+    agent.wait_for_status(passing, 503);
+    agent.wait_for_status("/v1/sd/prometheus", 503);
+    if has("dig", "bind9-dnsutils") {
+        let (ip, port) = agent.dns.rsplit_once(':').expect("an address");
+        let query = [&format!("@{ip}"), "-p", port, "green.web.service.rumord."];
+        let response = clean(&run("dig", &query, ""));
+        assert!(response.contains("status: SERVFAIL"), "{response}");
+    }
+
+    let _peer = offer("n4", Some(&agent.gossip), &[]);
+    agent.wait_for_status(passing, 200);
+    agent.wait_for_status("/v1/sd/prometheus", 200);
+}
