@@ -53,6 +53,8 @@ async fn index_zero_and_an_index_already_passed_answer_at_once() {
         42
     );
     assert_eq!(api.get("/v1/members?wait=10m").await.json()["index"], 42);
+    let foreign = api.get("/v1/members?index=43&wait=10m").await;
+    assert_eq!(foreign.json()["index"], 42);
 }
 
 #[tokio::test]
