@@ -1,126 +1,59 @@
 //! The protocol core: a state machine without IO, clock or global randomness.
 //!
-//! [`Node`] is the hub. Its children `receive`, `updates`, `spreading`, `agreeing`, `probing`,
-//! `cases`, `asking`, `relaying`, `isolation`, `noting`, `explaining`, `exchanging`, `serving`,
-//! `admitting`, `joining`, `remembering`, `conflict`, `streams`, `leaving`, `reachability`,
-//! `unanswered`, `unreached`, `periodic`, `rekeying`, `traffic`, and of user events `eventing`,
-//! `event_taking`, `acknowledging`, `event_asking`, `event_repair`, `event_restoring` and
-//! `event_pulling`, hold control flow. The others are leaves, which know no other leaf. What each
-//! keeps has a limit: see [`limits`].
+//! [`Node`] passes each input to subsystems that own their state. Each module may use only those
+//! above it in this table.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | `accrual`, `table`, `common` | Phi accrual, the member table and other data structures |
+//! | `context` | Shared state: configuration, time, table, timers, output |
+//! | `keyring` | Distribution of encryption keys |
+//! | `events` | User events and their delivery guarantees |
+//! | `gossip` | Dissemination by push and piggyback; convergence |
+//! | `metadata` | Tags, services and maintenance leases |
+//! | `probe` | SWIM probes and path diagnosis |
+//! | `membership` | Failure detection, refutation and eviction |
+//! | `sync` | Anti-entropy |
+//! | `lifecycle` | Joining, name conflicts, leaving and forgetting |
+//! | `dispatch`, `view` | Routing of inputs; read-only views |
+//!
+//! All state is bounded; see [`limits`].
 
 mod accrual;
-mod acknowledging;
-mod address;
-mod admitting;
-mod agreeing;
-mod agreement;
-mod asking;
-mod case;
-mod cases;
 mod command;
+mod common;
 mod config;
-mod conflict;
-mod contacts;
-mod describing;
-mod digest;
-mod dissemination;
-mod event_asking;
-mod event_book;
-mod event_keep;
-mod event_owing;
-mod event_pulling;
-mod event_pulls;
-mod event_repair;
-mod event_restoring;
-mod event_taking;
-mod event_telling;
-mod eventing;
-mod evicting;
-mod examination;
-mod examining;
-mod exchange;
-mod exchanging;
-mod explaining;
-mod forgetting;
-mod healing;
-mod health;
-mod heartbeats;
-mod hold;
+mod context;
+mod dispatch;
+mod events;
+mod gossip;
 mod input;
-mod isolation;
-mod join_book;
-mod joining;
-mod key_book;
-mod leases;
-mod leaving;
-mod ledger;
-mod life;
+mod keyring;
+mod lifecycle;
 pub mod limits;
-mod local;
-mod loss;
-mod noting;
+mod membership;
+mod metadata;
 mod outbox;
-mod paths;
-mod patience;
-mod periodic;
 mod probe;
-mod probing;
-mod prompts;
-mod pulling;
-mod pulls;
-mod quarantine;
-mod reach_reports;
-mod reachability;
-mod receive;
-mod rekeying;
-mod relay_pace;
-mod relaying;
-mod relays;
-mod remembered;
-mod remembering;
-mod repair;
-mod rngs;
-mod round_robin;
-mod round_trip;
-mod scheduling;
-mod serving;
-mod settle;
-mod skew;
-mod slots;
-mod spreading;
 mod stats;
-mod stream_watch;
-mod streams;
+mod sync;
 mod table;
-#[cfg(test)]
-mod tests;
-mod timers;
-mod traffic;
-mod trial;
-mod unanswered;
-mod unreached;
-mod updates;
 mod view;
-mod waking;
-mod wall_clock;
 
-use rand::Rng;
-
-use crate::member::{NameHash, Standing};
-use crate::sorted::SortedMap;
+use crate::member::NameHash;
 use crate::time::Instant;
-use crate::wire::ClusterTag;
+use context::{Context, MissEstimate};
+use dispatch::Subsystems;
+use table::Entry;
 
 pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
-pub use agreeing::{AgreementState, Laggard};
 pub use command::{Command, Effects, Notification};
 pub use config::{Config, ConfigError, Schedule, Spreading};
-pub use conflict::Rival;
-use contacts::Contacts;
-pub use eventing::{DeliveryState, EventBacklog};
-pub use forgetting::Forgetting;
+pub use context::{Life, RELEASE_UNIX_SECONDS};
+pub use events::{DeliveryState, EventBacklog};
+pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
-pub use life::Life;
+pub use lifecycle::{Forgetting, Rival};
 pub use outbox::{
     Accusation, CasePhase, CaseReport, Event, EventKind, Evidence, ExchangeId, Explanation,
     HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld, MemberEvent, MetadataOutcome, Outbox,
@@ -128,53 +61,16 @@ pub use outbox::{
     Refutation, RefutationReport, StreamId, Thresholds, TrafficReport, Transmit, VerdictReport,
     WitnessReport,
 };
+pub use probe::PeriodStart;
 pub use stats::{
     Counts, Direction, EventCount, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,
 };
-pub use unreached::{Reach, ReachCause, UnreachedPair};
-pub use view::{MemberState, NodeState};
-pub use wall_clock::RELEASE_UNIX_SECONDS;
-
-use admitting::Admission;
-use agreement::Agreement;
-use case::Case;
-use conflict::Conflict;
-use dissemination::{ByteBucket, Dissemination};
-use eventing::EventState;
-use evicting::Evictions;
-use examination::Examination;
-use exchange::Running;
-use forgetting::Removals;
-use health::Health;
-use hold::Hold;
-use join_book::JoinBook;
-use key_book::KeyBook;
-use leaving::Leaving;
-use ledger::LedgerBook;
-use local::Local;
-use loss::MissEstimate;
-use probe::ProbeBook;
-use prompts::Prompts;
-use pulling::MetadataBook;
-use reachability::Sight;
-use remembered::MemoryBook;
-use repair::Repair;
-use rngs::Rngs;
-use round_robin::RoundRobin;
-use serving::Serving;
-use settle::Settle;
-use skew::Skew;
-pub use slots::PeriodStart;
-use slots::Slots;
-use streams::Exchange;
-use table::Table;
 pub use table::{MEMBERS_MAX, Roster};
-use timers::{Timer, Timers};
-use wall_clock::WallClock;
+pub use view::{MemberState, NodeState};
 
 // With its twelve bytes in the index a known member costs 60 bytes beside its record.
-const _: () = assert!(size_of::<table::Entry<ArrivalWindow>>() <= 48);
+const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 
 /// One node of the cluster.
 ///
@@ -217,71 +113,15 @@ const _: () = assert!(size_of::<table::Entry<ArrivalWindow>>() <= 48);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Node {
-    config: Config,
-    cluster: ClusterTag,
-    local: Local,
-    life: Life,
-    now: Instant,
-    table: Table<ArrivalWindow>,
-    contacts: Contacts,
-    timers: Timers,
-    // Detection.
-    round_robin: RoundRobin,
-    slots: Slots,
-    probes: ProbeBook,
-    prompts: Prompts,
-    cases: SortedMap<NameHash, Case>,
-    misses: MissEstimate,
-    health: Health,
-    ledgers: LedgerBook,
-    /// The latest answer from anybody to a question of this node.
-    contact_at: Instant,
-    isolated: bool,
-    /// When the isolated node gave each member up.
-    isolated_verdicts: SortedMap<NameHash, Instant>,
-    evictions: Evictions,
-    sight: Sight,
-    // Spreading.
-    news: Dissemination,
-    push_budget: ByteBucket,
-    pushed_at: Instant,
-    heartbeat_cursor: NameHash,
-    agreement: Agreement,
-    metadata: MetadataBook,
-    events: EventState,
-    // Streams.
-    exchanges: SortedMap<ExchangeId, Exchange>,
-    next_exchange: u64,
-    serving: Serving,
-    // Exchanges of tables.
-    repair: Repair,
-    running: Option<Running>,
-    settle: Settle,
-    // Joining and leaving.
-    joins: JoinBook,
-    remembered: MemoryBook,
-    admissions: SortedMap<StreamId, Admission>,
-    conflict: Conflict,
-    leaving: Option<Leaving>,
-    keys: KeyBook,
-    examination: Examination,
-    // Removals.
-    removals: Removals,
-    // Partitions that heal.
-    /// Who sent the message that is being handled.
-    teller: Option<NameHash>,
-    hold: Hold,
-    rngs: Rngs,
-    wall: WallClock,
-    skew: Skew,
-    stats: Stats,
+    cx: Context,
+    subsystems: Subsystems,
 }
 
 impl Node {
-    /// A node that starts at `now`. All its random choices follow from `rng_seed`.
+    /// Creates a node that starts at `now`. All its random choices derive from `rng_seed`.
     ///
     /// # Errors
-    /// The configuration or the identity breaks a rule.
+    /// The configuration or the identity is invalid.
     pub fn new(
         identity: Identity,
         config: Config,
@@ -289,138 +129,54 @@ impl Node {
         rng_seed: u64,
         now: Instant,
     ) -> Result<Self, NodeError> {
-        config.check()?;
-        let mut rngs = Rngs::new(rng_seed);
-        let hash = identity.name.hash();
-        let mut table = Table::new(hash, config.dead_retention, now);
-        let window = || ArrivalWindow::new(config.probe_period);
-        table.merge(now, &identity.record()?, window);
-        let first_period = now + config.probe_period.mul_f64(rngs.share());
-        let (name, generation, node_id) = (identity.name, identity.generation, identity.node_id);
-        let mut node = Node {
-            cluster: ClusterTag::of(&identity.cluster),
-            life: Life::at_start(bootstrap == Bootstrap::Join),
-            local: Local::new(name, generation, node_id, first_period),
-            now,
-            table,
-            contacts: Contacts::default(),
-            timers: Timers::beginning_with(Timer::Period, now, first_period.since(now)),
-            round_robin: RoundRobin::default(),
-            slots: Slots::new(hash, config.probe_period, now),
-            probes: ProbeBook::new(rngs.first_seq()),
-            prompts: Prompts::default(),
-            cases: SortedMap::new(),
-            misses: MissEstimate::default(),
-            health: Health::new(config.late_threshold, config.probe_period),
-            ledgers: LedgerBook::default(),
-            contact_at: Instant::ORIGIN,
-            isolated: false,
-            isolated_verdicts: SortedMap::new(),
-            evictions: Evictions::default(),
-            sight: Sight::new(hash, now),
-            news: Dissemination::new(config.spreading),
-            push_budget: ByteBucket::new(config.push_rate, config.push_burst, now),
-            pushed_at: Instant::ORIGIN,
-            heartbeat_cursor: NameHash::MIN,
-            agreement: Agreement::default(),
-            metadata: MetadataBook::new(now),
-            events: EventState::new(&config, now),
-            exchanges: SortedMap::new(),
-            next_exchange: 0,
-            serving: Serving::new(rngs.exchange.next_u64(), now),
-            repair: Repair::new(config.mismatch_timeout),
-            running: None,
-            settle: Settle::default(),
-            joins: JoinBook::new(config.join_retry),
-            remembered: MemoryBook::default(),
-            admissions: SortedMap::new(),
-            conflict: Conflict::default(),
-            leaving: None,
-            keys: KeyBook::default(),
-            examination: Examination::default(),
-            removals: Removals::default(),
-            teller: None,
-            hold: Hold::new(hash, config.heal_hold),
-            rngs,
-            wall: WallClock::new(now),
-            skew: Skew::default(),
-            stats: Stats::default(),
-            config,
-        };
-        node.follow_table();
-        Ok(node)
-    }
-
-    /// Takes one input in at `now` and appends its consequences to `outbox`.
-    pub fn handle(&mut self, now: Instant, input: Input<'_>, outbox: &mut Outbox) {
-        self.advance(now, outbox);
-        match input {
-            Input::Datagram { .. } | Input::Request { .. } if self.is_closed().is_some() => {
-                self.turn_away(&input, outbox);
-            }
-            Input::Datagram { from, payload } => self.on_datagram(from, payload, outbox),
-            Input::Request { stream, frame, .. } => self.on_request(stream, frame, outbox),
-            Input::Reply { exchange, frame } => self.on_reply(exchange, frame, outbox),
-            Input::StreamClosed { stream } => self.on_stream_closed(stream),
-            Input::Forget { name } => self.on_forget(name, outbox),
-            Input::Return => self.on_return(outbox),
-            Input::ExchangeEnded { exchange } => self.on_exchange_ended(exchange, outbox),
-            Input::Deadline => return self.on_deadline(outbox),
-            Input::Join { addresses } => self.on_join(addresses, outbox),
-            Input::Remember { members } => self.on_remember(members),
-            Input::Leave { timeout } => self.on_leave(timeout, outbox),
-            Input::Describe { change } => self.on_describe(change, outbox),
-            Input::Publish { events } => self.on_publish(events),
-            Input::Stored { events } => self.on_stored(events, outbox),
-            Input::RestoreEvents { events, marks } => self.on_restore_events(events, marks),
-            Input::Keyring { ring } => self.on_keyring(ring),
-            Input::ChangeKeyring { change } => self.on_change_keyring(change, outbox),
-            Input::PollKeyrings => self.on_poll_keyrings(outbox),
-            Input::Examine => self.on_examine(),
-            Input::WallClock { since_epoch } => self.on_wall_clock(since_epoch),
-            Input::Traffic { member, tally } => self.on_traffic(member, tally, outbox),
-            Input::AwaitAgreement { length, pause } => self.on_await_agreement(length, pause),
-        }
-        self.arm_timers();
+        let mut cx = Context::new(identity, config, bootstrap, rng_seed, now)?;
+        let subsystems = Subsystems::new(&mut cx);
+        Ok(Node { cx, subsystems })
     }
 
     /// Executes `command` at `now` and appends its consequences to `effects`.
     pub fn handle_command(&mut self, now: Instant, command: Command<'_>, effects: &mut Effects) {
-        match command {
-            Command::Input(input) => self.handle(now, input, &mut effects.outbox),
-            Command::SetAddress(address) => {
-                self.advance(now, &mut effects.outbox);
-                let outcome = self.set_address(address, &mut effects.outbox);
-                effects
-                    .notifications
-                    .push(Notification::AddressSet(outcome));
-                self.arm_timers();
-            }
-        }
+        self.cx.swap_effects(effects);
+        self.subsystems.execute(&mut self.cx, now, command);
+        self.cx.swap_effects(effects);
     }
 
-    fn advance(&mut self, now: Instant, outbox: &mut Outbox) {
-        let before = self.now;
-        assert!(now >= before, "time went back from {before:?} to {now:?}");
-        let overslept = self.has_overslept(now).then(|| now.since(before));
-        self.now = now;
-        self.teller = None;
-        if let Some(slept) = overslept {
-            self.wake_up(slept, outbox);
-        }
+    /// Handles `input` at `now` and appends its consequences to `outbox`. This is
+    /// [`handle_command`](Node::handle_command) without [`Notification`]s.
+    pub fn handle(&mut self, now: Instant, input: Input<'_>, outbox: &mut Outbox) {
+        let mut effects = Effects {
+            outbox: std::mem::take(outbox),
+            notifications: Vec::new(),
+        };
+        self.handle_command(now, Command::Input(input), &mut effects);
+        *outbox = effects.outbox;
     }
 
-    /// When [`Input::Deadline`] is next wanted. There always is a next deadline.
+    /// The time at which the node next needs [`Input::Deadline`]. There always is one.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        self.timers.next().unwrap_or(Instant::FAR_FUTURE)
+        self.cx.next_deadline()
     }
 
-    /// The own standing.
-    fn own_standing(&self) -> Standing {
-        match self.table.get(self.local.hash) {
-            Some(entry) => entry.record.standing,
-            None => Standing::alive(self.local.generation, self.local.node_id),
-        }
+    /// Adds the members of `roster` without gossip or events, and makes the node ready.
+    ///
+    /// Simulators use this to start a large cluster in its steady state. `misses` is the initial
+    /// estimate of the share of unanswered pings, and `start` gives the start of each member's
+    /// probe periods.
+    ///
+    /// # Panics
+    /// The node already knows another member.
+    pub fn preload(
+        &mut self,
+        roster: &Roster,
+        misses: f64,
+        start: impl Fn(NameHash) -> Option<PeriodStart>,
+    ) {
+        let no_arrivals = ArrivalWindow::new(self.cx.config.probe_period);
+        self.cx.table.enrol(self.cx.now, roster, no_arrivals);
+        self.cx.loss = MissEstimate::of(misses);
+        self.subsystems.prober.preload_schedule(&mut self.cx, start);
+        lifecycle::become_ready(&mut self.cx, &mut self.subsystems.piggyback.events);
+        self.subsystems.piggyback.gossip.track_table(&self.cx);
     }
 }

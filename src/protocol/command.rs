@@ -35,7 +35,7 @@ pub enum Notification {
 }
 
 /// The output of one or more commands. The caller drains the buffer and reuses it.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct Effects {
     /// Bytes to send and events to report.

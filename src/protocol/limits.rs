@@ -47,11 +47,7 @@
 
 #[cfg(test)]
 mod tests {
-    use super::super::{
-        MEMBERS_MAX, acknowledging, admitting, cases, event_asking, event_book, event_keep,
-        event_pulls, event_taking, event_telling, examination, forgetting, hold, join_book,
-        key_book, ledger, probe, probing, prompts, pulls, relay_pace, remembered, serving,
-    };
+    use super::super::{MEMBERS_MAX, context, events, keyring, lifecycle, membership, probe, sync};
     use crate::protocol::Queue;
 
     const TEXT: &str = include_str!("limits.rs");
@@ -61,95 +57,95 @@ mod tests {
         ("members, the dead included", MEMBERS_MAX as u64),
         (
             "addresses of members of earlier times",
-            remembered::ADDRESSES_MAX as u64,
+            lifecycle::ADDRESSES_MAX as u64,
         ),
-        ("join addresses", join_book::JOIN_ADDRESSES_MAX as u64),
+        ("join addresses", lifecycle::JOIN_ADDRESSES_MAX as u64),
         (
             "joins that wait for the holder of their name",
-            admitting::ADMISSIONS_MAX as u64,
+            lifecycle::ADMISSIONS_MAX as u64,
         ),
-        (
-            "pings for others at a time",
-            relay_pace::RELAYING_MAX as u64,
-        ),
+        ("pings for others at a time", probe::RELAYING_MAX as u64),
         (
             "pings for one member, then 128/s",
-            relay_pace::ASKER_BURST as u64,
+            probe::ASKER_BURST as u64,
         ),
         (
             "pings for all members, then 2,000/s",
-            relay_pace::TOTAL_BURST as u64,
+            probe::TOTAL_BURST as u64,
         ),
-        ("members whose pace is kept", relay_pace::ASKERS_MAX as u64),
+        ("members whose pace is kept", probe::ASKERS_MAX as u64),
         ("questions", probe::PROBES_MAX as u64),
         (
             "open streams, when a ping would add one",
-            probing::STREAMS_MAX as u64,
+            probe::STREAMS_MAX as u64,
         ),
-        ("open cases", cases::CASES_MAX as u64),
+        ("open cases", membership::CASES_MAX as u64),
         (
             "open cases of members in maintenance",
-            cases::EXCUSED_CASES_MAX as u64,
+            membership::EXCUSED_CASES_MAX as u64,
         ),
-        ("verdicts of a healing partition", hold::KEPT_MAX as u64),
         (
-            "members being forgotten",
-            forgetting::FORGETTINGS_MAX as u64,
+            "verdicts of a healing partition",
+            membership::KEPT_MAX as u64,
         ),
+        ("members being forgotten", lifecycle::FORGETTINGS_MAX as u64),
         (
             "tables being sent by stream",
-            serving::TABLES_SERVED_MAX as u64,
+            sync::TABLES_SERVED_MAX as u64,
         ),
-        ("joins served in a second", serving::JOINS_PER_SECOND as u64),
+        (
+            "joins served in a second",
+            lifecycle::JOINS_PER_SECOND as u64,
+        ),
         (
             "records compared for others in a second",
-            serving::HASHED_PER_SECOND as u64,
+            sync::HASHED_PER_SECOND as u64,
         ),
-        ("requests in parts", serving::ADOPTING_MAX as u64),
-        ("members whose metadata is wanted", pulls::WANTED_MAX as u64),
+        ("requests in parts", sync::ADOPTING_MAX as u64),
         (
-            "lives whose events are numbered",
-            event_book::LIVES_MAX as u64,
+            "members whose metadata is wanted",
+            context::WANTED_MAX as u64,
         ),
-        ("events kept for others", event_keep::KEPT_MAX as u64),
-        ("own events to be told", event_telling::OWN_MAX as u64),
-        ("events to be told on", event_telling::PASSED_ON_MAX as u64),
-        ("events wanted", event_pulls::WANTED_MAX as u64),
+        ("lives whose events are numbered", events::LIVES_MAX as u64),
+        ("events kept for others", events::KEPT_MAX as u64),
+        ("own events to be told", events::OWN_MAX as u64),
+        ("events to be told on", events::PASSED_ON_MAX as u64),
+        ("events wanted", events::WANTED_MAX as u64),
         (
             "announced events to be told on",
-            event_taking::ANNOUNCED_MAX as u64,
+            events::ANNOUNCED_MAX as u64,
         ),
         (
             "origins that asked who has theirs",
-            event_asking::QUESTIONS_MAX as u64,
+            events::QUESTIONS_MAX as u64,
         ),
         (
             "origins whose receivers are collected",
-            acknowledging::COLLECTIONS_MAX as u64,
+            events::COLLECTIONS_MAX as u64,
         ),
         (
             "members of which evidence is kept",
-            ledger::LEDGERS_MAX as u64,
+            membership::LEDGERS_MAX as u64,
         ),
         (
             "members of which the program's reports are kept",
-            ledger::traffic::TRAFFIC_MAX as u64,
+            membership::TRAFFIC_MAX as u64,
         ),
         (
             "probes brought forward in a period",
-            prompts::PROMPTS_MAX as u64,
+            probe::PROMPTS_MAX as u64,
         ),
         (
             "members asked for their keys in a round",
-            key_book::ROUND_MEMBERS_MAX as u64,
+            keyring::ROUND_MEMBERS_MAX as u64,
         ),
         (
             "members asked by every way at a time",
-            examination::EXAMINED_MAX as u64,
+            probe::EXAMINED_MAX as u64,
         ),
         (
             "streams to members that asked for one",
-            examination::CALL_BACKS_MAX as u64,
+            probe::CALL_BACKS_MAX as u64,
         ),
     ];
 

@@ -250,7 +250,7 @@ pub enum Event {
 }
 
 /// Outputs of one or more calls of `Node::handle`. The caller empties it and passes it again.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Outbox {
     /// To be sent, in order.
     pub transmits: Vec<Transmit>,

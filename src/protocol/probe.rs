@@ -1,312 +1,172 @@
-//! The questions this node has asked and not yet closed.
+//! SWIM probing: direct pings, indirect pings through relays, and pings over TCP.
+//!
+//! The [`schedule`] probes every member about once per period. Other subsystems send further
+//! probes, each with a [`Purpose`] that determines who handles the result. The prober only
+//! measures; `membership` decides what a missing ack means.
+//!
+//! A probe stays [`pending`] after its timeout, so that a late ack still counts. A timeout that
+//! fires while this node itself is late is void. A missed probe counts as packet loss only once its
+//! target proves to be alive.
+//!
+//! The prober also [`monitor`]s paths that block UDP, TCP or large datagrams, and runs a
+//! [`diagnosis`] of all paths on request.
 
-use std::collections::VecDeque;
-use std::net::SocketAddr;
+mod diagnosis;
+mod early;
+mod findings;
+mod indirect;
+mod monitor;
+mod paths;
+mod pending;
+mod ping;
+mod relay_limiter;
+mod round_robin;
+mod schedule;
+mod skew;
+mod slots;
+mod tcp_check;
+#[cfg(test)]
+mod tests;
+mod timeout;
+
 use std::time::Duration;
 
-use crate::member::NameHash;
-use crate::time::Instant;
-use crate::wire::{ProbeSeq, Target};
+use super::context::{Context, Timer};
+use super::outbox::Event;
+use super::stats::Queue;
+use crate::wire::{Extension, Ping, ProbeSeq, Target};
+use early::Prompts;
+use findings::Examination;
+use paths::Paths;
+use pending::ProbeBook;
+use relay_limiter::RelayPace;
+use round_robin::RoundRobin;
+use skew::Skew;
+use slots::Slots;
+use tcp_check::StreamWatch;
 
-use super::outbox::{ExchangeId, Inquiry, StreamId};
+pub use diagnosis::confirm_call_back;
+pub use indirect::{forward_ack, may_relay, send_nack};
+pub use pending::{Probe, Purpose};
+pub use ping::{build_ack, build_wrong_target, probe_kind};
+pub use slots::{PeriodStart, RINGS, observers, successor};
+pub use timeout::{ack_timeout, relay_timeout};
 
-/// Most questions kept, answered ones excluded; beyond it the oldest are dropped.
-pub const PROBES_MAX: usize = 4096;
-
-/// Why a question was asked; it decides what an answer, or its absence, means.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
-    /// The period's probe.
-    Scheduled,
-    /// A further ping of an open case.
-    Case,
-    /// A ping-req of an open case, through this relay.
-    Relayed {
-        /// The relay.
-        relay: NameHash,
-        /// Whether it has said that it gets no answer; one may come late.
-        denied: bool,
-    },
-    /// A ping over a stream.
-    Stream(ExchangeId),
-    /// A ping on behalf of a member whose ping-req said so.
-    Relay {
-        /// Who asked.
-        requester: SocketAddr,
-        /// As which member.
-        asker: NameHash,
-        /// Its sequence number.
-        seq: ProbeSeq,
-        /// Whether the wait was prolonged because this node was late.
-        prolonged: bool,
-    },
-    /// A look whether a dead member is back.
-    Contact,
-    /// A look whether somebody is where a member of earlier times was reached.
-    Remembered {
-        /// Where.
-        address: SocketAddr,
-    },
-    /// A question whether the holder of a name runs, before another instance may take it.
-    Admission(StreamId),
-    /// A look at a member that the program around this node says it gets no answer from.
-    Prompted,
-    /// A look whether tables are equal.
-    Check,
-    /// A look of this node, which was evicted, whether it is answered again.
-    Try,
-    /// A look whether a path carries datagrams, or the largest.
-    Path {
-        /// The largest.
-        large: bool,
-    },
-    /// A question of an examination.
-    Examined(Inquiry),
-    /// A ping over a stream to a member that asked for it.
-    CallBack {
-        /// From where it asked.
-        requester: SocketAddr,
-        /// Its sequence number.
-        seq: ProbeSeq,
-    },
-    /// A ping that tells that this node leaves.
-    Leave,
-    /// A ping that tells that this member is forgotten.
-    Forget(NameHash),
-}
-
-impl Purpose {
-    /// Whether an answer, or a miss of somebody who then proves alive, tells how much is lost. What
-    /// this node asks for others, or of the dead, does not: there only answers would count.
-    #[must_use]
-    pub const fn measures_loss(self) -> bool {
-        matches!(self, Purpose::Scheduled | Purpose::Case | Purpose::Check)
-    }
-}
-
-/// One open question.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Probe {
-    /// About whom.
-    pub target: Target,
-    /// When it was asked.
-    pub sent_at: Instant,
-    /// Why.
-    pub purpose: Purpose,
-    /// Whether its timeout has passed; it is kept so that a late answer still counts.
-    pub timed_out: bool,
-    /// Whether an answer that never comes is no loss: this node was late itself when it was due, or
-    /// it has been counted.
-    pub excused: bool,
-}
-
-/// All open questions by sequence number.
-#[derive(Clone, Debug)]
-pub struct ProbeBook {
-    /// In the order of asking, which is that of their numbers, wrapping.
-    open: VecDeque<(ProbeSeq, Probe)>,
-    next: u32,
-}
-
-impl ProbeBook {
-    /// An empty book whose numbers start at `first`: a random one, so that answers to an earlier
-    /// life are not taken for answers to this one.
-    #[must_use]
-    pub fn new(first: u32) -> Self {
-        ProbeBook {
-            open: VecDeque::new(),
-            next: first,
-        }
-    }
-
-    /// A number for a question whose answer says nothing about a member.
-    pub fn number(&mut self) -> ProbeSeq {
-        let seq = ProbeSeq(self.next);
-        self.next = self.next.wrapping_add(1);
-        seq
-    }
-
-    /// Questions kept, those that may still be answered late included.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.open.len()
-    }
-
-    /// Whether the next question takes the place of the oldest.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        self.open.len() >= PROBES_MAX
-    }
-
-    /// Enters a question and gives it a number.
-    pub fn ask(&mut self, target: Target, sent_at: Instant, purpose: Purpose) -> ProbeSeq {
-        let seq = self.number();
-        if self.is_full() {
-            self.open.pop_front();
-        }
-        let probe = Probe {
-            target,
-            sent_at,
-            purpose,
-            timed_out: false,
-            excused: false,
-        };
-        self.open.push_back((seq, probe));
-        seq
-    }
-
-    /// The question with this number.
-    #[must_use]
-    pub fn get(&self, seq: ProbeSeq) -> Option<&Probe> {
-        Some(&self.open[self.place(seq)?].1)
-    }
-
-    /// The question with this number, to be changed.
-    pub fn get_mut(&mut self, seq: ProbeSeq) -> Option<&mut Probe> {
-        let place = self.place(seq)?;
-        Some(&mut self.open[place].1)
-    }
-
-    /// Takes the question with this number out.
-    pub fn close(&mut self, seq: ProbeSeq) -> Option<Probe> {
-        let place = self.place(seq)?;
-        self.open.remove(place).map(|(_, probe)| probe)
-    }
-
-    /// Open questions asked on behalf of others.
-    #[must_use]
-    pub fn relaying(&self) -> usize {
-        let relayed =
-            |probe: &&Probe| matches!(probe.purpose, Purpose::Relay { .. }) && !probe.timed_out;
-        let probes = self.open.iter().map(|(_, probe)| probe);
-        probes.filter(relayed).count()
-    }
-
-    /// Open streams to members that asked for them.
-    #[must_use]
-    pub fn calling_back(&self) -> usize {
-        let called =
-            |probe: &&Probe| matches!(probe.purpose, Purpose::CallBack { .. }) && !probe.timed_out;
-        let probes = self.open.iter().map(|(_, probe)| probe);
-        probes.filter(called).count()
-    }
-
-    /// Counts the unanswered pings of `target` that were sent before `proof`, the sending of one it
-    /// answered: losses, then, and not signs of death. Each counts once, and may yet be answered.
-    /// What an earlier life did not answer is no loss: it was dead.
-    pub fn settle(&mut self, target: Target, proof: Instant) -> usize {
-        let lost = |probe: &&mut Probe| {
-            probe.timed_out
-                && !probe.excused
-                && probe.target == target
-                && probe.sent_at < proof
-                && probe.purpose.measures_loss()
-        };
-        let probes = self.open.iter_mut().map(|(_, probe)| probe);
-        let lost = probes.filter(lost);
-        lost.map(|probe| probe.excused = true).count()
-    }
-
-    /// Drops what was asked more than `age` ago: no answer is awaited any more.
-    pub fn expire(&mut self, now: Instant, age: Duration) {
-        let is_old = |(_, probe): &(ProbeSeq, Probe)| now.since(probe.sent_at) > age;
-        while self.open.front().is_some_and(is_old) {
-            self.open.pop_front();
-        }
-    }
-
-    /// Where the question of this number is.
-    fn place(&self, seq: ProbeSeq) -> Option<usize> {
-        let (first, _) = self.open.front()?;
-        let after_first = |seq: ProbeSeq| seq.0.wrapping_sub(first.0);
-        let sought = after_first(seq);
-        let place = self
-            .open
-            .binary_search_by_key(&sought, |&(seq, _)| after_first(seq));
-        place.ok()
-    }
-}
-
+// For the test of the table in `limits`.
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::member::Generation;
+pub use {
+    early::PROMPTS_MAX, findings::CALL_BACKS_MAX, findings::EXAMINED_MAX, pending::PROBES_MAX,
+    ping::STREAMS_MAX, relay_limiter::ASKER_BURST, relay_limiter::ASKERS_MAX,
+    relay_limiter::RELAYING_MAX, relay_limiter::TOTAL_BURST,
+};
 
-    fn target(n: u64) -> Target {
-        Target {
-            member: NameHash::from_wire(n.to_be_bytes()),
-            generation: Generation(1),
+/// Sends probes and matches replies and timeouts to them.
+#[derive(Clone, Debug)]
+pub struct Prober {
+    pending: ProbeBook,
+    round_robin: RoundRobin,
+    slots: Slots,
+    early_probes: Prompts,
+    relay_limiter: RelayPace,
+    paths: Paths,
+    tcp_check: StreamWatch,
+    diagnosis: Examination,
+    skew: Skew,
+}
+
+impl Prober {
+    /// Creates a prober with no pending probes.
+    pub fn new(cx: &mut Context) -> Self {
+        Prober {
+            pending: ProbeBook::new(cx.rngs.first_seq()),
+            round_robin: RoundRobin::default(),
+            slots: Slots::new(cx.local.hash, cx.config.probe_period, cx.now),
+            early_probes: Prompts::default(),
+            relay_limiter: RelayPace::new(),
+            paths: Paths::default(),
+            tcp_check: StreamWatch::new(cx.local.hash, cx.now),
+            diagnosis: Examination::default(),
+            skew: Skew::default(),
         }
     }
 
-    #[test]
-    fn the_book_is_bounded_and_numbers_wrap() {
-        let mut book = ProbeBook::new(u32::MAX);
-        let first = book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
-        assert_eq!(first, ProbeSeq(u32::MAX));
-        assert_eq!(
-            book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled),
-            ProbeSeq(0)
-        );
-        for _ in 0..2 * PROBES_MAX {
-            book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
-        }
-        assert_eq!(book.open.len(), PROBES_MAX);
+    /// Drops all pending probes and the schedule, and ends a running diagnosis.
+    pub fn reset(&mut self, cx: &mut Context) {
+        self.abort_diagnosis(cx);
+        self.pending = ProbeBook::new(cx.rngs.first_seq());
+        self.round_robin = RoundRobin::default();
+        self.slots = Slots::new(cx.local.hash, cx.config.probe_period, cx.now);
+        self.invalidate_slots(cx);
     }
 
-    #[test]
-    fn only_earlier_unanswered_pings_are_losses() {
-        let second = Duration::from_secs(1);
-        let mut book = ProbeBook::new(0);
-        let early = book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
-        let late = book.ask(target(1), Instant::ORIGIN + 2 * second, Purpose::Case);
-        let other = book.ask(target(2), Instant::ORIGIN, Purpose::Case);
-        for seq in [early, late, other] {
-            book.get_mut(seq).expect("open").timed_out = true;
+    /// Registers a probe. At the limit, the oldest pending probe is dropped.
+    fn open_probe(&mut self, cx: &mut Context, target: Target, purpose: Purpose) -> ProbeSeq {
+        if self.pending.is_full() {
+            cx.count_dropped(Queue::Probes);
         }
-        let proof = Instant::ORIGIN + second;
-        let reborn = Target {
-            generation: Generation(2),
-            ..target(1)
+        self.pending.ask(target, cx.now, purpose)
+    }
+
+    /// The pending probe with the sequence number `seq`.
+    pub fn pending_probe(&self, seq: ProbeSeq) -> Option<Probe> {
+        self.pending.get(seq).copied()
+    }
+
+    /// Removes a pending probe and its timer.
+    pub fn close_probe(&mut self, cx: &mut Context, seq: ProbeSeq) {
+        self.pending.close(seq);
+        cx.timers.cancel(Timer::Probe(seq));
+    }
+
+    /// Drops probes too old for even a late ack.
+    pub fn expire_probes(&mut self, cx: &Context) {
+        self.pending.expire(cx.now, 2 * cx.config.pause_tolerance);
+    }
+
+    /// Allocates a sequence number for a ping that is not tracked as a probe.
+    pub fn next_seq(&mut self) -> ProbeSeq {
+        self.pending.number()
+    }
+
+    /// The number of pending probes.
+    pub fn pending_count(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// The number of pings in flight on behalf of other members.
+    pub fn relay_count(&self) -> usize {
+        self.pending.relaying()
+    }
+
+    /// The seconds by which the local wall clock is ahead of the cluster's median.
+    pub fn clock_skew(&self) -> i32 {
+        self.skew.seconds()
+    }
+
+    /// Sets the wall clock and discards the skew samples.
+    pub fn on_wall_clock(&mut self, cx: &mut Context, since_epoch: Duration) {
+        cx.wall.tell(cx.now, since_epoch);
+        self.skew.forget();
+    }
+
+    /// Samples the wall clock piggybacked on a ping and reports a change of skew.
+    pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) {
+        let told = ping.gossip.extensions.iter().find_map(Extension::as_clock);
+        let (Some(theirs), Some(own)) = (told, cx.wall.seconds(cx.now)) else {
+            return;
         };
-        assert_eq!(book.settle(reborn, proof), 0, "the dead answer nothing");
-        assert_eq!(book.settle(target(1), proof), 1);
-        assert_eq!(book.settle(target(1), proof), 0, "each counts once");
-        assert_eq!(book.open.len(), 3, "their answers may come yet");
-    }
-
-    proptest::proptest! {
-        #[test]
-        fn questions_are_as_in_a_plain_list(
-            before_wrap in 0..40u32,
-            steps in proptest::collection::vec((0..8u8, 0..60u32, 0..4u64), 1..120),
-        ) {
-            let first = before_wrap.wrapping_neg();
-            let (mut book, mut list) = (ProbeBook::new(first), Vec::<(ProbeSeq, Probe)>::new());
-            let mut now = Instant::ORIGIN;
-            for (what, n, seconds) in steps {
-                let seq = ProbeSeq(first.wrapping_add(n).wrapping_sub(3));
-                let length = Duration::from_secs(seconds);
-                match what {
-                    0..4 => {
-                        let purpose = [Purpose::Case, Purpose::Contact][n as usize % 2];
-                        let seq = book.ask(target(seconds), now, purpose);
-                        list.push((seq, *book.get(seq).expect("open")));
-                    }
-                    4 => {
-                        let place = list.iter().position(|it| it.0 == seq);
-                        assert_eq!(book.close(seq), place.map(|place| list.remove(place).1));
-                    }
-                    5 => {
-                        book.expire(now, length);
-                        list.retain(|(_, probe)| now.since(probe.sent_at) <= length);
-                    }
-                    _ => now = now + length,
-                }
-                assert!(book.open.iter().eq(&list));
-                let sought = list.iter().find(|it| it.0 == seq);
-                assert_eq!(book.get(seq), sought.map(|(_, probe)| probe));
-            }
+        let member = ping.sender.member;
+        if !cx.table.is_active(member) {
+            return;
+        }
+        let own = (own & 0xffff) as u16;
+        let ahead = self.skew.hear(cx.now, member, theirs, own);
+        if let Some(findings) = self.diagnosis.of(member) {
+            findings.clock_ahead = Some(ahead);
+        }
+        if let Some(wrong) = self.skew.turned(cx.table.active().len()) {
+            let seconds = self.skew.seconds();
+            cx.emit(Event::ClockSkew { seconds, wrong });
         }
     }
 }

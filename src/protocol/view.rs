@@ -1,17 +1,20 @@
 //! Read-only views of a node, for snapshots, simulators and tests.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::case::Case;
-use super::ledger::LedgerBook;
-use super::loss;
-use super::table::Entry;
-use super::{ArrivalWindow, Life, Node, PHI_MAX, PeriodStart, Queue, Rival, Stats};
+use super::Node;
+use super::context::Life;
+use super::events::{DeliveryState, EventBacklog};
+use super::gossip::{AgreementState, UnreachedPair};
+use super::input::EventMark;
+use super::lifecycle::{Forgetting, Rival};
+use super::outbox::Explanation;
+use super::probe::PeriodStart;
+use super::stats::{Queue, Stats};
 use crate::member::{
-    Generation, HeartbeatState, Incarnation, Metadata, NameHash, NodeId, NodeName, Record, Status,
-    keyed_hash,
+    EventRef, Generation, HeartbeatState, Incarnation, Keyring, Metadata, NameHash, NodeId,
+    NodeName, Record, Remembered, Status, keyed_hash,
 };
 use crate::time::Instant;
 
@@ -125,13 +128,14 @@ impl NodeState {
 }
 
 impl Node {
-    /// All listed members, the local one included, in the order of their name hashes.
+    /// All listed members including this node, ordered by name hash.
     pub fn members(&self, now: Instant) -> impl Iterator<Item = MemberState> + '_ {
-        self.table
+        self.cx
+            .table
             .iter()
             .filter(|(_, entry)| entry.is_shown())
             .map(move |(member, entry)| {
-                let local = member == self.local.hash;
+                let local = member == self.cx.local.hash;
                 MemberState {
                     name: entry.record.name.clone(),
                     status: entry.shown_status(),
@@ -141,10 +145,15 @@ impl Node {
                     generation: entry.record.standing.generation,
                     heartbeat: entry.heartbeat(),
                     metadata: entry.record.current_metadata().cloned(),
-                    maintenance_ends: self.metadata.leases.ends_at(member, now),
-                    since: self.shown_since(member, entry),
-                    phi: if local { 0.0 } else { self.phi(member, now) },
+                    maintenance_ends: self.cx.lease_end(member, now),
+                    since: self.subsystems.membership.shown_since(member, entry),
+                    phi: if local {
+                        0.0
+                    } else {
+                        self.subsystems.membership.phi(&self.cx, member, now)
+                    },
                     round_trip: self
+                        .cx
                         .contact(member)
                         .and_then(|contact| contact.round_trip.mean()),
                     isolated_verdict: entry.isolated_verdict,
@@ -152,184 +161,250 @@ impl Node {
             })
     }
 
-    /// Since when it has the status that is shown.
-    fn shown_since(&self, member: NameHash, entry: &Entry<ArrivalWindow>) -> Instant {
-        let judged = self.isolated_verdicts.get(&member);
-        match judged.filter(|_| entry.isolated_verdict) {
-            Some(&at) => at,
-            None => entry.since,
-        }
-    }
-
-    /// The records of all listed members, the local one included, and of those forgotten, in the
-    /// order of their name hashes: what is told, without evidence and without the verdicts of an
-    /// isolated node.
+    /// The gossiped records of all listed and forgotten members including this node, ordered by
+    /// name hash. They do not reflect verdicts made during isolation.
     pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> + '_ {
-        self.table
+        self.cx
+            .table
             .iter()
             .filter(|(_, entry)| entry.listed)
             .map(|(_, entry)| &entry.record)
     }
 
-    /// The record this node holds of `name`; `None` for a member it does not list.
+    /// The record of `name`, or `None` if the member is not listed.
     #[must_use]
     pub fn record_of(&self, name: &NodeName) -> Option<&Arc<Record>> {
         let entry = self
+            .cx
             .table
             .get(name.hash())
             .filter(|entry| entry.is_shown())?;
         Some(&entry.record)
     }
 
-    /// The status this node shows for `name`; `None` for a member it does not list.
+    /// The status shown for `name`, or `None` if the member is not listed.
     #[must_use]
     pub fn status_of(&self, name: &NodeName) -> Option<Status> {
         let entry = self
+            .cx
             .table
             .get(name.hash())
             .filter(|entry| entry.is_shown())?;
         Some(entry.shown_status())
     }
 
-    fn phi(&self, member: NameHash, now: Instant) -> f64 {
-        if let Some(case) = self.cases.get(&member) {
-            return case.phi().min(PHI_MAX);
-        }
-        let dead = |entry: &&Entry<ArrivalWindow>| entry.record.standing.status == Status::Dead;
-        match self.table.get(member).filter(dead) {
-            Some(entry) => {
-                let silence = now.since(entry.counted_at);
-                let decades = loss::decades(self.misses.share());
-                entry.arrivals.phi_far(silence, decades)
-            }
-            None => self.heartbeat_phi_at(member, now),
-        }
-    }
-
-    /// How improbable the silence of an active member's heartbeats is, in decades.
-    pub(super) fn heartbeat_phi(&self, member: NameHash) -> f64 {
-        self.heartbeat_phi_at(member, self.now)
-    }
-
-    pub(super) fn heartbeat_phi_at(&self, member: NameHash, now: Instant) -> f64 {
-        self.table
-            .get(member)
-            .filter(|entry| entry.record.standing.status.is_active())
-            .map_or(0.0, |entry| {
-                let silence = now.since(entry.counted_at);
-                entry.arrivals.phi(silence, self.misses.share())
-            })
-    }
-
-    /// Evidence against `name` in an open case, in decades; `None` without one.
-    #[must_use]
-    pub fn case_phi(&self, name: &NodeName) -> Option<f64> {
-        self.cases.get(&name.hash()).map(Case::phi)
-    }
-
-    /// When its first probe period begins, in this node's time.
+    /// The start of this node's first probe period, by its own clock.
     #[must_use]
     pub fn first_period(&self) -> PeriodStart {
         PeriodStart {
-            at: self.local.first_period,
+            at: self.cx.local.first_period,
             number: 0,
         }
     }
 
-    /// This node's own condition.
+    /// The condition of this node.
     #[must_use]
     pub fn state(&self) -> NodeState {
         NodeState {
-            ready: self.life == Life::Ready,
-            returning: self.is_returning(),
-            leaving: self.life == Life::Leaving,
-            forgotten: self.life == Life::Forgotten,
-            clock_ahead: self.life == Life::Joining && self.wall.ahead,
-            isolated: self.isolated,
-            quarantine_ends: self.quarantine_ends(),
-            local_health: self.health.score(),
-            miss_rate: self.misses.share(),
-            stream_answered_at: self.sight.streams.answered_at(),
-            queued_updates: self.news.len(),
-            queued_events: self.events.telling.len(),
-            kept_events: self.events.keep.len(),
-            held_events: self.events.book.held(),
-            owed_members: self.events.owing.asking(),
-            held_verdicts: self.hold.len(),
-            cases: self.cases.len(),
-            relaying: self.probes.relaying(),
-            open_probes: self.probes.len(),
-            streams: self.exchanges.len(),
-            wanted_metadata: self.metadata.pulls.len(),
-            wanted_events: self.events.pulls.len(),
-            generation: self.local.generation,
-            rival: self.rival(),
-            clock_skew: self.skew.seconds(),
+            ready: self.cx.life == Life::Ready,
+            returning: self.subsystems.lifecycle.is_returning(&self.cx),
+            leaving: self.cx.life == Life::Leaving,
+            forgotten: self.cx.life == Life::Forgotten,
+            clock_ahead: self.subsystems.lifecycle.is_clock_ahead(&self.cx),
+            isolated: self.subsystems.membership.is_isolated(),
+            quarantine_ends: self.subsystems.membership.quarantine_ends(),
+            local_health: self.cx.health.score(),
+            miss_rate: self.cx.loss.share(),
+            stream_answered_at: self.subsystems.prober.stream_answered_at(),
+            queued_updates: self.subsystems.piggyback.gossip.queued_updates(),
+            queued_events: self.subsystems.piggyback.events.queued_count(),
+            kept_events: self.subsystems.piggyback.events.retained_count(),
+            held_events: self.subsystems.piggyback.events.held_count(),
+            owed_members: self.subsystems.piggyback.events.retrying_count(),
+            held_verdicts: self.subsystems.membership.deferred_count(),
+            cases: self.subsystems.membership.suspicion_count(),
+            relaying: self.subsystems.prober.relay_count(),
+            open_probes: self.subsystems.prober.pending_count(),
+            streams: self.cx.exchange_count(),
+            wanted_metadata: self.cx.announced.len(),
+            wanted_events: self.subsystems.piggyback.events.gap_count(),
+            generation: self.cx.local.generation,
+            rival: self.subsystems.lifecycle.rival(&self.cx),
+            clock_skew: self.subsystems.prober.clock_skew(),
         }
     }
 
-    /// Equal on two nodes exactly when their tables are equal, suspect counted as alive.
+    /// A hash that is equal on nodes with equal tables. Suspect members count as alive.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        self.table.fingerprint()
+        self.cx.table.fingerprint()
     }
 
-    /// Grows with every change that a reader of the table sees.
+    /// A counter that grows with every change visible to a reader of the table.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.table.revision() + self.remembered.revision()
+        self.cx.table.revision() + self.subsystems.lifecycle.cache_revision()
     }
 
-    /// A number for all that decides what this node does next: two with equal numbers go on alike,
-    /// unless one of them is left alone for longer than tombstones allow. Counters are left out,
-    /// what only explains, and when it was last called. It takes as long as printing the node, and
-    /// is for those that explore what can happen.
+    /// A hash of all state that affects future behaviour, for model checkers. It excludes counters,
+    /// recorded evidence and the time of the last call, so equal nodes behave alike unless one is
+    /// suspended long enough to reset. It costs as much as formatting the whole node.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        let mut node = Node {
-            now: Instant::ORIGIN,
-            stats: Stats::default(),
-            ledgers: LedgerBook::default(),
-            ..self.clone()
-        };
-        node.table.forget_searches();
+        let mut node = self.clone();
+        node.cx.now = Instant::ORIGIN;
+        node.cx.stats = Stats::default();
+        node.cx.table.forget_searches();
+        node.subsystems.membership.clear_ledger();
         keyed_hash(STATE_DOMAIN, format!("{node:?}").as_bytes())
     }
 
-    /// Counters since the start.
+    /// The counters since the node started.
     #[must_use]
     pub fn stats(&self) -> &Stats {
-        &self.stats
+        &self.cx.stats
     }
 
-    /// Where `member` is reached; `None` before its record has come.
-    pub(super) fn address_of(&self, member: NameHash) -> Option<SocketAddr> {
-        let record = &self.table.get(member)?.record;
-        let said = record.current_metadata();
-        let announced = || {
-            self.metadata
-                .pulls
-                .address(member, record.standing.instance())
+    /// The progress of the members towards holding this node's table.
+    #[must_use]
+    pub fn agreement(&self, now: Instant) -> AgreementState {
+        let all_hold = self.subsystems.piggyback.gossip.all_agree()
+            && !self.subsystems.membership.is_isolated();
+        let laggards = if all_hold {
+            Vec::new()
+        } else {
+            self.subsystems.piggyback.gossip.laggards(&self.cx, now)
         };
-        said.map(|metadata| metadata.address).or_else(announced)
+        AgreementState {
+            fingerprint: self.cx.table.fingerprint(),
+            alive: self.cx.table.alive(),
+            agree: self.cx.table.alive() - laggards.len(),
+            laggards,
+            converged: self.has_converged(),
+            stable_for: now.since(self.cx.table.changed_at()),
+        }
     }
 
-    /// Whether an active member, not given up by an isolated node, is reached at `address`:
-    /// `probably` this one, which is looked at before all others.
-    pub(super) fn has_active_at(&self, address: SocketAddr, probably: NameHash) -> bool {
-        (self.table.is_active(probably) && self.has_at(probably, address))
-            || self.active_at(address).is_some()
+    /// Whether all members are known to have held this node's table, and this node is a connected
+    /// member of the cluster.
+    #[must_use]
+    pub fn has_converged(&self) -> bool {
+        let belongs = self.cx.life == Life::Ready
+            && !self.subsystems.lifecycle.is_returning(&self.cx)
+            && !self.subsystems.membership.is_isolated();
+        self.subsystems.piggyback.gossip.all_agree() && belongs
     }
 
-    fn has_at(&self, member: NameHash, address: SocketAddr) -> bool {
-        let entry = self.table.get(member);
-        let given_up = entry.is_none_or(|entry| entry.isolated_verdict);
-        self.address_of(member) == Some(address) && !given_up
+    /// Whether the node will reset its state when it is next called at `now`. That happens after a
+    /// suspension of more than a quarter of the tombstone lifetime. A driver should then discard
+    /// whatever is queued in its sockets.
+    #[must_use]
+    pub fn has_overslept(&self, now: Instant) -> bool {
+        self.cx.has_overslept(now)
     }
 
-    /// The active member with the address `address`, unless this node alone holds it for dead.
-    pub(super) fn active_at(&self, address: SocketAddr) -> Option<NameHash> {
-        let mut active = self.table.active().iter().copied();
-        active.find(|&member| self.has_at(member, address))
+    /// The current metadata of this node, with the version under which it is gossiped.
+    #[must_use]
+    pub fn own_metadata(&self) -> Option<&Arc<Metadata>> {
+        self.cx.own_metadata()
+    }
+
+    /// The keyring of this node, or `None` if encryption is off.
+    #[must_use]
+    pub fn keyring(&self) -> Option<&Arc<Keyring>> {
+        self.subsystems.piggyback.keys.keyring()
+    }
+
+    /// The records of the other members that are known to have held this node's table.
+    pub fn known_holders(&self) -> impl Iterator<Item = &Arc<Record>> + '_ {
+        self.subsystems.piggyback.gossip.known_holders(&self.cx)
+    }
+
+    /// The number of members known to have held this node's table, including itself.
+    #[must_use]
+    pub fn agreeing(&self) -> usize {
+        self.subsystems.piggyback.gossip.agreeing()
+    }
+
+    /// The pairs of active members with a reported blocked path, sorted by name.
+    #[must_use]
+    pub fn unreached(&self) -> Vec<UnreachedPair> {
+        self.subsystems.piggyback.gossip.unreached(&self.cx)
+    }
+
+    /// The status of `name` with its reason and all recorded evidence. Returns `None` if the member
+    /// is not listed.
+    #[must_use]
+    pub fn explain(&self, name: &NodeName, now: Instant) -> Option<Explanation> {
+        self.subsystems.membership.explain(&self.cx, name, now)
+    }
+
+    /// A counter that grows whenever evidence is recorded.
+    #[must_use]
+    pub fn evidence_revision(&self) -> u64 {
+        self.subsystems.membership.evidence_revision()
+    }
+
+    /// The explanations of members with evidence recorded after `revision`, ordered by name hash.
+    pub fn explained_since(
+        &self,
+        revision: u64,
+        now: Instant,
+    ) -> impl Iterator<Item = (NameHash, Explanation)> + '_ {
+        self.subsystems
+            .membership
+            .explained_since(&self.cx, revision, now)
+    }
+
+    /// The phi of this node's open suspicion of `name`, or `None` if there is none.
+    #[must_use]
+    pub fn case_phi(&self, name: &NodeName) -> Option<f64> {
+        self.subsystems.membership.case_phi(name)
+    }
+
+    /// Another process known to run under this node's name.
+    #[must_use]
+    pub fn rival(&self) -> Option<Rival> {
+        self.subsystems.lifecycle.rival(&self.cx)
+    }
+
+    /// The progress of forgetting `name`.
+    #[must_use]
+    pub fn forgetting(&self, name: &NodeName) -> Forgetting {
+        self.subsystems
+            .lifecycle
+            .forgetting(&self.cx, &self.subsystems.membership, name)
+    }
+
+    /// Whether this node has restarted and not yet found any member of its earlier run. Until then
+    /// its table says nothing about the cluster.
+    #[must_use]
+    pub fn is_returning(&self) -> bool {
+        self.subsystems.lifecycle.is_returning(&self.cx)
+    }
+
+    /// The cached former members that the table does not list, ordered by name hash.
+    pub fn remembered(&self, now: Instant) -> impl Iterator<Item = Remembered> + '_ {
+        self.subsystems.lifecycle.remembered(&self.cx, now)
+    }
+
+    /// The delivery progress of an event that this node sent, in this or an earlier generation.
+    /// Returns `None` for events of other members, at-most-once events and events no longer
+    /// retained.
+    #[must_use]
+    pub fn delivery(&self, event: &EventRef) -> Option<DeliveryState> {
+        self.subsystems.piggyback.events.delivery(&self.cx, event)
+    }
+
+    /// The high-water mark of every known event sequence, to be restored in a later run. Events up
+    /// to a mark are not needed any more, including those sent before this node joined.
+    pub fn event_marks(&self) -> impl Iterator<Item = EventMark> + '_ {
+        self.subsystems.piggyback.events.event_marks()
+    }
+
+    /// The local events that have not been sent yet, and whether receivers lag behind.
+    #[must_use]
+    pub fn event_backlog(&self) -> EventBacklog {
+        self.subsystems.piggyback.events.event_backlog()
     }
 }

@@ -130,6 +130,14 @@ pub struct Change {
     pub since: Instant,
 }
 
+impl Change {
+    /// Whether the member is new or is now a different process.
+    pub fn is_new_instance(&self) -> bool {
+        self.before
+            .is_none_or(|before| before.instance() != self.after.instance())
+    }
+}
+
 /// What a reader sees change from `before` to `after`; `None` when that is nothing.
 pub(super) fn change(before: &Record, after: &Record, since: Instant) -> Option<Change> {
     let metadata =

@@ -1,0 +1,11 @@
+//! Data structures that several subsystems use. Each user owns its own instance.
+
+mod fanout;
+mod holders;
+mod sync_trigger;
+mod token_bucket;
+
+pub use fanout::{ROUNDS_MAX, Round, rounds};
+pub use holders::{Agreement, Implausible};
+pub use sync_trigger::{Comparison, Repair};
+pub use token_bucket::ByteBucket;

@@ -1,0 +1,59 @@
+//! Push schedules: how many peers receive a message in each round.
+
+/// From this size on the first round must be wider, or it leaves somebody out at 10 % loss.
+const LARGE_CLUSTER: usize = 2000;
+/// From this share of lost packets on more copies are sent.
+const LOSSY: f64 = 0.15;
+const DEFAULT_ROUNDS: &[Round] = &[round(2, 3, 0), round(1, 2, 3), round(0, 2, 5)];
+const LARGE_ROUNDS: &[Round] = &[round(3, 4, 0), round(0, 2, 4), round(0, 2, 6)];
+const LOSSY_ROUNDS: &[Round] = &[round(4, 4, 0), round(2, 4, 4)];
+/// Most rounds of any plan.
+pub const ROUNDS_MAX: usize = 3;
+
+/// Peers of one round.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Round {
+    /// Random members.
+    pub random: usize,
+    /// Next members on the ring.
+    pub ring: usize,
+    /// Ring members that earlier rounds have covered.
+    pub ring_offset: usize,
+}
+
+const fn round(random: usize, ring: usize, ring_offset: usize) -> Round {
+    Round {
+        random,
+        ring,
+        ring_offset,
+    }
+}
+
+/// The rounds for a cluster of `active` members at an observed `loss`.
+#[must_use]
+pub fn rounds(active: usize, loss: f64) -> &'static [Round] {
+    if loss >= LOSSY {
+        LOSSY_ROUNDS
+    } else if active > LARGE_CLUSTER {
+        LARGE_ROUNDS
+    } else {
+        DEFAULT_ROUNDS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_continue_on_the_ring_where_the_last_one_stopped() {
+        for (active, loss) in [(10, 0.0), (3000, 0.0), (10, 0.3)] {
+            let mut covered = 0;
+            for round in rounds(active, loss) {
+                assert_eq!(round.ring_offset, covered);
+                covered += round.ring;
+            }
+            assert!(rounds(active, loss).len() <= ROUNDS_MAX);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! The state that all subsystems share, and their only way to produce output.
+//!
+//! [`Context`] holds the configuration, the time, the member table with its side tables, the timers
+//! and the random number generators. It takes no protocol decisions. Effects apply immediately and
+//! in call order; nothing is queued for later.
+
+mod announcements;
+mod contacts;
+mod health;
+mod heartbeats;
+mod leases;
+mod life;
+mod local;
+mod loss;
+mod member_events;
+mod members;
+mod records;
+mod rngs;
+mod round_trip;
+#[cfg(test)]
+pub mod testing;
+mod timers;
+mod transport;
+mod wall_clock;
+
+use std::time::Duration;
+
+use super::accrual::ArrivalWindow;
+use super::command::{Effects, Notification};
+use super::config::Config;
+use super::input::{Bootstrap, Identity, NodeError};
+use super::outbox::{Event, ExchangeId};
+use super::stats::{Queue, Rejection, Stats};
+use super::table::Table;
+use crate::member::NameHash;
+use crate::sorted::SortedMap;
+use crate::time::{Instant, nanos};
+use crate::wire::{ClusterTag, PeriodPhase};
+use announcements::Digests;
+use health::Health;
+use leases::Leases;
+use local::Local;
+use rngs::Rngs;
+use timers::Timers;
+use wall_clock::WallClock;
+
+pub use announcements::Pulls;
+pub use contacts::Contacts;
+pub use health::Punctuality;
+pub use life::Life;
+pub use loss::{MissEstimate, decades};
+pub use records::restated;
+pub use timers::Timer;
+pub use transport::{Asked, Exchange, TABLE_TIMEOUT};
+pub use wall_clock::RELEASE_UNIX_SECONDS;
+
+// For the test of the table in `limits`.
+#[cfg(test)]
+pub use announcements::WANTED_MAX;
+
+/// The shared state, passed to every subsystem as `cx`.
+#[derive(Clone, Debug)]
+pub struct Context {
+    pub config: Config,
+    pub cluster: ClusterTag,
+    pub local: Local,
+    pub life: Life,
+    pub now: Instant,
+    /// The member table. Records are changed through [`Context::merge`].
+    pub table: Table<ArrivalWindow>,
+    pub contacts: Contacts,
+    /// Announced metadata that has not arrived. Until it does, the announcement provides the
+    /// member's address and is gossiped in place of the record.
+    pub announced: Pulls,
+    pub timers: Timers,
+    pub rngs: Rngs,
+    pub wall: WallClock,
+    pub health: Health,
+    pub loss: MissEstimate,
+    pub stats: Stats,
+    /// The sender of the message being handled.
+    pub current_sender: Option<NameHash>,
+    leases: Leases,
+    digests: Digests,
+    exchanges: SortedMap<ExchangeId, Exchange>,
+    next_exchange: u64,
+    /// The caller's buffer while a command runs, and empty otherwise.
+    effects: Effects,
+}
+
+impl Context {
+    /// Creates the context of a node whose table holds only its own record.
+    pub fn new(
+        identity: Identity,
+        config: Config,
+        bootstrap: Bootstrap,
+        rng_seed: u64,
+        now: Instant,
+    ) -> Result<Self, NodeError> {
+        config.check()?;
+        let mut rngs = Rngs::new(rng_seed);
+        let mut table = Table::new(identity.name.hash(), config.dead_retention, now);
+        let window = || ArrivalWindow::new(config.probe_period);
+        table.merge(now, &identity.record()?, window);
+        let first_period = now + config.probe_period.mul_f64(rngs.share());
+        Ok(Context {
+            cluster: ClusterTag::of(&identity.cluster),
+            local: Local::new(
+                identity.name,
+                identity.generation,
+                identity.node_id,
+                first_period,
+            ),
+            life: Life::at_start(bootstrap == Bootstrap::Join),
+            now,
+            table,
+            contacts: Contacts::default(),
+            announced: Pulls::default(),
+            timers: Timers::beginning_with(Timer::Period, now, first_period.since(now)),
+            rngs,
+            wall: WallClock::new(now),
+            health: Health::new(config.late_threshold, config.probe_period),
+            loss: MissEstimate::default(),
+            stats: Stats::default(),
+            current_sender: None,
+            leases: Leases::default(),
+            digests: Digests::default(),
+            exchanges: SortedMap::new(),
+            next_exchange: 0,
+            effects: Effects::new(),
+            config,
+        })
+    }
+
+    /// Cancels every timer except the probe period.
+    pub fn reset_timers(&mut self) {
+        self.timers =
+            Timers::beginning_with(Timer::Period, self.now, self.next_period().since(self.now));
+    }
+
+    /// Drops all active members and outgoing streams. Tombstones stay and keep ageing.
+    pub fn reset_members(&mut self) {
+        self.contacts.clear();
+        self.exchanges.clear();
+        for &member in self.table.active() {
+            self.leases.drop(member);
+            self.digests.drop(member);
+        }
+        self.table.drop_active(self.now);
+    }
+
+    /// Swaps the output buffer with `effects`.
+    pub fn swap_effects(&mut self, effects: &mut Effects) {
+        std::mem::swap(&mut self.effects, effects);
+    }
+
+    /// Reports an event to the caller.
+    pub fn emit(&mut self, event: Event) {
+        self.effects.outbox.events.push(event);
+    }
+
+    /// Reports a notification to the caller.
+    pub fn notify(&mut self, notification: Notification) {
+        self.effects.notifications.push(notification);
+    }
+
+    /// Counts rejected input.
+    pub fn reject(&mut self, reason: Rejection) {
+        self.stats.rejected.add(reason, 1);
+    }
+
+    /// Counts an item for which `queue` has no room.
+    pub fn count_dropped(&mut self, queue: Queue) {
+        self.stats.dropped.add(queue, 1);
+    }
+
+    /// Counts a request that exceeds a limit as both dropped and rejected.
+    pub fn drop_for_limit(&mut self, queue: Queue) {
+        self.count_dropped(queue);
+        self.reject(Rejection::Limit);
+    }
+
+    /// Whether the node has yielded its name to another process.
+    pub fn is_silent(&self) -> bool {
+        self.life == Life::Silent
+    }
+
+    /// The time at which the node next needs a deadline.
+    pub fn next_deadline(&self) -> Instant {
+        self.timers.next().unwrap_or(Instant::FAR_FUTURE)
+    }
+
+    /// Whether the node will reset its state when it is next called at `now`.
+    pub fn has_overslept(&self, now: Instant) -> bool {
+        now > self.now + self.staleness_limit() && !self.table.active().is_empty()
+    }
+
+    /// The longest time a record may go unverified: a quarter of the tombstone lifetime.
+    pub fn staleness_limit(&self) -> Duration {
+        self.config.dead_retention / 2
+    }
+
+    /// The position of this node within its probe periods. The period before the first has the
+    /// highest number, so a receiver can tell when the first begins.
+    pub fn period_phase(&self) -> PeriodPhase {
+        let period = nanos(self.config.probe_period).max(1);
+        let all_numbers = period.saturating_mul(1 << 16);
+        let first = self.local.first_period.as_nanos();
+        let passed = (self.now.as_nanos() + all_numbers).saturating_sub(first);
+        PeriodPhase {
+            period: ((passed / period) & 0xffff) as u16,
+            phase: ((passed % period) * 65_536 / period) as u16,
+        }
+    }
+
+    /// Schedules the next period without drift. Missed periods are counted but not repeated.
+    pub fn arm_next_period(&mut self, deadline: Instant) {
+        let period = self.config.probe_period;
+        let slept = nanos(self.now.since(deadline)) / nanos(period).max(1);
+        let periods = u32::try_from(slept).unwrap_or(u32::MAX).saturating_add(1);
+        self.local.periods += u64::from(periods);
+        let next = deadline + period.saturating_mul(periods);
+        self.timers
+            .set(Timer::Period, self.now, next.since(self.now));
+    }
+
+    /// The start of the next probe period.
+    fn next_period(&self) -> Instant {
+        let (first, period) = (self.local.first_period, self.config.probe_period);
+        if self.now < first {
+            return first;
+        }
+        let passed = self.now.since(first).as_nanos() % period.as_nanos().max(1);
+        self.now + (period - Duration::from_nanos(passed as u64))
+    }
+}

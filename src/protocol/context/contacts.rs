@@ -1,0 +1,121 @@
+//! Per-peer state for the members that this node has exchanged messages with.
+
+use std::cell::Cell;
+use std::fmt;
+
+use super::Context;
+use super::round_trip::RoundTrip;
+use crate::member::NameHash;
+use crate::protocol::probe::PeriodStart;
+use crate::time::Instant;
+
+/// What a node keeps about a member that it has exchanged messages with, beside its entry in the
+/// table. With the slotted schedule that is a small part of a large cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Contact {
+    pub round_trip: RoundTrip,
+    /// When this node asked the latest question that it has answered. Whether it lived any longer,
+    /// the answer does not say: it may have been long under way.
+    pub answered_at: Option<Instant>,
+    /// When it was heard to begin a period.
+    pub period_start: Option<PeriodStart>,
+    /// When it last told this node itself which table it holds.
+    pub table_at: Option<Instant>,
+}
+
+/// The contacts of a node, in the order of their members' hashes.
+#[derive(Clone, Default)]
+pub struct Contacts {
+    members: Vec<NameHash>,
+    contacts: Vec<Contact>,
+    /// Where somebody was found last: a message asks for its sender several times.
+    found: Cell<usize>,
+}
+
+impl Contacts {
+    #[inline]
+    fn place(&self, member: NameHash) -> Result<usize, usize> {
+        let found = self.found.get();
+        if self.members.get(found) == Some(&member) {
+            return Ok(found);
+        }
+        let place = self.members.binary_search(&member)?;
+        self.found.set(place);
+        Ok(place)
+    }
+
+    pub fn get(&self, member: NameHash) -> Option<&Contact> {
+        Some(&self.contacts[self.place(member).ok()?])
+    }
+
+    pub fn get_mut(&mut self, member: NameHash) -> Option<&mut Contact> {
+        let place = self.place(member).ok()?;
+        Some(&mut self.contacts[place])
+    }
+
+    /// Begins the contact with `member`, of whom there is none.
+    fn begin(&mut self, member: NameHash) -> &mut Contact {
+        let place = self.members.partition_point(|&held| held < member);
+        self.members.insert(place, member);
+        self.contacts.insert(place, Contact::default());
+        &mut self.contacts[place]
+    }
+
+    pub fn remove(&mut self, member: NameHash) {
+        if let Ok(place) = self.place(member) {
+            self.members.remove(place);
+            self.contacts.remove(place);
+        }
+    }
+
+    pub fn clear(&mut self) {
+        *self = Contacts::default();
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (NameHash, &Contact)> + Clone {
+        self.members.iter().copied().zip(&self.contacts)
+    }
+}
+
+/// Without where somebody was found last, which changes nothing.
+impl fmt::Debug for Contacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl Context {
+    /// The contact state of `member`.
+    pub fn contact(&self, member: NameHash) -> Option<&Contact> {
+        self.contacts.get(member)
+    }
+
+    /// The contact state of `member`, created on first use if the member is in the table.
+    pub fn contact_mut(&mut self, member: NameHash) -> Option<&mut Contact> {
+        match self.contacts.place(member) {
+            Ok(place) => Some(&mut self.contacts.contacts[place]),
+            Err(_) => {
+                self.table.get(member)?;
+                Some(self.contacts.begin(member))
+            }
+        }
+    }
+
+    /// Records that `member` answered a request sent at `asked_at`.
+    pub fn record_reply(&mut self, member: NameHash, asked_at: Instant) -> Option<&mut Contact> {
+        let contact = self.contact_mut(member)?;
+        contact.answered_at = contact.answered_at.max(Some(asked_at));
+        Some(contact)
+    }
+
+    /// The send time of the latest request that `member` answered.
+    pub fn answered_at(&self, member: NameHash) -> Option<Instant> {
+        self.contact(member)?.answered_at
+    }
+
+    /// Whether `member` has answered within the pause tolerance.
+    pub fn answered_recently(&self, member: NameHash) -> bool {
+        self.answered_at(member)
+            .is_some_and(|at| self.now.since(at) <= self.config.pause_tolerance)
+    }
+}

@@ -1,0 +1,133 @@
+//! Queries on the member table, and the choice of peers from it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rand::seq::IndexedRandom;
+
+use super::Context;
+use crate::member::{Generation, Metadata, NameHash, NodeName, Standing, Status};
+use crate::protocol::common::{self, Round};
+use crate::wire::{Sender, Target};
+
+impl Context {
+    /// The state in the local record.
+    pub fn own_standing(&self) -> Standing {
+        match self.table.get(self.local.hash) {
+            Some(entry) => entry.record.standing,
+            None => Standing::alive(self.local.generation, self.local.node_id),
+        }
+    }
+
+    /// The current metadata of this node, with the version under which it is gossiped.
+    pub fn own_metadata(&self) -> Option<&Arc<Metadata>> {
+        let own = self.table.get(self.local.hash)?;
+        own.record.current_metadata()
+    }
+
+    /// The name of a known member.
+    pub fn name_of(&self, member: NameHash) -> Option<NodeName> {
+        let entry = self.table.get(member)?;
+        Some(entry.record.name.clone())
+    }
+
+    /// The current generation of `member`, as a probe target.
+    pub fn target(&self, member: NameHash) -> Option<Target> {
+        let generation = self.table.get(member)?.record.standing.generation;
+        Some(Target { member, generation })
+    }
+
+    /// Whether `sender` is the generation that the table holds.
+    pub fn is_current(&self, sender: &Sender) -> bool {
+        self.target(sender.member)
+            .is_some_and(|target| target.generation == sender.generation)
+    }
+
+    /// Whether the gossiped status of `member` is suspect.
+    pub fn is_suspect(&self, member: NameHash) -> bool {
+        self.table
+            .get(member)
+            .is_some_and(|entry| entry.record.standing.status == Status::Suspect)
+    }
+
+    /// The advertised address of `member`, from its metadata or a pending announcement.
+    pub fn address_of(&self, member: NameHash) -> Option<SocketAddr> {
+        let record = &self.table.get(member)?.record;
+        let said = record.current_metadata();
+        let announced = || self.announced.address(member, record.standing.instance());
+        said.map(|metadata| metadata.address).or_else(announced)
+    }
+
+    /// Whether an active member has `address`. The member `probably` is checked first.
+    pub fn has_active_at(&self, address: SocketAddr, probably: NameHash) -> bool {
+        (self.table.is_active(probably) && self.has_at(probably, address))
+            || self.active_at(address).is_some()
+    }
+
+    /// The active member at `address`, ignoring members declared dead during isolation.
+    pub fn active_at(&self, address: SocketAddr) -> Option<NameHash> {
+        let mut active = self.table.active().iter().copied();
+        active.find(|&member| self.has_at(member, address))
+    }
+
+    fn has_at(&self, member: NameHash, address: SocketAddr) -> bool {
+        let entry = self.table.get(member);
+        let given_up = entry.is_none_or(|entry| entry.isolated_verdict);
+        self.address_of(member) == Some(address) && !given_up
+    }
+
+    /// The index of `member` among the alive members. The list includes this node unless it was
+    /// evicted, so that equal tables give equal indices.
+    pub fn index_of(&self, member: NameHash) -> Option<usize> {
+        let (after, listed) = (self.table.ring_after(member), self.table.is_local_alive());
+        if member == self.local.hash {
+            return listed.then_some(after);
+        }
+        let own_before = usize::from(listed && self.local.hash < member);
+        let active = self.table.is_active(member);
+        active.then(|| after - 1 + own_before)
+    }
+
+    /// The member at an index from [`Self::index_of`], and its generation.
+    pub fn member_at(&self, place: usize) -> Option<(NameHash, Generation)> {
+        let active = self.table.active();
+        let member = match self.index_of(self.local.hash) {
+            Some(own) if place == own => self.local.hash,
+            Some(own) if place > own => *active.get(place - 1)?,
+            _ => *active.get(place)?,
+        };
+        let target = self.target(member)?;
+        Some((member, target.generation))
+    }
+
+    /// Whether the table has been stable for the quiet period.
+    pub fn is_quiet(&self) -> bool {
+        // Who waits for metadata knows why its table differs.
+        self.announced.is_idle() && self.now.since(self.table.changed_at()) >= self.config.quiet
+    }
+
+    /// The push schedule for the current cluster size and packet loss.
+    pub fn push_rounds(&self) -> &'static [Round] {
+        common::rounds(self.table.active().len(), self.loss.share())
+    }
+
+    /// Chooses the peers of a push round: ring successors beyond those of earlier rounds, plus
+    /// random members. In a small cluster that is everybody.
+    pub fn push_peers(&mut self, round: Round) -> Vec<NameHash> {
+        let active = self.table.active();
+        if active.len() <= round.random + round.ring {
+            return active.to_vec();
+        }
+        let start = self.table.ring_after(self.local.hash);
+        let mut peers: Vec<NameHash> = (0..round.ring)
+            .map(|step| active[(start + round.ring_offset + step) % active.len()])
+            .collect();
+        let random = active.sample(&mut self.rngs.spread, round.random + round.ring);
+        let fresh: Vec<NameHash> = random
+            .copied()
+            .filter(|peer| !peers.contains(peer))
+            .collect();
+        peers.extend(fresh.into_iter().take(round.random));
+        peers
+    }
+}

@@ -1,0 +1,259 @@
+//! Validates and merges records, keeps the side tables in step, and encodes records for sending.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Context;
+use crate::member::{HeartbeatState, Incarnation, Metadata, NameHash, Record, Standing};
+use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::stats::{Queue, Rejection};
+use crate::protocol::table::{Change, Entry};
+use crate::time::Instant;
+use crate::wire::{self, Age, Announcement, MetadataDigest, RecordUpdate, Update};
+
+/// Largest heartbeat version taken from a member not known before.
+const VERSION_FIRST_MAX: u64 = 1 << 32;
+
+impl Context {
+    /// Rejects records that no peer may send.
+    pub fn check_record(&self, record: &Record) -> Result<(), Rejection> {
+        if self.wall.is_ahead(self.now, record.standing.generation) {
+            return Err(Rejection::FutureGeneration);
+        }
+        let held = self.table.get(record.name.hash());
+        let claimed = record.standing;
+        let plausible = match held.map(|entry| entry.record.standing) {
+            Some(held) if held.instance() == claimed.instance() => {
+                held.incarnation.accepts(claimed.incarnation) && held.accepts_strikes(claimed)
+            }
+            _ => {
+                claimed.incarnation <= Incarnation::FIRST_MAX
+                    && claimed.strikes <= Standing::STRIKES_FIRST_MAX
+            }
+        };
+        if !plausible {
+            return Err(Rejection::Incarnation);
+        }
+        let other_name = |held: &str| !held.eq_ignore_ascii_case(record.name.as_str());
+        if held.is_some_and(|entry| other_name(entry.record.name.as_str())) {
+            return Err(Rejection::NameCollision);
+        }
+        match &record.metadata {
+            Some(metadata) if metadata.check().is_err() => Err(Rejection::Metadata),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the heartbeat version of a received record can be accepted.
+    pub fn has_plausible_heartbeat(&self, told: &RecordUpdate) -> bool {
+        let beat = HeartbeatState {
+            generation: told.record.standing.generation,
+            version: told.version,
+        };
+        match self.table.get(told.record.name.hash()) {
+            Some(entry) => entry.heartbeat().accepts(beat),
+            None => beat.version.0 <= VERSION_FIRST_MAX,
+        }
+    }
+
+    /// Merges a record into the table and its side tables, without gossiping or reporting it.
+    pub fn merge(&mut self, told: &RecordUpdate) -> Option<Change> {
+        let no_arrivals = || ArrivalWindow::new(self.config.probe_period);
+        let change = self.table.merge(self.now, told, no_arrivals);
+        if change.is_none() && self.table.is_full_for(told.record.name.hash()) {
+            self.drop_for_limit(Queue::Members);
+        }
+        self.update_side_tables(told);
+        change
+    }
+
+    /// What follows for leases, digests and pulls from what was just merged.
+    fn update_side_tables(&mut self, told: &RecordUpdate) {
+        self.update_lease(told);
+        if told.record.metadata.is_none() {
+            return;
+        }
+        let member = told.record.name.hash();
+        let held = self.table.get(member);
+        let Some(held) = held.and_then(|entry| entry.record.current_metadata()) else {
+            return;
+        };
+        let instance = (held.generation, held.node_id);
+        self.announced.held(member, instance, held.version);
+        if !held.is_large() {
+            self.digests.drop(member);
+        } else if self.digests.get(member, instance, held.version).is_none() {
+            self.digests
+                .keep(member, instance, wire::metadata_digest(held));
+        }
+    }
+
+    /// The lease of the member that was just told of, as its record has it now.
+    fn update_lease(&mut self, told: &RecordUpdate) {
+        let Some(said) = &told.record.metadata else {
+            // A new standing alone: another life leaves the lease of the last one behind.
+            self.drop_stale_lease(told.record.name.hash());
+            return;
+        };
+        let member = told.record.name.hash();
+        if said.maintenance.is_none() && self.leases.is_empty() {
+            return;
+        }
+        let held = self
+            .table
+            .get(member)
+            .and_then(|entry| entry.record.current_metadata());
+        let Some(held) = held.filter(|held| held.maintenance.is_some()) else {
+            self.leases.drop(member);
+            return;
+        };
+        let key = |metadata: &Metadata| (metadata.generation, metadata.node_id, metadata.version);
+        if key(held) == key(said) {
+            let ends_at = self.now + told.lease_left;
+            self.leases.learn(member, key(said), ends_at);
+        }
+    }
+
+    fn drop_stale_lease(&mut self, member: NameHash) {
+        if self.leases.is_empty() {
+            return;
+        }
+        let entry = self.table.get(member);
+        let runs = entry
+            .and_then(|entry| entry.record.current_metadata())
+            .is_some_and(|metadata| metadata.maintenance.is_some());
+        if !runs {
+            self.leases.drop(member);
+        }
+    }
+
+    /// Counts different metadata under one version of one process.
+    pub fn count_metadata_conflict(&mut self, member: NameHash, record: &Record) {
+        let held = self
+            .table
+            .get(member)
+            .and_then(|entry| entry.record.metadata.as_ref());
+        if let (Some(held), Some(told)) = (held, &record.metadata) {
+            let key =
+                |metadata: &Metadata| (metadata.generation, metadata.node_id, metadata.version);
+            if key(held) == key(told) && held != told {
+                self.stats.metadata_conflicts += 1;
+            }
+        }
+    }
+
+    /// Expires tombstones and returns the members that were purged.
+    pub fn sweep_table(&mut self) -> Vec<NameHash> {
+        let purged = self.table.sweep(self.now);
+        for &member in &purged {
+            self.contacts.remove(member);
+            self.leases.drop(member);
+            self.announced.drop(member);
+            self.digests.drop(member);
+        }
+        purged
+    }
+
+    /// Makes expired maintenance leases visible to readers. Records stay unchanged: each node
+    /// expires leases by its own clock, which must not make fingerprints differ.
+    pub fn end_leases(&mut self) {
+        if self.leases.take_ended(self.now) {
+            self.table.note_seen_change();
+        }
+    }
+
+    /// Whether `member` has an unexpired maintenance lease.
+    pub fn in_maintenance(&self, member: NameHash) -> bool {
+        self.leases.ends_at(member, self.now).is_some()
+    }
+
+    /// Whether any member has a maintenance lease.
+    pub fn has_leases(&self) -> bool {
+        !self.leases.is_empty()
+    }
+
+    /// The remaining maintenance time of `member`.
+    pub fn lease_left(&self, member: NameHash) -> Duration {
+        self.leases.left(member, self.now)
+    }
+
+    /// The end of the maintenance of `member`, if it lies after `now`.
+    pub fn lease_end(&self, member: NameHash, now: Instant) -> Option<Instant> {
+        self.leases.ends_at(member, now)
+    }
+
+    /// The full record of `entry` in wire form.
+    pub fn record_update(&self, entry: &Entry<ArrivalWindow>) -> RecordUpdate {
+        RecordUpdate {
+            record: Arc::clone(&entry.record),
+            version: entry.version,
+            age: entry.age(self.now),
+            lease_left: self.leases.left(entry.record.name.hash(), self.now),
+        }
+    }
+
+    /// The record of `entry` for a datagram, or an announcement if its metadata is too large.
+    pub fn datagram_update(&self, member: NameHash, entry: &Entry<ArrivalWindow>) -> Update {
+        let large = entry.record.current_metadata();
+        let large = large.filter(|metadata| metadata.is_large());
+        let held = large.map(|metadata| {
+            let digest = self.metadata_digest(member, metadata);
+            (metadata.address, digest, self.local.hash)
+        });
+        let Some((address, digest, holder)) = self.pending_announcement(member, entry).or(held)
+        else {
+            return Update::Record(self.record_update(entry));
+        };
+        Update::Announced(Announcement {
+            name: entry.record.name.clone(),
+            standing: entry.record.standing,
+            version: entry.version,
+            age: entry.age(self.now),
+            address,
+            digest,
+            holder,
+        })
+    }
+
+    /// The address, digest and holder of metadata that is still being fetched. Forwarding them at
+    /// once keeps other members from waiting for this node's fetch.
+    fn pending_announcement(
+        &self,
+        member: NameHash,
+        entry: &Entry<ArrivalWindow>,
+    ) -> Option<(SocketAddr, MetadataDigest, NameHash)> {
+        let (instance, digest) = self.announced.wanted(member)?;
+        let address = self
+            .announced
+            .address(member, entry.record.standing.instance())?;
+        let current = entry.record.current_metadata();
+        let newer = current.is_none_or(|held| {
+            (held.generation, held.node_id) == instance && held.version < digest.version
+        });
+        let holder = self.announced.holder(member)?;
+        newer.then_some((address, digest, holder))
+    }
+
+    /// The digest of `metadata`, from the cache if possible.
+    pub fn metadata_digest(&self, member: NameHash, metadata: &Metadata) -> MetadataDigest {
+        let instance = (metadata.generation, metadata.node_id);
+        let kept = self.digests.get(member, instance, metadata.version);
+        kept.unwrap_or_else(|| wire::metadata_digest(metadata))
+    }
+}
+
+/// Another standing for an entry; its self-description stays what it is.
+pub fn restated(entry: &Entry<ArrivalWindow>, standing: Standing) -> RecordUpdate {
+    let record = Record {
+        name: entry.record.name.clone(),
+        standing,
+        metadata: None,
+    };
+    RecordUpdate {
+        record: record.into(),
+        version: entry.version,
+        age: Age(0),
+        lease_left: Duration::ZERO,
+    }
+}

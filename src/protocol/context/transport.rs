@@ -1,0 +1,228 @@
+//! Sends datagrams, opens and answers streams, and limits the size of replies.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Context;
+use crate::member::NameHash;
+use crate::protocol::config::Spreading;
+use crate::protocol::outbox::{ExchangeId, StreamId, Transmit};
+use crate::protocol::stats::{Direction, Transport};
+use crate::time::Instant;
+use crate::wire::{
+    self, Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender,
+};
+
+/// How long a stream that carries a table may take.
+pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How a question came.
+#[derive(Clone, Copy, Debug)]
+pub enum Asked {
+    /// As a datagram of so many bytes.
+    Datagram {
+        /// From where.
+        from: SocketAddr,
+        /// Its payload.
+        bytes: usize,
+    },
+    /// On a stream.
+    Stream(StreamId),
+}
+
+/// What a stream that this node opened is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Exchange {
+    /// Asking to be admitted.
+    Join {
+        /// Which join address it is about.
+        address: SocketAddr,
+        /// Whom: who listens there, or whom that named.
+        asked: SocketAddr,
+    },
+    /// A question of an exchange of tables.
+    Tables,
+    /// The local record, pushed after an address change.
+    Announce,
+    /// Asking for the metadata of this member.
+    Pull {
+        /// Whose.
+        member: NameHash,
+    },
+    /// Comparing with this member up to where there are user events.
+    EventHeads {
+        /// Whom.
+        member: NameHash,
+    },
+    /// Asking this member for user events.
+    EventPull {
+        /// Whom.
+        member: NameHash,
+    },
+    /// A ping; its question is in the probe book.
+    Ping,
+    /// A ping to the holder of a name that somebody else wants, on whose stream.
+    AskHolder {
+        /// The newcomer's.
+        stream: StreamId,
+        /// Ending before this without an answer means that nobody listens there.
+        until: Instant,
+    },
+}
+
+impl Context {
+    /// The sender header for outgoing messages.
+    pub fn sender(&self) -> Sender {
+        let heartbeat = self.heartbeat();
+        Sender {
+            member: self.local.hash,
+            generation: heartbeat.generation,
+            version: heartbeat.version,
+        }
+    }
+
+    /// The maximum datagram payload before encryption.
+    pub fn datagram_budget(&self) -> usize {
+        self.config.datagram_bytes_max - SEALING_BYTES
+    }
+
+    /// The maximum size of the reply to a request of `bytes`. Unless the member recently answered
+    /// from the same address, the reply may not exceed the request. That prevents amplification
+    /// through forged source addresses.
+    pub fn reply_budget(&self, sender: &Sender, from: SocketAddr, bytes: usize) -> usize {
+        let proven =
+            self.address_of(sender.member) == Some(from) && self.answered_recently(sender.member);
+        let trusting = self.config.spreading == Spreading::Infection;
+        if proven || trusting {
+            self.datagram_budget()
+        } else {
+            bytes.min(self.datagram_budget())
+        }
+    }
+
+    /// Sends a datagram.
+    pub fn send(&mut self, to: SocketAddr, message: &Message) {
+        self.send_measured(to, message);
+    }
+
+    /// Sends a datagram and returns its size.
+    pub fn send_measured(&mut self, to: SocketAddr, message: &Message) -> usize {
+        let payload = wire::encode(self.cluster, message);
+        debug_assert!(
+            payload.len() <= self.datagram_budget(),
+            "a {} of {} bytes",
+            message.kind().as_str(),
+            payload.len()
+        );
+        let bytes = payload.len();
+        self.count_sent(message.kind(), Transport::Datagram, bytes);
+        self.effects
+            .outbox
+            .transmits
+            .push(Transmit::Datagram { to, payload });
+        bytes
+    }
+
+    /// Allocates the id for an outgoing stream.
+    pub fn new_exchange_id(&mut self) -> ExchangeId {
+        self.next_exchange += 1;
+        ExchangeId(self.next_exchange)
+    }
+
+    /// Opens a stream to `to` and sends `messages` as the request.
+    pub fn open_exchange(
+        &mut self,
+        exchange: ExchangeId,
+        purpose: Exchange,
+        to: SocketAddr,
+        messages: &[Message],
+        timeout: Duration,
+    ) {
+        self.exchanges.insert(exchange, purpose);
+        let frames = self.encode_stream(messages);
+        self.effects.outbox.transmits.push(Transmit::Open {
+            exchange,
+            to,
+            frames,
+            timeout,
+        });
+    }
+
+    /// Stops expecting replies on an outgoing stream and returns its purpose.
+    pub fn close_exchange(&mut self, exchange: ExchangeId) -> Option<Exchange> {
+        self.exchanges.remove(&exchange)
+    }
+
+    /// The purpose of an open outgoing stream.
+    pub fn exchange_purpose(&self, exchange: ExchangeId) -> Option<Exchange> {
+        self.exchanges.get(&exchange).copied()
+    }
+
+    /// The purposes of all open outgoing streams.
+    pub fn open_exchanges(&self) -> impl Iterator<Item = &Exchange> {
+        self.exchanges.values()
+    }
+
+    /// The number of open outgoing streams.
+    pub fn exchange_count(&self) -> usize {
+        self.exchanges.len()
+    }
+
+    /// Answers a request, which closes its stream.
+    pub fn answer(&mut self, stream: StreamId, messages: &[Message]) {
+        let frames = self.encode_stream(messages);
+        self.effects
+            .outbox
+            .transmits
+            .push(Transmit::Answer { stream, frames });
+    }
+
+    /// Refuses a request and attaches the record of `holder`, if given.
+    pub fn refuse(&mut self, stream: StreamId, reason: RefusalCode, holder: Option<NameHash>) {
+        let record = holder.and_then(|member| self.table.get(member));
+        let record = record.map(|entry| self.record_update(entry));
+        let holder = record.into_iter().collect::<Vec<_>>().into();
+        self.answer(stream, &[Message::Refused(Refused { reason, holder })]);
+    }
+
+    /// Answers that this node is overloaded and suggests `others`.
+    pub fn answer_busy(&mut self, stream: StreamId, others: Vec<SocketAddr>) {
+        self.stats.busy += 1;
+        let busy = Busy {
+            others: others.into(),
+            extensions: List::default(),
+        };
+        self.answer(stream, &[Message::Busy(busy)]);
+    }
+
+    fn encode_stream(&mut self, messages: &[Message]) -> Vec<Vec<u8>> {
+        let encode = |message: &Message| {
+            let frame = wire::encode(self.cluster, message);
+            (message.kind(), frame)
+        };
+        let frames: Vec<_> = messages.iter().map(encode).collect();
+        for (kind, frame) in &frames {
+            self.count_sent(*kind, Transport::Stream, frame.len());
+        }
+        frames.into_iter().map(|(_, frame)| frame).collect()
+    }
+
+    /// Counts a message that goes out.
+    fn count_sent(&mut self, kind: MessageKind, transport: Transport, bytes: usize) {
+        self.stats
+            .messages
+            .add((Direction::Sent, kind, transport), 1);
+        self.stats
+            .bytes
+            .add((Direction::Sent, transport), bytes as u64);
+    }
+
+    /// Counts an incoming message.
+    pub fn count_received(&mut self, message: &Message, by: Transport, bytes: usize) {
+        let kind = message.kind();
+        self.stats.messages.add((Direction::Received, kind, by), 1);
+        self.stats
+            .bytes
+            .add((Direction::Received, by), bytes as u64);
+    }
+}

@@ -1,0 +1,182 @@
+//! Routes commands, messages and timers to the subsystems.
+//!
+//! A subsystem calls only those before it in the [module order](super). Where its result concerns a
+//! later one, it returns a value and the code here passes it on. The order of calls is part of the
+//! protocol: building a message uses up retransmissions and random numbers.
+
+mod datagrams;
+mod probes;
+mod records;
+mod streams;
+#[cfg(test)]
+mod tests;
+mod timers;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::command::{Command, Notification};
+use super::context::{Context, Life};
+use super::gossip::Piggyback;
+use super::input::Input;
+use super::lifecycle::{self, Lifecycle};
+use super::membership::Membership;
+use super::metadata::{self, MetadataServer};
+use super::outbox::Event;
+use super::probe::Prober;
+use super::sync::AntiEntropy;
+use crate::member::Generation;
+use crate::time::Instant;
+
+/// All subsystems of a node.
+#[derive(Clone, Debug)]
+pub struct Subsystems {
+    pub piggyback: Piggyback,
+    pub metadata: MetadataServer,
+    pub prober: Prober,
+    pub membership: Membership,
+    pub sync: AntiEntropy,
+    pub lifecycle: Lifecycle,
+}
+
+impl Subsystems {
+    /// Creates every subsystem.
+    pub fn new(cx: &mut Context) -> Self {
+        Subsystems {
+            piggyback: Piggyback::new(cx),
+            metadata: MetadataServer::new(cx),
+            prober: Prober::new(cx),
+            membership: Membership::new(cx),
+            sync: AntiEntropy::new(cx),
+            lifecycle: Lifecycle::new(cx),
+        }
+    }
+
+    /// Executes one command at `now`.
+    pub fn execute(&mut self, cx: &mut Context, now: Instant, command: Command<'_>) {
+        self.advance(cx, now);
+        let is_deadline = matches!(command, Command::Input(Input::Deadline));
+        match command {
+            Command::Input(input) => self.on_input(cx, input),
+            Command::SetAddress(address) => {
+                let outcome = self
+                    .lifecycle
+                    .set_address(cx, &mut self.piggyback.gossip, address);
+                cx.notify(Notification::AddressSet(outcome));
+            }
+        }
+        self.arm_timers(cx);
+        debug_assert!(
+            !is_deadline || cx.next_deadline() > now,
+            "the deadline did not advance"
+        );
+    }
+
+    /// Takes one input in at `now` and appends its consequences to `outbox`.
+    fn on_input(&mut self, cx: &mut Context, input: Input<'_>) {
+        let Self {
+            piggyback,
+            prober,
+            membership,
+            sync,
+            lifecycle,
+            ..
+        } = self;
+        match input {
+            Input::Datagram { .. } | Input::Request { .. }
+                if lifecycle.input_rejection(cx).is_some() =>
+            {
+                self.reject_input(cx, &input);
+            }
+            Input::Datagram { from, payload } => self.on_datagram(cx, from, payload),
+            Input::Request { stream, frame, .. } => self.on_request(cx, stream, frame),
+            Input::Reply { exchange, frame } => self.on_reply(cx, exchange, frame),
+            Input::StreamClosed { stream } => sync.on_stream_closed(stream),
+            Input::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),
+            Input::Return => lifecycle.on_return(cx),
+            Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
+            Input::Deadline => self.on_deadline(cx),
+            Input::Join { addresses } => lifecycle.join(cx, addresses),
+            Input::Remember { members } => lifecycle.restore_peers(cx, members),
+            Input::Leave { timeout } => lifecycle.leave(cx, piggyback, prober, timeout),
+            Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
+            Input::Publish { events } => piggyback.events.on_publish(cx, events),
+            Input::Stored { events } => piggyback.events.on_stored(cx, events),
+            Input::RestoreEvents { events, marks } => {
+                piggyback.events.on_restore_events(cx, events, marks)
+            }
+            Input::Keyring { ring } => piggyback.keys.install(ring),
+            Input::ChangeKeyring { change } => piggyback.keys.change(cx, change),
+            Input::PollKeyrings => piggyback.keys.start_poll(cx),
+            Input::Examine => prober.start_diagnosis(cx),
+            Input::WallClock { since_epoch } => prober.on_wall_clock(cx, since_epoch),
+            Input::Traffic { member, tally } => {
+                membership.on_traffic(cx, piggyback, prober, member, tally)
+            }
+            Input::AwaitAgreement { length, pause } => {
+                piggyback.gossip.await_convergence(cx, length, pause)
+            }
+        }
+    }
+
+    fn advance(&mut self, cx: &mut Context, now: Instant) {
+        let before = cx.now;
+        assert!(now >= before, "time went back from {before:?} to {now:?}");
+        let overslept = cx.has_overslept(now).then(|| now.since(before));
+        cx.now = now;
+        cx.current_sender = None;
+        if let Some(slept) = overslept {
+            self.wake_up(cx, slept);
+        }
+    }
+
+    /// Counts rejected input. A stream is closed without an answer, so that the peer tries
+    /// elsewhere.
+    fn reject_input(&self, cx: &mut Context, input: &Input<'_>) {
+        if let Some(reason) = self.lifecycle.input_rejection(cx) {
+            cx.reject(reason);
+        }
+        if let Input::Request { stream, .. } = *input {
+            cx.answer(stream, &[]);
+        }
+    }
+
+    /// Resets and rejoins after a long suspension. Records that went unverified for so long could
+    /// resurrect members whose tombstones have expired.
+    fn wake_up(&mut self, cx: &mut Context, slept: Duration) {
+        if cx.life == Life::Leaving {
+            return;
+        }
+        let known = self.reset(cx);
+        self.lifecycle.rejoin(cx, known);
+        cx.emit(Event::StartedOver { slept });
+    }
+
+    /// Resets and falls silent, because the cluster has forgotten this generation.
+    fn become_forgotten(&mut self, cx: &mut Context, fence: Generation) {
+        if matches!(cx.life, Life::Leaving | Life::Forgotten) {
+            return;
+        }
+        self.reset(cx);
+        self.membership.cancel_quarantine();
+        self.lifecycle.on_forgotten(cx, fence);
+    }
+
+    /// Drops all state about other members except tombstones, and returns some of their addresses.
+    /// All timers are cancelled, so each subsystem must end whatever waits for one and answer its
+    /// callers. The table goes last, because those answers name members.
+    fn reset(&mut self, cx: &mut Context) -> Vec<SocketAddr> {
+        let known = lifecycle::sample_addresses(cx);
+        cx.reset_timers();
+        self.lifecycle.reset(cx);
+        self.piggyback.keys.reset(cx);
+        self.piggyback.events.reset(cx);
+        self.piggyback.gossip.reset(cx);
+        metadata::reset(cx);
+        self.prober.reset(cx);
+        self.membership.reset(cx);
+        self.sync.reset(cx);
+        cx.reset_members();
+        known
+    }
+}

@@ -1,0 +1,89 @@
+//! Routes UDP messages.
+
+use std::net::SocketAddr;
+
+use super::Subsystems;
+use crate::protocol::context::{Asked, Context};
+use crate::protocol::stats::{Rejection, Transport};
+use crate::protocol::sync::AnsweredBy;
+use crate::wire::{self, Carrier, DecodeError, Message, News};
+
+impl From<DecodeError> for Rejection {
+    fn from(error: DecodeError) -> Self {
+        match error {
+            DecodeError::NotOurs => Rejection::NotOurs,
+            DecodeError::Version => Rejection::Version,
+            DecodeError::Cluster => Rejection::Cluster,
+            DecodeError::Sealed => Rejection::Sealing,
+            DecodeError::Plain => Rejection::Plain,
+            DecodeError::UnknownType => Rejection::UnknownType,
+            DecodeError::Malformed => Rejection::Malformed,
+        }
+    }
+}
+
+impl Subsystems {
+    /// Decodes and handles a datagram.
+    pub(super) fn on_datagram(&mut self, cx: &mut Context, from: SocketAddr, payload: &[u8]) {
+        match &wire::decode(cx.cluster, payload, Carrier::Datagram) {
+            Err(error) => cx.reject((*error).into()),
+            Ok(message) => {
+                cx.count_received(message, Transport::Datagram, payload.len());
+                self.prober.record_datagram(cx, message);
+                self.on_message(cx, from, payload.len(), message);
+            }
+        }
+    }
+
+    fn on_message(&mut self, cx: &mut Context, from: SocketAddr, bytes: usize, message: &Message) {
+        match message {
+            Message::Ping(ping) => {
+                let budget = cx.reply_budget(&ping.sender, from, bytes);
+                let answer = self.answer_ping(cx, ping, budget);
+                cx.send(from, &answer);
+                self.lifecycle.join_through(cx, from, ping.target);
+            }
+            Message::Ack(ack) => self.on_ack(cx, ack),
+            Message::PingReq(request) => self.on_ping_req(cx, (from, bytes), request),
+            Message::Nack(nack) => self.on_nack(cx, nack),
+            Message::RelayedAck(ack) => self.on_relayed_ack(cx, ack),
+            Message::WrongTarget(answer) => self.on_wrong_target(cx, answer),
+            Message::News(news) => self.on_news(cx, news),
+            Message::Digest(digest) => {
+                self.sync
+                    .on_digest(cx, Asked::Datagram { from, bytes }, digest)
+            }
+            Message::Delta(delta) => self.on_delta(cx, Asked::Datagram { from, bytes }, delta),
+            Message::Difference(answer) => {
+                self.on_difference(cx, AnsweredBy::Datagram(from), answer);
+            }
+            Message::Events(events) => self.piggyback.events.on_events(cx, events),
+            Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks),
+            Message::EventHeads(heads) => {
+                self.piggyback
+                    .events
+                    .on_event_heads(cx, Asked::Datagram { from, bytes }, heads);
+            }
+            Message::KeyringTold(told) => self.piggyback.keys.on_keyring(cx, told),
+            Message::KeyringHeld(held) => self.piggyback.keys.on_key_ids(cx, held),
+            Message::Join(_)
+            | Message::Table(_)
+            | Message::Busy(_)
+            | Message::Refused(_)
+            | Message::Superseded(_)
+            | Message::Pull(_)
+            | Message::Values(_)
+            | Message::EventPull(_)
+            | Message::EventValues(_) => cx.reject(Rejection::WrongTransport),
+        }
+    }
+
+    fn on_news(&mut self, cx: &mut Context, news: &News) {
+        cx.observe_sender(&news.sender);
+        self.merge_gossip(cx, &news.gossip);
+        self.piggyback
+            .gossip
+            .on_fingerprint(cx, &news.sender, &news.gossip);
+        self.piggyback.gossip.answer_holders(cx, news);
+    }
+}

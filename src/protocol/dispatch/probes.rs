@@ -1,0 +1,243 @@
+//! Routes pings and their replies, over either transport.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Subsystems;
+use crate::member::NameHash;
+use crate::protocol::config::Spreading;
+use crate::protocol::context::Context;
+use crate::protocol::gossip::Fill;
+use crate::protocol::probe::{self, Probe, Purpose};
+use crate::protocol::stats::{ProbeOutcome, Rejection};
+use crate::time::Instant;
+use crate::wire::{Ack, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck, Sender, WrongTarget};
+
+impl Subsystems {
+    /// Merges the gossip on a ping and returns the reply.
+    pub(super) fn answer_ping(&mut self, cx: &mut Context, ping: &Ping, budget: usize) -> Message {
+        let own = (cx.local.hash, cx.local.generation);
+        if (ping.target.member, ping.target.generation) != own {
+            // hashicorp/serf#116, habitat-sh/habitat#5865: a ping for the former owner of this
+            // address. It is not acknowledged, and nothing that rode on it is believed.
+            cx.reject(Rejection::WrongTarget);
+            return probe::build_wrong_target(cx, ping, budget);
+        }
+        let quiet = cx.is_quiet();
+        if self
+            .lifecycle
+            .on_rival_ping(cx, &mut self.prober, &mut self.membership, ping)
+        {
+            return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Riders);
+        }
+        cx.observe_sender(&ping.sender);
+        self.prober
+            .record_phase(cx, ping.sender.member, ping.period, Duration::ZERO);
+        self.merge_gossip(cx, &ping.gossip);
+        self.piggyback
+            .gossip
+            .on_fingerprint(cx, &ping.sender, &ping.gossip);
+        self.prober.sample_clock(cx, ping);
+        self.piggyback.events.note_event_sum(&ping.gossip);
+        self.piggyback.keys.on_ping(&ping.gossip);
+        let differs = ping.gossip.fingerprint.0 != cx.table.fingerprint();
+        let fill = if differs && cx.config.spreading == Spreading::Prompt {
+            Fill::Recent
+        } else {
+            Fill::Riders
+        };
+        probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, fill)
+    }
+
+    /// Handles a request of `bytes` to probe another member.
+    pub(super) fn on_ping_req(
+        &mut self,
+        cx: &mut Context,
+        (from, bytes): (SocketAddr, usize),
+        request: &PingReq,
+    ) {
+        if !probe::may_relay(cx, request) {
+            cx.reject(Rejection::WrongTarget);
+            return;
+        }
+        cx.observe_sender(&request.sender);
+        self.merge_gossip(cx, &request.gossip);
+        self.piggyback
+            .gossip
+            .on_fingerprint(cx, &request.sender, &request.gossip);
+        self.prober
+            .serve_ping_req(cx, &mut self.piggyback, (from, bytes), request);
+    }
+
+    /// Handles an ack received over UDP.
+    pub(super) fn on_ack(&mut self, cx: &mut Context, ack: &Ack) {
+        let Some(probe) = self.prober.pending_probe(ack.seq) else {
+            if !self.lifecycle.on_rival_ack(cx, ack) {
+                cx.reject(Rejection::Unsolicited);
+            }
+            return;
+        };
+        if probe.purpose.is_indirect() || !probe.is_for(&ack.sender) {
+            cx.reject(Rejection::Unsolicited);
+            return;
+        }
+        let quiet = cx.is_quiet();
+        cx.observe_sender(&ack.sender);
+        let under_way = cx.now.since(probe.sent_at) / 2;
+        self.prober
+            .record_phase(cx, ack.sender.member, ack.period, under_way);
+        self.on_probe_acked(cx, ack.seq, &probe);
+        let learnt = self.merge_gossip(cx, &ack.gossip);
+        self.piggyback
+            .gossip
+            .on_fingerprint(cx, &ack.sender, &ack.gossip);
+        self.route_ack(cx, &probe.purpose, ack.sender.member);
+        self.sync.on_ack(
+            cx,
+            &mut self.piggyback,
+            &mut self.prober,
+            ack.sender.member,
+            &ack.gossip,
+            (quiet, learnt),
+        );
+        self.piggyback
+            .events
+            .compare_events(cx, ack.sender.member, &ack.gossip);
+        self.piggyback
+            .keys
+            .on_ack(cx, ack.sender.member, &ack.gossip);
+    }
+
+    /// Handles an ack received over TCP.
+    pub(super) fn on_stream_ack(&mut self, cx: &mut Context, ack: &Ack) {
+        let probe = self.prober.pending_probe(ack.seq);
+        let Some(probe) = probe.filter(|probe| probe.is_for(&ack.sender)) else {
+            cx.reject(Rejection::Unsolicited);
+            return;
+        };
+        cx.observe_sender(&ack.sender);
+        self.on_probe_acked(cx, ack.seq, &probe);
+        self.merge_gossip(cx, &ack.gossip);
+        self.piggyback
+            .gossip
+            .on_fingerprint(cx, &ack.sender, &ack.gossip);
+        self.route_ack(cx, &probe.purpose, ack.sender.member);
+    }
+
+    fn on_probe_acked(&mut self, cx: &mut Context, seq: ProbeSeq, probe: &Probe) {
+        let member = probe.target.member;
+        let outcome = self.prober.record_ack(cx, seq, probe);
+        self.membership.count_probe(cx, probe, outcome);
+        self.on_alive(cx, member, probe.sent_at);
+        self.membership
+            .on_contact(cx, &mut self.piggyback, &mut self.prober, member);
+    }
+
+    /// Distributes the proof that `member` was alive after `asked_at`.
+    fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
+        self.prober.count_losses(cx, member, asked_at);
+        self.lifecycle.on_alive(cx, member, asked_at);
+        self.membership.on_alive(cx, &self.prober, member, asked_at);
+    }
+
+    /// Passes an ack to the subsystem that requested the probe.
+    fn route_ack(&mut self, cx: &mut Context, purpose: &Purpose, member: NameHash) {
+        let Self {
+            piggyback,
+            prober,
+            membership,
+            lifecycle,
+            ..
+        } = self;
+        match *purpose {
+            Purpose::Relay { requester, seq, .. } => {
+                probe::forward_ack(cx, requester, seq);
+            }
+            Purpose::Admission(stream) => lifecycle.refuse_admission(cx, stream, member),
+            Purpose::Leave => lifecycle.on_leave_ack(cx, piggyback, prober, member),
+            Purpose::Try => membership.on_recovery_ack(),
+            Purpose::Remembered { address } => lifecycle.on_cached_peer_reply(cx, member, address),
+            Purpose::Forget(forgotten) => lifecycle.on_tombstone_ack(cx, forgotten, member),
+            Purpose::CallBack { requester, seq } => probe::confirm_call_back(cx, requester, seq),
+            Purpose::Examined(_) => {
+                prober.finish_diagnosis(cx);
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles a relay's report that the target did not answer.
+    pub(super) fn on_nack(&mut self, cx: &mut Context, nack: &Nack) {
+        let Some(probe) = self.prober.accept_nack(cx, nack) else {
+            return;
+        };
+        self.on_relay_reply(cx, &nack.sender, &probe, ProbeOutcome::Nacked);
+        self.membership
+            .on_nack(cx, &mut self.piggyback, &mut self.prober, &probe, nack);
+    }
+
+    /// Handles a relay's report that the target answered.
+    pub(super) fn on_relayed_ack(&mut self, cx: &mut Context, ack: &RelayedAck) {
+        let Some((probe, denied)) = self.prober.accept_relayed_ack(cx, ack) else {
+            return;
+        };
+        let outcome = if denied {
+            ProbeOutcome::Late
+        } else {
+            ProbeOutcome::Acked
+        };
+        self.on_relay_reply(cx, &ack.sender, &probe, outcome);
+        self.membership
+            .sample_indirect_ack(cx, probe.target.member, ack.seq, denied);
+        self.prober
+            .record_indirect_ack(cx, probe.target.member, probe.sent_at);
+        self.on_alive(cx, probe.target.member, probe.sent_at);
+    }
+
+    /// Treats any reply from a relay as proof that the relay is alive and reachable.
+    fn on_relay_reply(
+        &mut self,
+        cx: &mut Context,
+        relay: &Sender,
+        probe: &Probe,
+        outcome: ProbeOutcome,
+    ) {
+        self.membership.count_probe(cx, probe, outcome);
+        cx.observe_sender(relay);
+        cx.record_reply(relay.member, probe.sent_at);
+        self.on_alive(cx, relay.member, probe.sent_at);
+        self.membership
+            .on_contact(cx, &mut self.piggyback, &mut self.prober, relay.member);
+    }
+
+    /// Handles the reply of another member or generation at a probed address.
+    pub(super) fn on_wrong_target(&mut self, cx: &mut Context, answer: &WrongTarget) {
+        let probe = self.prober.pending_probe(answer.seq);
+        let Some(probe) = probe.filter(|probe| !probe.is_for(&answer.sender)) else {
+            return cx.reject(Rejection::Unsolicited);
+        };
+        self.prober.close_probe(cx, answer.seq);
+        self.membership
+            .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
+        self.merge_updates(cx, answer.updates.iter());
+        match probe.purpose {
+            Purpose::Scheduled | Purpose::Case | Purpose::Prompted => {
+                self.membership
+                    .on_miss(cx, &mut self.piggyback, &mut self.prober, &probe)
+            }
+            Purpose::Admission(stream) => self.admit_pending(cx, stream),
+            Purpose::Remembered { address } => {
+                self.lifecycle
+                    .on_cached_peer_reply(cx, probe.target.member, address);
+            }
+            // Another life answers at the address: who asks this relay must hear of it, or nobody
+            // ever is a witness, and the former owner stays listed for good.
+            Purpose::Relay { requester, seq, .. } => {
+                probe::send_nack(cx, requester, seq, probe.target.member);
+            }
+            _ => {}
+        }
+        self.sync
+            .on_wrong_target(cx, &mut self.prober, &probe, &answer.sender);
+    }
+}

@@ -1,0 +1,192 @@
+//! Routes received records.
+//!
+//! Merging a record about this node can reset every subsystem. Messages with records are therefore
+//! handled in three steps: a subsystem validates the message, the records are merged here, and the
+//! subsystem continues from its current state.
+
+use super::Subsystems;
+use crate::member::{NameHash, Standing, Version};
+use crate::protocol::context::{Asked, Context, Life};
+use crate::protocol::membership::Source;
+use crate::protocol::metadata;
+use crate::protocol::outbox::ExchangeId;
+use crate::protocol::stats::Rejection;
+use crate::protocol::sync::AnsweredBy;
+use crate::wire::{
+    Announcement, Delta, Difference, Gossip, RecordUpdate, StatusUpdate, Update, Values,
+};
+
+impl Subsystems {
+    /// Merges the gossip section of a message. Returns the number of updates that changed the
+    /// table.
+    pub(super) fn merge_gossip(&mut self, cx: &mut Context, gossip: &Gossip) -> usize {
+        self.piggyback.gossip.on_reports(cx, &gossip.extensions);
+        self.membership.begin_message();
+        let changed = self.merge_updates(cx, gossip.updates.iter());
+        self.membership.correct_ages(cx);
+        cx.record_forwarded_heartbeats(&gossip.heartbeats);
+        changed
+    }
+
+    /// Merges updates in order. Returns the number that changed the table.
+    pub(super) fn merge_updates<'a>(
+        &mut self,
+        cx: &mut Context,
+        updates: impl IntoIterator<Item = &'a Update>,
+    ) -> usize {
+        updates
+            .into_iter()
+            .filter(|update| match update {
+                Update::Record(told) => self.merge_record(cx, told, Source::Told),
+                Update::Status(told) => self.merge_status(cx, told),
+                Update::Announced(told) => self.merge_announcement(cx, told),
+            })
+            .count()
+    }
+
+    /// Merges records in order. Returns the number that changed the table.
+    pub(super) fn merge_records(
+        &mut self,
+        cx: &mut Context,
+        records: &[RecordUpdate],
+        source: Source,
+    ) -> usize {
+        let records = records.iter();
+        records
+            .filter(|record| self.merge_record(cx, record, source))
+            .count()
+    }
+
+    fn merge_status(&mut self, cx: &mut Context, told: &StatusUpdate) -> bool {
+        let Some(told) = self.membership.expand_status(cx, told) else {
+            return false;
+        };
+        self.merge_validated(cx, &told, Source::Told)
+    }
+
+    fn merge_announcement(&mut self, cx: &mut Context, told: &Announcement) -> bool {
+        let Some((update, wanted)) = metadata::accept_announcement(cx, told) else {
+            return false;
+        };
+        let changed = self.merge_record(cx, &update, Source::Told);
+        metadata::finish_announcement(cx, &mut self.piggyback.gossip, told.name.hash(), wanted);
+        changed || wanted
+    }
+
+    /// Validates and merges a record. Returns whether it changed the table.
+    pub(super) fn merge_record(
+        &mut self,
+        cx: &mut Context,
+        told: &RecordUpdate,
+        source: Source,
+    ) -> bool {
+        if cx.life == Life::Forgotten {
+            return false;
+        }
+        if let Err(reason) = cx.check_record(&told.record) {
+            cx.reject(reason);
+            return false;
+        }
+        if cx.has_plausible_heartbeat(told) {
+            return self.merge_validated(cx, told, source);
+        }
+        let told = RecordUpdate {
+            version: Version::default(),
+            ..told.clone()
+        };
+        self.merge_validated(cx, &told, source)
+    }
+
+    fn merge_validated(&mut self, cx: &mut Context, told: &RecordUpdate, source: Source) -> bool {
+        let member = told.record.name.hash();
+        if member == cx.local.hash {
+            self.membership.record_accuser(cx, told.record.standing);
+            if self.on_own_tombstone(cx, told.record.standing) {
+                return false;
+            }
+            return !self.lifecycle.check_for_rival(
+                cx,
+                &mut self.prober,
+                &mut self.membership,
+                &told.record,
+            ) && self.membership.on_claim_about_self(
+                cx,
+                &mut self.piggyback.gossip,
+                &told.record,
+            );
+        }
+        self.membership.merge_peer(
+            cx,
+            &mut self.piggyback.gossip,
+            &mut self.prober,
+            told,
+            source,
+        )
+    }
+
+    /// Falls silent if `claim` is a tombstone for this generation, and returns whether it is. A
+    /// joining node takes a later generation instead.
+    fn on_own_tombstone(&mut self, cx: &mut Context, claim: Standing) -> bool {
+        let removed = claim.forgotten && claim.generation >= cx.local.generation;
+        if !removed {
+            return false;
+        }
+        if matches!(cx.life, Life::Ready | Life::Silent) {
+            self.become_forgotten(cx, claim.generation);
+        }
+        true
+    }
+
+    /// Merges fetched metadata of `member`.
+    pub(super) fn on_values(
+        &mut self,
+        cx: &mut Context,
+        exchange: ExchangeId,
+        member: NameHash,
+        values: &Values,
+    ) {
+        cx.close_exchange(exchange);
+        cx.observe_sender(&values.sender);
+        self.membership.on_reply(
+            cx,
+            &mut self.piggyback,
+            &mut self.prober,
+            values.sender.member,
+        );
+        for record in values.records.iter() {
+            if metadata::is_as_announced(cx, member, &record.record) {
+                self.merge_record(cx, record, Source::Told);
+            } else {
+                cx.reject(Rejection::Metadata);
+            }
+        }
+        metadata::on_fetch_ended(cx, exchange, member);
+    }
+
+    /// Merges and answers an anti-entropy delta.
+    pub(super) fn on_delta(&mut self, cx: &mut Context, asked: Asked, delta: &Delta) {
+        if !self.sync.accept_delta(cx, asked, delta) {
+            return;
+        }
+        cx.observe_sender(&delta.sender);
+        let adopted = self.merge_records(cx, &delta.records, Source::Told);
+        self.sync.answer_delta(cx, asked, delta, adopted);
+    }
+
+    /// Merges the answer to an anti-entropy request.
+    pub(super) fn on_difference(&mut self, cx: &mut Context, by: AnsweredBy, answer: &Difference) {
+        if !self.sync.accept_difference(cx, by, answer) {
+            return cx.reject(Rejection::Unsolicited);
+        }
+        cx.observe_sender(&answer.sender);
+        self.membership.on_reply(
+            cx,
+            &mut self.piggyback,
+            &mut self.prober,
+            answer.sender.member,
+        );
+        let adopted = self.merge_records(cx, &answer.records, Source::Told);
+        self.sync
+            .after_difference(cx, &mut self.prober, answer, adopted);
+    }
+}

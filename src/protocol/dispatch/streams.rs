@@ -1,0 +1,241 @@
+//! Routes TCP messages.
+
+use std::net::SocketAddr;
+
+use super::Subsystems;
+use crate::protocol::context::{Asked, Context, Exchange, Life};
+use crate::protocol::membership::Source;
+use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
+use crate::protocol::stats::{Rejection, Transport};
+use crate::protocol::sync::{self, AnsweredBy};
+use crate::protocol::{lifecycle, metadata};
+use crate::wire::{self, Carrier, DecodeError, Message, RecordUpdate, RefusalCode, Table};
+
+impl Subsystems {
+    /// Handles a frame on an incoming stream.
+    pub(super) fn on_request(&mut self, cx: &mut Context, stream: StreamId, frame: &[u8]) {
+        let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
+            Ok(message) => message,
+            Err(error) => {
+                cx.reject(error.into());
+                if error == DecodeError::Cluster {
+                    cx.refuse(stream, RefusalCode::CLUSTER, None);
+                } else {
+                    cx.answer(stream, &[]);
+                }
+                return;
+            }
+        };
+        cx.count_received(&message, Transport::Stream, frame.len());
+        match message {
+            Message::Ping(ping) => {
+                let answer = self.answer_ping(cx, &ping, cx.datagram_budget());
+                cx.answer(stream, &[answer]);
+            }
+            _ if cx.is_silent() => cx.refuse(stream, RefusalCode::UNAVAILABLE, None),
+            Message::Join(join) => {
+                if let Some(joiner) = self.lifecycle.on_join_request(
+                    cx,
+                    &mut self.piggyback,
+                    &mut self.prober,
+                    stream,
+                    join.record,
+                ) {
+                    self.admit(cx, stream, &joiner);
+                }
+            }
+            Message::Digest(digest) => self.sync.on_digest(cx, Asked::Stream(stream), &digest),
+            Message::Delta(delta) => self.on_delta(cx, Asked::Stream(stream), &delta),
+            Message::Pull(pull) => self.metadata.on_pull(cx, stream, &pull),
+            Message::EventPull(pull) => self.piggyback.events.on_event_pull(cx, stream, &pull),
+            Message::EventHeads(heads) => {
+                self.piggyback
+                    .events
+                    .on_event_heads(cx, Asked::Stream(stream), &heads);
+            }
+            _ => {
+                cx.reject(Rejection::WrongTransport);
+                cx.answer(stream, &[]);
+            }
+        }
+    }
+
+    /// Handles a frame on an outgoing stream.
+    pub(super) fn on_reply(&mut self, cx: &mut Context, exchange: ExchangeId, frame: &[u8]) {
+        let Some(purpose) = cx.exchange_purpose(exchange) else {
+            cx.reject(Rejection::Unsolicited);
+            return;
+        };
+        let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
+            Ok(message) => message,
+            Err(error) => {
+                cx.reject(error.into());
+                if let (Exchange::Join { address, .. }, DecodeError::Cluster) = (purpose, error) {
+                    cx.close_exchange(exchange);
+                    self.lifecycle
+                        .on_join_refused(cx, address, RefusalReason::Cluster);
+                }
+                return;
+            }
+        };
+        cx.count_received(&message, Transport::Stream, frame.len());
+        self.prober.on_stream_reply(cx, exchange);
+        match (purpose, message) {
+            (Exchange::Ping | Exchange::AskHolder { .. }, Message::Ack(ack)) => {
+                self.on_stream_ack(cx, &ack)
+            }
+            (Exchange::Ping | Exchange::AskHolder { .. }, Message::WrongTarget(answer)) => {
+                self.on_wrong_target(cx, &answer);
+            }
+            (Exchange::Join { .. }, Message::EventHeads(heads)) => {
+                self.piggyback.events.on_join_heads(exchange, &heads);
+            }
+            (Exchange::Join { .. }, Message::KeyringTold(told)) => {
+                if !self.piggyback.keys.merge(cx, &told) {
+                    cx.reject(Rejection::Unsolicited);
+                }
+            }
+            (Exchange::Join { address, .. }, Message::Table(table)) => {
+                self.on_join_table(cx, exchange, address, &table);
+            }
+            (Exchange::Join { address, asked, .. }, Message::Refused(refused)) => {
+                cx.close_exchange(exchange);
+                if let Some(fence) = self.lifecycle.on_refused(
+                    cx,
+                    &mut self.piggyback.events,
+                    &mut self.prober,
+                    &mut self.membership,
+                    (address, asked),
+                    &refused,
+                ) {
+                    self.become_forgotten(cx, fence);
+                }
+            }
+            (Exchange::Join { address, .. }, Message::Busy(busy)) => {
+                cx.close_exchange(exchange);
+                self.lifecycle.on_join_busy(cx, address, &busy);
+            }
+            (Exchange::Join { address, asked }, Message::Superseded(superseded)) => {
+                cx.close_exchange(exchange);
+                self.lifecycle
+                    .on_superseded(cx, (address, asked), superseded.generation);
+            }
+            (Exchange::Tables, Message::Difference(answer)) => {
+                self.on_difference(cx, AnsweredBy::Stream(exchange), &answer);
+            }
+            (Exchange::Announce, Message::Difference(_) | Message::Busy(_)) => {}
+            (Exchange::Tables, Message::Busy(_)) => {
+                self.sync.on_busy(cx, &mut self.prober, exchange)
+            }
+            (Exchange::Pull { member }, Message::Values(values)) => {
+                self.on_values(cx, exchange, member, &values);
+            }
+            (Exchange::EventHeads { .. }, Message::EventHeads(heads)) => {
+                self.membership.on_reply(
+                    cx,
+                    &mut self.piggyback,
+                    &mut self.prober,
+                    heads.sender.member,
+                );
+                self.piggyback.events.on_heads_reply(cx, exchange, &heads);
+            }
+            (Exchange::EventPull { member }, Message::EventValues(values)) => {
+                cx.observe_sender(&values.sender);
+                self.membership.on_reply(
+                    cx,
+                    &mut self.piggyback,
+                    &mut self.prober,
+                    values.sender.member,
+                );
+                self.piggyback
+                    .events
+                    .on_event_values(cx, exchange, member, &values);
+            }
+            _ => cx.reject(Rejection::Unsolicited),
+        }
+    }
+
+    /// Handles the end of an outgoing stream.
+    pub(super) fn on_exchange_ended(&mut self, cx: &mut Context, exchange: ExchangeId) {
+        self.prober.on_stream_ended(cx, exchange);
+        match cx.close_exchange(exchange) {
+            Some(Exchange::Join { address, .. }) => self.lifecycle.on_join_failed(cx, address),
+            Some(Exchange::Tables) => self.sync.on_stream_ended(cx, &mut self.prober, exchange),
+            Some(Exchange::Pull { member }) => metadata::on_fetch_ended(cx, exchange, member),
+            Some(Exchange::EventPull { member }) => self
+                .piggyback
+                .events
+                .on_event_pull_failed(cx, exchange, member),
+            Some(Exchange::AskHolder { stream, until }) if cx.now < until => {
+                self.lifecycle.on_holder_refused(cx, stream);
+            }
+            Some(
+                Exchange::EventHeads { .. }
+                | Exchange::Announce
+                | Exchange::Ping
+                | Exchange::AskHolder { .. },
+            )
+            | None => {}
+        }
+    }
+
+    /// Admits a joiner whose name turned out to be free.
+    pub(super) fn admit_pending(&mut self, cx: &mut Context, stream: StreamId) {
+        if let Some(joiner) = self.lifecycle.take_admission(cx, stream) {
+            self.admit(cx, stream, &joiner);
+        }
+    }
+
+    fn admit(&mut self, cx: &mut Context, stream: StreamId, joiner: &RecordUpdate) {
+        let member = joiner.record.name.hash();
+        if !lifecycle::check_generation(cx, stream, joiner) {
+            return;
+        }
+        if !self.sync.reserve_stream(cx, stream) {
+            return lifecycle::redirect_joiner(cx, stream, member);
+        }
+        self.merge_record(cx, joiner, Source::Told);
+        self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
+        self.answer_table(cx, stream);
+    }
+
+    /// Sends a joiner the event marks, the keyring and the table.
+    fn answer_table(&self, cx: &mut Context, stream: StreamId) {
+        let mut answer = self.piggyback.events.heads_for_joiner(cx);
+        answer.extend(self.piggyback.keys.ring_for_joiner(cx));
+        answer.extend(sync::table_frames(cx).into_iter().map(Message::Table));
+        cx.answer(stream, &answer);
+    }
+
+    fn on_join_table(
+        &mut self,
+        cx: &mut Context,
+        exchange: ExchangeId,
+        address: SocketAddr,
+        table: &Table,
+    ) {
+        cx.current_sender = Some(table.sender.member);
+        self.merge_records(cx, &table.records, Source::JoinTable);
+        cx.observe_sender(&table.sender);
+        self.membership.on_reply(
+            cx,
+            &mut self.piggyback,
+            &mut self.prober,
+            table.sender.member,
+        );
+        // A merged record may have reset this node, which ends the join.
+        if table.last && cx.life != Life::Forgotten {
+            cx.close_exchange(exchange);
+            self.piggyback
+                .events
+                .begin_events(cx, exchange, table.sender.member);
+            self.lifecycle.on_joined(
+                cx,
+                &mut self.piggyback,
+                &mut self.prober,
+                address,
+                table.sender.member,
+            );
+        }
+    }
+}

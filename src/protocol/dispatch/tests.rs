@@ -1,0 +1,312 @@
+//! Address changes and state resets, on a few nodes joined by a lossless network.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::member::{Generation, Key, Keyring, NodeName, Status};
+use crate::protocol::context::testing::identity;
+use crate::protocol::*;
+use crate::time::Instant;
+
+fn address(host: usize) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, host as u8 + 1], 7480))
+}
+
+fn name(index: usize) -> NodeName {
+    format!("n{index}").parse().unwrap()
+}
+
+struct Host {
+    node: Node,
+    /// The host receives at all of these and sends from the first. Empty while it is offline.
+    addresses: Vec<SocketAddr>,
+    events: Vec<Event>,
+}
+
+struct Cluster {
+    hosts: Vec<Host>,
+    now: Instant,
+    in_flight: VecDeque<(usize, Transmit)>,
+    /// The caller of each stream, indexed by stream id.
+    streams: Vec<(usize, ExchangeId)>,
+}
+
+impl Cluster {
+    fn unjoined(size: usize) -> Self {
+        let host = |index| {
+            let identity = identity(index as u8);
+            let bootstrap = if index == 0 {
+                Bootstrap::Alone
+            } else {
+                Bootstrap::Join
+            };
+            let node = Node::new(
+                identity,
+                Config::lan(),
+                bootstrap,
+                index as u64,
+                Instant::ORIGIN,
+            );
+            Host {
+                node: node.unwrap(),
+                addresses: vec![address(index)],
+                events: Vec::new(),
+            }
+        };
+        Cluster {
+            hosts: (0..size).map(host).collect(),
+            now: Instant::ORIGIN,
+            in_flight: VecDeque::new(),
+            streams: Vec::new(),
+        }
+    }
+
+    fn joined(size: usize) -> Self {
+        let mut cluster = Cluster::unjoined(size);
+        (1..size).for_each(|index| cluster.join(index));
+        cluster.run(10);
+        cluster
+    }
+
+    fn join(&mut self, index: usize) {
+        let addresses = &[address(0)];
+        self.feed(index, Input::Join { addresses });
+    }
+
+    fn feed<'a>(&mut self, index: usize, command: impl Into<Command<'a>>) -> Vec<Notification> {
+        let (host, mut effects) = (&mut self.hosts[index], Effects::new());
+        host.node
+            .handle_command(self.now, command.into(), &mut effects);
+        host.events.extend(effects.outbox.events);
+        let transmits = effects.outbox.transmits.into_iter();
+        self.in_flight.extend(transmits.map(|it| (index, it)));
+        effects.notifications
+    }
+
+    fn route(&self, sender: usize, to: SocketAddr) -> Option<(SocketAddr, usize)> {
+        let receiver = self.hosts.iter().position(|it| it.addresses.contains(&to));
+        self.hosts[sender].addresses.first().copied().zip(receiver)
+    }
+
+    fn deliver(&mut self, sender: usize, transmit: Transmit) {
+        match transmit {
+            Transmit::Datagram { to, ref payload } => {
+                if let Some((from, receiver)) = self.route(sender, to) {
+                    self.feed(receiver, Input::Datagram { from, payload });
+                }
+            }
+            Transmit::Open {
+                exchange,
+                to,
+                frames,
+                ..
+            } => {
+                let Some((from, receiver)) = self.route(sender, to) else {
+                    self.feed(sender, Input::ExchangeEnded { exchange });
+                    return;
+                };
+                let stream = StreamId(self.streams.len() as u64);
+                self.streams.push((sender, exchange));
+                for frame in &frames {
+                    self.feed(
+                        receiver,
+                        Input::Request {
+                            stream,
+                            from,
+                            frame,
+                        },
+                    );
+                }
+            }
+            Transmit::Answer { stream, frames } => {
+                let (caller, exchange) = self.streams[stream.0 as usize];
+                for frame in &frames {
+                    self.feed(caller, Input::Reply { exchange, frame });
+                }
+                self.feed(caller, Input::ExchangeEnded { exchange });
+                self.feed(sender, Input::StreamClosed { stream });
+            }
+        }
+    }
+
+    fn run(&mut self, seconds: u64) {
+        let end = self.now + Duration::from_secs(seconds);
+        while self.now < end {
+            while let Some((sender, transmit)) = self.in_flight.pop_front() {
+                self.deliver(sender, transmit);
+            }
+            let deadlines = self.hosts.iter().map(|host| host.node.next_deadline());
+            let (due, index) = deadlines.zip(0..).min().unwrap();
+            self.now = due.clamp(self.now, end);
+            self.feed(index, Input::Deadline);
+        }
+    }
+
+    fn count(&self, wanted: impl Fn(&Event) -> bool) -> usize {
+        let events = self.hosts.iter().flat_map(|host| &host.events);
+        events.filter(|event| wanted(event)).count()
+    }
+
+    fn count_kind(&self, kind: EventKind) -> usize {
+        self.count(|event| matches!(event, Event::Member(it) if it.kind == kind))
+    }
+
+    /// Moves node 1 to `to`.
+    fn move_to(&mut self, to: SocketAddr) {
+        self.hosts[1].addresses = vec![to];
+        let changed = Notification::AddressSet(Ok(MetadataOutcome::Changed));
+        assert_eq!(self.feed(1, Command::SetAddress(to)), [changed]);
+    }
+
+    #[track_caller]
+    fn assert_followed(&self, to: SocketAddr) {
+        for Host { node, .. } in &self.hosts {
+            let record = node.record_of(&name(1)).unwrap();
+            assert_eq!(record.current_metadata().unwrap().address, to);
+            assert_eq!(record.standing.generation, Generation(1));
+            let alive = node
+                .members(self.now)
+                .filter(|it| it.status == Status::Alive);
+            assert_eq!(alive.count(), self.hosts.len());
+            assert!(node.state().ready);
+        }
+        assert_eq!(self.count_kind(EventKind::Conflict), 0);
+        assert_eq!(
+            self.count_joins(JoinOutcome::Refused(RefusalReason::NameConflict)),
+            0
+        );
+        assert_eq!(self.count_joins(JoinOutcome::Itself), 0);
+    }
+
+    fn count_joins(&self, wanted: JoinOutcome) -> usize {
+        self.count(|event| matches!(event, Event::Join { outcome, .. } if *outcome == wanted))
+    }
+}
+
+#[test]
+fn peers_follow_address_changes_without_a_death() {
+    for tag_count in [0, 20] {
+        let mut cluster = Cluster::joined(8);
+        let tags = (0..tag_count).map(|n| (format!("tag{n}"), "x".repeat(200)));
+        let change = &MetadataChange::Tags(tags.collect());
+        cluster.feed(1, Input::Describe { change });
+        cluster.run(5);
+        assert_eq!(
+            cluster.hosts[1].node.own_metadata().unwrap().is_large(),
+            tag_count > 0
+        );
+        for to in [address(50), address(40), address(1)] {
+            cluster.move_to(to);
+            cluster.run(2);
+            cluster.assert_followed(to);
+        }
+        assert_eq!(cluster.count_kind(EventKind::MemberDead), 0);
+    }
+}
+
+#[test]
+fn a_node_declared_dead_returns_at_its_new_address() {
+    for (size, announcement_lost) in [(2, false), (2, true), (5, false), (5, true)] {
+        let mut cluster = Cluster::joined(size);
+        cluster.hosts[1].addresses.clear();
+        cluster.run(60);
+        assert_eq!(
+            cluster.hosts[0].node.status_of(&name(1)),
+            Some(Status::Dead)
+        );
+        cluster.move_to(address(50));
+        if announcement_lost {
+            cluster.hosts[1].addresses.clear();
+            cluster.run(60);
+            cluster.hosts[1].addresses.push(address(50));
+        }
+        cluster.run(10);
+        cluster.assert_followed(address(50));
+    }
+}
+
+#[test]
+fn a_joining_node_joins_at_its_new_address() {
+    let mut cluster = Cluster::unjoined(2);
+    cluster.hosts[1].addresses.clear();
+    cluster.join(1);
+    cluster.run(30);
+    cluster.move_to(address(50));
+    cluster.run(1);
+    cluster.assert_followed(address(50));
+}
+
+#[test]
+fn a_join_succeeds_while_the_old_address_is_listed_and_answers() {
+    let mut cluster = Cluster::unjoined(2);
+    cluster.join(1);
+    let (sender, request) = cluster.in_flight.pop_front().unwrap();
+    cluster.deliver(sender, request);
+    cluster.in_flight.clear();
+    cluster.move_to(address(50));
+    cluster.hosts[1].addresses.push(address(1));
+    cluster.run(5);
+    cluster.assert_followed(address(50));
+}
+
+#[test]
+fn an_unusable_or_equal_address_changes_nothing() {
+    let mut cluster = Cluster::joined(2);
+    let result = cluster.feed(1, Command::SetAddress("0.0.0.0:7480".parse().unwrap()));
+    assert!(matches!(result[..], [Notification::AddressSet(Err(_))]));
+    let unchanged = Notification::AddressSet(Ok(MetadataOutcome::Unchanged));
+    assert_eq!(
+        cluster.feed(1, Command::SetAddress(address(1))),
+        [unchanged]
+    );
+    cluster.assert_followed(address(1));
+}
+
+#[test]
+fn a_reset_answers_pending_requests_and_accepts_new_ones() {
+    let mut cluster = Cluster::joined(2);
+    let ring = &Arc::new(Keyring::of_file(&[Key::from([7; 32])]).unwrap());
+    cluster.feed(0, Input::Keyring { ring });
+    cluster.hosts[1].addresses.clear();
+    for round in 1..=2 {
+        cluster.feed(0, Input::PollKeyrings);
+        cluster.feed(0, Input::Examine);
+        if round == 1 {
+            cluster.now = cluster.now + Config::lan().dead_retention;
+        }
+        cluster.run(6);
+        assert_eq!(
+            cluster.count(|it| matches!(it, Event::KeyringPolled(_))),
+            round
+        );
+        assert_eq!(cluster.count(|it| matches!(it, Event::Examined(_))), round);
+    }
+    let incomplete = |it: &Event| matches!(it, Event::KeyringPolled(it) if it.silent == [name(1)]);
+    assert_eq!(cluster.count(incomplete), 1);
+}
+
+#[test]
+fn a_forgotten_node_answers_its_pending_join() {
+    let mut cluster = Cluster::joined(2);
+    cluster.hosts[1].addresses.clear();
+    cluster.run(60);
+    cluster.feed(0, Input::Forget { name: &name(1) });
+    let unanswered = address(60);
+    cluster.feed(
+        1,
+        Input::Join {
+            addresses: &[unanswered],
+        },
+    );
+    cluster.in_flight.clear();
+    cluster.hosts[1].addresses.push(address(1));
+    cluster.run(10);
+    assert!(cluster.hosts[1].node.state().forgotten);
+    let refused = Event::Join {
+        address: unanswered,
+        outcome: JoinOutcome::Refused(RefusalReason::Forgotten),
+    };
+    assert!(cluster.hosts[1].events.contains(&refused));
+}

@@ -1,0 +1,135 @@
+//! Routes timers.
+
+use super::Subsystems;
+use crate::protocol::context::{Context, Life, Punctuality, Timer};
+use crate::protocol::metadata;
+use crate::protocol::outbox::Event;
+use crate::time::Instant;
+
+/// Timers handled at one deadline; what is left fires at the next, at once.
+const TIMERS_PER_DEADLINE_MAX: usize = 10_000;
+
+impl Subsystems {
+    /// Fires every timer that is due.
+    pub(super) fn on_deadline(&mut self, cx: &mut Context) {
+        let due = cx.next_deadline();
+        if due > cx.now {
+            return;
+        }
+        let lateness = cx.now.since(due);
+        let punctuality = cx.health.woke(cx.now, lateness);
+        if punctuality == Punctuality::Late {
+            self.membership.record_lateness(cx, lateness);
+        }
+        cx.emit(Event::Late(lateness));
+        for _ in 0..TIMERS_PER_DEADLINE_MAX {
+            let Some((deadline, timer)) = cx.timers.pop_due(cx.now) else {
+                break;
+            };
+            self.fire(cx, timer, deadline, punctuality);
+        }
+    }
+
+    /// Sets the timers that are derived from state. Runs after every command.
+    pub(super) fn arm_timers(&mut self, cx: &mut Context) {
+        self.piggyback.gossip.arm_push(cx);
+        self.piggyback.gossip.arm_convergence(cx);
+        self.sync.arm_batch_check(cx);
+        self.membership.arm_deferred(cx);
+        self.piggyback.events.review_owed(cx);
+        self.piggyback.events.arm_events(cx);
+    }
+
+    fn fire(
+        &mut self,
+        cx: &mut Context,
+        timer: Timer,
+        deadline: Instant,
+        punctuality: Punctuality,
+    ) {
+        let Self {
+            piggyback,
+            prober,
+            membership,
+            sync,
+            lifecycle,
+            ..
+        } = self;
+        match timer {
+            Timer::Probe(seq) => {
+                if let Some((probe, outcome)) = prober.on_timeout(cx, piggyback, seq, punctuality) {
+                    membership.on_probe_timeout(cx, piggyback, prober, &probe, outcome);
+                }
+            }
+            Timer::Case(member) => {
+                membership.on_suspicion_timer(cx, piggyback, prober, member, punctuality)
+            }
+            Timer::Trial(member) => {
+                membership.on_loss_test_timer(cx, piggyback, prober, member, punctuality)
+            }
+            Timer::ForeignSuspicion(member) => {
+                membership.on_foreign_suspicion(cx, piggyback, prober, member)
+            }
+            Timer::Admission(stream) => {
+                if lifecycle.on_admission_timer(cx, piggyback, prober, stream) {
+                    self.admit_pending(cx, stream);
+                }
+            }
+            Timer::Forget(member) => {
+                lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
+            }
+            Timer::Push => piggyback.gossip.on_push(cx),
+            Timer::Events => piggyback.events.on_events_due(cx),
+            Timer::Agreement => piggyback.gossip.on_convergence_timer(cx),
+            Timer::Join => lifecycle.try_seeds(cx),
+            Timer::Leave => lifecycle.on_leave_round(cx, piggyback, prober),
+            Timer::Hold => membership.on_deferred_timer(cx, &mut piggyback.gossip, prober),
+            Timer::Slot => prober.on_slot(cx, piggyback),
+            Timer::Exchange => sync.on_timeout(cx, prober),
+            Timer::FollowUp => sync.on_follow_up(cx, prober),
+            Timer::Keys => piggyback.keys.on_timer(cx),
+            Timer::Examination => prober.on_diagnosis_timer(cx, piggyback),
+            Timer::Settle => sync.on_batch_timer(cx, piggyback, prober),
+            Timer::Period => self.on_period(cx, deadline),
+        }
+    }
+
+    /// Runs the work of one probe period.
+    fn on_period(&mut self, cx: &mut Context, deadline: Instant) {
+        let Self {
+            piggyback,
+            prober,
+            membership,
+            sync,
+            lifecycle,
+            ..
+        } = self;
+        cx.arm_next_period(deadline);
+        cx.bump_version();
+        cx.health.recover(cx.now);
+        prober.expire_probes(cx);
+        lifecycle.probe_cached_peers(cx, prober);
+        for forgotten in cx.sweep_table() {
+            piggyback.events.forget_events_of(cx, forgotten);
+        }
+        cx.end_leases();
+        metadata::sweep_fetches(cx);
+        piggyback.events.tidy_events(cx);
+        membership.expire_returns(cx);
+        if cx.life == Life::Forgotten {
+            return;
+        }
+        lifecycle.retry_lost_seeds(cx);
+        lifecycle.retry_if_silent(cx);
+        // Who has not been admitted asks nobody: its claims would spread past the admission.
+        if cx.life == Life::Ready {
+            membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
+            prober.on_period(cx, piggyback);
+            sync.on_period(cx, piggyback, prober);
+            prober.probe_dead(cx, piggyback);
+            membership.step_quarantine(cx, piggyback, prober);
+            prober.check_tcp(cx, piggyback);
+            prober.check_paths(cx, piggyback);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Dissemination of membership updates.
+//!
+//! A change is pushed at once in a few rounds ([`push`]) and also piggybacked on pings and acks
+//! ([`piggyback`]). The [`queue`] holds one entry per member and reads the content from the table
+//! when sending, so it always sends the latest state and cannot outgrow the table. Delivery is best
+//! effort; anti-entropy repairs the rest.
+//!
+//! Messages also carry heartbeats, [`reachability`] reports and [`convergence`] state.
+
+mod convergence;
+mod payload;
+mod piggyback;
+mod push;
+mod queue;
+mod reach_reports;
+mod reachability;
+#[cfg(test)]
+mod tests;
+
+use super::common::{Agreement, ByteBucket};
+use super::context::Context;
+use crate::member::NameHash;
+use crate::time::Instant;
+use queue::Dissemination;
+use reach_reports::ReachReports;
+
+pub use convergence::{AgreementState, Laggard};
+pub use payload::bare_gossip;
+pub use piggyback::{Fill, Piggyback};
+pub use push::send_update;
+pub use queue::{Form, Urgency};
+pub use reachability::{Reach, ReachCause, UnreachedPair};
+
+/// Spreads membership updates and tracks how far they have spread.
+#[derive(Clone, Debug)]
+pub struct Disseminator {
+    queue: Dissemination,
+    push_budget: ByteBucket,
+    pushed_at: Instant,
+    /// The ring position at which the next message continues to pick heartbeats.
+    heartbeat_cursor: NameHash,
+    /// The members known to hold the same table as this node.
+    holders: Agreement,
+    reports: ReachReports,
+}
+
+impl Disseminator {
+    /// Creates a disseminator with nothing to send.
+    pub fn new(cx: &Context) -> Self {
+        let mut gossip = Disseminator {
+            queue: Dissemination::new(cx.config.spreading),
+            push_budget: ByteBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
+            pushed_at: Instant::ORIGIN,
+            heartbeat_cursor: NameHash::MIN,
+            holders: Agreement::default(),
+            reports: ReachReports::default(),
+        };
+        gossip.track_table(cx);
+        gossip
+    }
+
+    /// Drops all queued updates.
+    pub fn reset(&mut self, cx: &Context) {
+        self.queue = Dissemination::new(cx.config.spreading);
+    }
+
+    /// Queues the current state of `member`, to be pushed after the configured delay.
+    pub fn publish(&mut self, cx: &Context, member: NameHash, form: Form, urgency: Urgency) {
+        self.publish_at(member, form, urgency, cx.now + cx.config.push_delay);
+    }
+
+    /// Queues the current state of `member`, to be pushed at `due`.
+    pub fn publish_at(&mut self, member: NameHash, form: Form, urgency: Urgency, due: Instant) {
+        self.queue.publish(member, form, urgency, due);
+    }
+
+    /// The number of updates being disseminated.
+    pub fn queued_updates(&self) -> usize {
+        self.queue.len()
+    }
+}

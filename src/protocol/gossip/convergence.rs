@@ -1,0 +1,196 @@
+//! Tracks which members hold the same table as this node.
+//!
+//! The bit of a member means that its listed generation held a table with the same fingerprint at
+//! some instant. Tables only move forward, so from then on the member knows everything this node
+//! knew. The bit says nothing about later changes, does not imply that all members held the table
+//! simultaneously, and assumes honest members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+
+use super::Disseminator;
+use super::payload::holders_room;
+use crate::member::{NameHash, NodeName, Record};
+use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::stats::Rejection;
+use crate::time::Instant;
+use crate::wire::{Fingerprint, Flags, Gossip, Heartbeats, Holders, List, Message, News, Sender};
+
+/// How far the members agree on the table that a node holds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct AgreementState {
+    /// The table as a number.
+    pub fingerprint: u64,
+    /// Members that are alive or suspect in it, this node included unless it was evicted.
+    pub alive: usize,
+    /// Those of them that are known to have held it, and were not given up since by a node without
+    /// contact to anybody.
+    pub agree: usize,
+    /// The others, sorted by name.
+    pub laggards: Vec<Laggard>,
+    /// Whether there are no others, and this node belongs to the cluster and has contact to it.
+    pub converged: bool,
+    /// For how long this node's own table has been the same.
+    pub stable_for: Duration,
+}
+
+/// A member that is not known to hold the table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Laggard {
+    /// Who.
+    pub name: NodeName,
+    /// How long ago it last told this node itself which table it holds; `None` if it never did.
+    pub heard: Option<Duration>,
+}
+
+impl Disseminator {
+    /// Clears the set of holders if the table has changed.
+    #[inline]
+    pub fn track_table(&mut self, cx: &Context) {
+        if !self.holders.is_about(cx.table.fingerprint()) {
+            self.restart_tracking(cx);
+        }
+    }
+
+    fn restart_tracking(&mut self, cx: &Context) {
+        let own = cx.index_of(cx.local.hash);
+        self.holders
+            .begin(cx.table.fingerprint(), cx.table.alive(), own);
+    }
+
+    /// Merges the holders reported by `sender` if its fingerprint equals the local one. Call this
+    /// after merging the updates of the message.
+    pub fn on_fingerprint(&mut self, cx: &mut Context, sender: &Sender, gossip: &Gossip) {
+        if cx.life != Life::Ready {
+            return;
+        }
+        if let Holders::Some(map) = &gossip.holders {
+            self.holders.hear_wish(cx.now, map.wish);
+        }
+        if let Some(contact) = cx.contacts.get_mut(sender.member) {
+            contact.table_at = Some(cx.now);
+        }
+        if gossip.fingerprint.0 != cx.table.fingerprint() {
+            return;
+        }
+        self.track_table(cx);
+        let listed = || cx.target(sender.member);
+        if !self.holders.is_complete()
+            && listed().is_some_and(|listed| listed.generation == sender.generation)
+            && let Some(place) = cx.index_of(sender.member)
+        {
+            self.holders.note(place);
+        }
+        if self.holders.merge(&gossip.holders).is_err() {
+            cx.reject(Rejection::Agreement);
+        }
+    }
+
+    /// Encodes the set of holders in at most `room` bytes.
+    pub(super) fn encode_holders(&mut self, cx: &Context, room: usize) -> Holders {
+        if cx.life != Life::Ready {
+            return Holders::Untold;
+        }
+        self.track_table(cx);
+        self.holders.told(cx.now, room)
+    }
+
+    /// Asks the cluster to exchange holder sets every `pause`, for the time `length`.
+    pub fn await_convergence(&mut self, cx: &Context, length: Duration, pause: Duration) {
+        self.holders.wish(cx.now, length, pause);
+    }
+
+    /// Schedules the next holder exchange, which waits until the table is quiet.
+    pub fn arm_convergence(&mut self, cx: &mut Context) {
+        self.track_table(cx);
+        let wanted = self.holders.wanted(cx.now);
+        let Some(pause) = wanted.filter(|_| cx.life == Life::Ready) else {
+            cx.timers.cancel(Timer::Agreement);
+            return;
+        };
+        let quiet_at = cx.table.changed_at() + cx.config.quiet;
+        let armed = cx.timers.deadline(Timer::Agreement);
+        if armed.is_none_or(|armed| armed < quiet_at) {
+            let wait = quiet_at.since(cx.now).max(pause);
+            cx.timers.set(Timer::Agreement, cx.now, wait);
+        }
+    }
+
+    /// Sends the set of holders to a random member.
+    pub fn on_convergence_timer(&mut self, cx: &mut Context) {
+        let peer = cx.table.active().choose(&mut cx.rngs.spread).copied();
+        if let Some(peer) = peer {
+            self.send_holders(cx, peer);
+        }
+    }
+
+    fn send_holders(&mut self, cx: &mut Context, peer: NameHash) {
+        let Some(to) = cx.address_of(peer) else {
+            return;
+        };
+        let room = holders_room(cx.datagram_budget());
+        let gossip = Gossip {
+            fingerprint: Fingerprint(cx.table.fingerprint()),
+            flags: Flags {
+                quiet: cx.is_quiet(),
+            },
+            updates: List::default(),
+            heartbeats: Heartbeats::default(),
+            holders: self.encode_holders(cx, room),
+            extensions: List::default(),
+        };
+        let sender = cx.sender();
+        cx.send(to, &Message::News(News { sender, gossip }));
+    }
+
+    /// Answers an incomplete set with the complete one, whose encoding is shorter.
+    pub fn answer_holders(&mut self, cx: &mut Context, news: &News) {
+        let equal = news.gossip.fingerprint.0 == cx.table.fingerprint();
+        let asks = matches!(news.gossip.holders, Holders::Some(_));
+        if asks && equal && cx.life == Life::Ready && self.holders.is_complete() {
+            self.send_holders(cx, news.sender.member);
+        }
+    }
+
+    /// Whether every alive member is known to have held the table.
+    pub fn all_agree(&self) -> bool {
+        self.holders.is_complete()
+    }
+
+    /// The records of the other members that are known to have held this node's table.
+    pub fn known_holders<'a>(&self, cx: &'a Context) -> impl Iterator<Item = &'a Arc<Record>> {
+        let members = cx.table.active().iter().copied();
+        let known = members.filter(|&member| {
+            let place = cx.index_of(member);
+            place.is_some_and(|place| self.holders.holds(place))
+        });
+        known.filter_map(|member| Some(&cx.table.get(member)?.record))
+    }
+
+    /// The number of members known to have held this node's table, including itself.
+    pub fn agreeing(&self) -> usize {
+        self.holders.held()
+    }
+
+    /// The members not known to hold the table, sorted by name.
+    pub fn laggards(&self, cx: &Context, now: Instant) -> Vec<Laggard> {
+        let lags = |&&member: &&NameHash| {
+            let given_up = cx.table.get(member).is_some_and(|it| it.isolated_verdict);
+            let place = cx.index_of(member);
+            given_up || place.is_some_and(|place| !self.holders.holds(place))
+        };
+        let laggard = |&member: &NameHash| {
+            let heard = cx.contact(member).and_then(|contact| contact.table_at);
+            Some(Laggard {
+                name: cx.table.get(member)?.record.name.clone(),
+                heard: heard.map(|at| now.since(at)),
+            })
+        };
+        let members = cx.table.active().iter().filter(lags);
+        let mut laggards: Vec<Laggard> = members.filter_map(laggard).collect();
+        laggards.sort_by(|one, other| one.name.cmp(&other.name));
+        laggards
+    }
+}

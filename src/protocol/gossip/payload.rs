@@ -1,0 +1,209 @@
+//! Fills the gossip section of a message within a byte budget.
+
+use super::Disseminator;
+use super::queue::Form;
+use crate::member::{NameHash, Status};
+use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::context::Context;
+use crate::protocol::table::Entry;
+use crate::wire::{
+    self, Centiseconds, Extension, Fingerprint, Flags, GenerationLow, Gossip, HEADER_BYTES,
+    HeartbeatEntry, Heartbeats, Holders, List, NameHashHigh, StatusUpdate, Update, VersionLow,
+};
+
+/// Upper bound of one heartbeat's bytes.
+const HEARTBEAT_BYTES_MAX: usize = 10;
+/// Heartbeats older than this are not passed on: ten minutes, in nanoseconds as all ages here,
+/// because there are several in every message.
+const HEARTBEAT_AGE_MAX: u64 = 600_000_000_000;
+/// Upper bound of a message's bytes without its updates and heartbeats.
+const FIXED_BYTES_MAX: usize = HEADER_BYTES + 76;
+/// Updates that are too large for the room that is left, before a message counts as full.
+const MISFITS_MAX: usize = 8;
+
+/// What rides on one message, and the room that is left for more.
+pub(super) struct Cargo {
+    pub(super) room: usize,
+    pub(super) heartbeats: Heartbeats,
+    pub(super) updates: Vec<Update>,
+    members: Vec<NameHash>,
+    pub(super) extensions: List<Extension, 16>,
+}
+
+impl Cargo {
+    pub(super) fn new(budget: usize) -> Self {
+        Cargo {
+            room: holders_room(budget),
+            heartbeats: Heartbeats::default(),
+            updates: Vec::new(),
+            members: Vec::new(),
+            extensions: List::default(),
+        }
+    }
+
+    /// Puts `update` about `member` in, if it is not there and fits; whether it is there now.
+    pub(super) fn put(&mut self, member: NameHash, update: Update) -> bool {
+        if self.members.contains(&member) {
+            return true;
+        }
+        let bytes = wire::update_bytes(&update);
+        if bytes > self.room || self.updates.len() >= List::<Update, 128>::MAX {
+            return false;
+        }
+        self.room -= bytes;
+        self.updates.push(update);
+        self.members.push(member);
+        true
+    }
+}
+
+impl Disseminator {
+    /// Adds queued updates, most urgent first.
+    pub(super) fn add_queued(&mut self, cx: &Context, cargo: &mut Cargo) {
+        if self.queue.len() == 0 {
+            return;
+        }
+        let mut misfits = 0;
+        for (member, form) in self.queue.riders() {
+            let Some(update) = update_for(cx, member, form) else {
+                continue;
+            };
+            if cargo.put(member, update) {
+                self.queue.rode(member);
+                continue;
+            }
+            misfits += 1;
+            if misfits == MISFITS_MAX {
+                break;
+            }
+        }
+    }
+
+    /// Adds the most recently changed records.
+    pub(super) fn add_recent(&self, cx: &Context, cargo: &mut Cargo) {
+        for member in self.queue.recent() {
+            if let Some(update) = update_for(cx, member, Form::Record)
+                && !cargo.put(member, update)
+            {
+                break;
+            }
+        }
+    }
+
+    /// Adds heartbeats, continuing around the ring from where the previous message stopped.
+    pub(super) fn add_heartbeats(
+        &mut self,
+        cx: &Context,
+        peer: Option<NameHash>,
+        cargo: &mut Cargo,
+    ) {
+        let wanted = cx
+            .config
+            .heartbeats_per_message
+            .min(cargo.room / HEARTBEAT_BYTES_MAX);
+        // A bounded look: members without a recent heartbeat are passed over.
+        let ring = cx.table.active().len();
+        let mut position = cx.table.ring_after(self.heartbeat_cursor);
+        let (mut looks, mut picked) = (ring.min(4 * wanted), 0);
+        while looks > 0 && picked < wanted {
+            position = if position < ring { position } else { 0 };
+            let (member, entry) = cx.table.active_at(position);
+            (position, looks) = (position + 1, looks - 1);
+            self.heartbeat_cursor = member;
+            if Some(member) != peer
+                && let Some(beat) = heartbeat_entry(cx, member, entry)
+            {
+                cargo.heartbeats.push(beat);
+                picked += 1;
+            }
+        }
+        cargo.room -= picked * HEARTBEAT_BYTES_MAX;
+    }
+}
+
+/// Adds the status of `peer` unless it is alive.
+pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, cargo: &mut Cargo) {
+    let Some((member, entry)) = peer.and_then(|peer| Some((peer, cx.table.get(peer)?))) else {
+        return;
+    };
+    if entry.record.standing.status != Status::Alive {
+        let age = entry.age(cx.now);
+        let accusation = StatusUpdate::of(member, &entry.record.standing, age);
+        cargo.put(member, Update::Status(accusation));
+    }
+}
+
+fn heartbeat_entry(
+    cx: &Context,
+    member: NameHash,
+    entry: &Entry<ArrivalWindow>,
+) -> Option<HeartbeatEntry> {
+    let version = entry.version;
+    let age = cx
+        .now
+        .as_nanos()
+        .saturating_sub(entry.counted_at.as_nanos());
+    (version.0 > 0 && age < HEARTBEAT_AGE_MAX).then(|| HeartbeatEntry {
+        member: NameHashHigh::of(member),
+        generation: GenerationLow::of(entry.record.standing.generation),
+        version: VersionLow::of(version),
+        age: Centiseconds::from_nanos(age),
+    })
+}
+
+/// The update for `member`, or `None` if it is no longer listed.
+pub(super) fn update_for(cx: &Context, member: NameHash, form: Form) -> Option<Update> {
+    let entry = cx.table.get(member).filter(|entry| entry.listed)?;
+    Some(match form {
+        Form::Status => {
+            let age = entry.age(cx.now);
+            Update::Status(StatusUpdate::of(member, &entry.record.standing, age))
+        }
+        Form::Record => cx.datagram_update(member, entry),
+    })
+}
+
+/// A gossip section that contains only `updates`.
+pub fn bare_gossip(cx: &Context, updates: Vec<Update>) -> Gossip {
+    Gossip {
+        fingerprint: Fingerprint(cx.table.fingerprint()),
+        flags: Flags {
+            quiet: cx.is_quiet(),
+        },
+        updates: updates.into(),
+        heartbeats: Heartbeats::default(),
+        holders: Holders::Untold,
+        extensions: List::default(),
+    }
+}
+
+/// Room for saying who holds the table in a message of `budget` bytes that carries nothing else.
+pub(super) fn holders_room(budget: usize) -> usize {
+    budget.saturating_sub(FIXED_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::{Generation, Version};
+    use crate::wire::{ClusterTag, Message, PeriodPhase, Ping, ProbeSeq, Sender, Target};
+
+    #[test]
+    fn the_longest_message_without_cargo_fits_its_bound() {
+        let (member, generation) = (NameHash::MIN, Generation(u64::MAX));
+        let ping = Ping {
+            sender: Sender {
+                member,
+                generation,
+                version: Version(u64::MAX),
+            },
+            seq: ProbeSeq(u32::MAX),
+            target: Target { member, generation },
+            period: PeriodPhase::default(),
+            gossip: Gossip::default(),
+        };
+        let payload = wire::encode(ClusterTag::of("c"), &Message::Ping(ping));
+        // A list of more than 250 would need two more bytes for its length; none is so long.
+        assert!(payload.len() <= FIXED_BYTES_MAX, "{}", payload.len());
+    }
+}

@@ -1,0 +1,126 @@
+//! Combines the data that several subsystems attach to outgoing messages.
+
+use super::Disseminator;
+use super::payload::{Cargo, add_peer_status};
+use crate::member::NameHash;
+use crate::protocol::context::Context;
+use crate::protocol::events::EventState;
+use crate::protocol::keyring::KeyBook;
+use crate::wire::{Fingerprint, Flags, Gossip, Message, News};
+
+/// What a message is filled with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fill {
+    /// News that has not ridden often enough.
+    Riders,
+    /// Heartbeats of others too: on the pings of the schedule, which come at a steady rate, and not
+    /// on the many messages that a missed answer leads to.
+    Heartbeats,
+    /// The latest changes too, for a peer whose table differs.
+    Recent,
+}
+
+/// The subsystems that piggyback data. Whoever sends a ping or an ack needs all three.
+#[derive(Clone, Debug)]
+pub struct Piggyback {
+    pub keys: KeyBook,
+    pub events: EventState,
+    pub gossip: Disseminator,
+}
+
+impl Piggyback {
+    /// Creates the three subsystems.
+    pub fn new(cx: &Context) -> Self {
+        Piggyback {
+            keys: KeyBook::default(),
+            events: EventState::new(&cx.config, cx.now),
+            gossip: Disseminator::new(cx),
+        }
+    }
+
+    /// Builds the gossip section of a message to `peer` of at most `budget` bytes. A suspicion of
+    /// the peer comes first, because only the peer can refute it. Building uses up retransmissions,
+    /// so the result must be sent.
+    pub fn build(
+        &mut self,
+        cx: &mut Context,
+        peer: Option<NameHash>,
+        budget: usize,
+        flags: Flags,
+        fill: Fill,
+    ) -> Gossip {
+        // Who has fallen silent says nothing about anybody.
+        let mut cargo = Cargo::new(if cx.is_silent() { 0 } else { budget });
+        add_peer_status(cx, peer, &mut cargo);
+        self.add_checksums(cx, &mut cargo);
+        match fill {
+            Fill::Riders => self.gossip.add_queued(cx, &mut cargo),
+            Fill::Heartbeats => {
+                self.gossip.add_heartbeats(cx, peer, &mut cargo);
+                self.gossip.add_queued(cx, &mut cargo);
+            }
+            Fill::Recent => {
+                self.gossip.add_queued(cx, &mut cargo);
+                self.gossip.add_recent(cx, &mut cargo);
+            }
+        }
+        if let Some(reports) = self.gossip.piggyback_reports(cx, &mut cargo.room) {
+            cargo.extensions.put_first(reports);
+        }
+        // News goes first: who holds a table matters once it rests.
+        let holders = self.gossip.encode_holders(cx, cargo.room);
+        Gossip {
+            fingerprint: Fingerprint(cx.table.fingerprint()),
+            flags,
+            updates: cargo.updates.into(),
+            heartbeats: cargo.heartbeats,
+            holders,
+            extensions: cargo.extensions,
+        }
+    }
+
+    /// Adds the keyring and event checksums. They precede updates, which could otherwise crowd them
+    /// out of every short ack.
+    fn add_checksums(&mut self, cx: &mut Context, cargo: &mut Cargo) {
+        if let Some(keys) = self.keys.piggyback(cx, &mut cargo.room) {
+            cargo.extensions.push(keys);
+        }
+        if let Some(events) = self.events.load_events(cx, &mut cargo.room) {
+            cargo.extensions.push(events);
+        }
+    }
+
+    /// Sends recent changes to a peer whose table differs. They go to its advertised address,
+    /// because the source of an ack can be forged.
+    pub fn send_recent(&mut self, cx: &mut Context, peer: NameHash) {
+        let Some(to) = cx.address_of(peer) else {
+            return;
+        };
+        let flags = Flags {
+            quiet: cx.is_quiet(),
+        };
+        let gossip = self.build(cx, Some(peer), cx.datagram_budget(), flags, Fill::Recent);
+        if !gossip.updates.is_empty() {
+            let news = News {
+                sender: cx.sender(),
+                gossip,
+            };
+            cx.send(to, &Message::News(news));
+        }
+    }
+
+    /// Sends `peer` its own status, so that it can refute at once.
+    pub fn send_status(&mut self, cx: &mut Context, peer: NameHash) {
+        if let Some(to) = cx.address_of(peer) {
+            let flags = Flags {
+                quiet: cx.is_quiet(),
+            };
+            let gossip = self.build(cx, Some(peer), cx.datagram_budget(), flags, Fill::Riders);
+            let news = News {
+                sender: cx.sender(),
+                gossip,
+            };
+            cx.send(to, &Message::News(news));
+        }
+    }
+}

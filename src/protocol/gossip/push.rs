@@ -1,0 +1,100 @@
+//! Pushes updates without waiting for a probe.
+
+use std::time::Duration;
+
+use super::Disseminator;
+use super::payload::{Cargo, bare_gossip, update_for};
+use super::queue::Form;
+use crate::member::NameHash;
+use crate::protocol::common::{self, Round};
+use crate::protocol::context::{Context, Timer};
+use crate::time::Instant;
+use crate::wire::{Message, News, Update};
+
+impl Disseminator {
+    /// Sets the push timer to the first instant at which an update is due, the push window has
+    /// passed and the byte budget allows sending.
+    pub fn arm_push(&mut self, cx: &mut Context) {
+        let Some(due) = self.queue.next_due() else {
+            cx.timers.cancel(Timer::Push);
+            return;
+        };
+        let window = self.pushed_at + cx.config.push_window;
+        let budget = cx.now + self.push_budget.wait(cx.now);
+        let at = due.max(window).max(budget);
+        if cx.timers.deadline(Timer::Push) != Some(at) {
+            cx.timers.set(Timer::Push, cx.now, at.since(cx.now));
+        }
+    }
+
+    /// Pushes the updates that are due, as one datagram per round.
+    pub fn on_push(&mut self, cx: &mut Context) {
+        self.pushed_at = cx.now;
+        let until = cx.now + cx.config.push_window / 2;
+        for _ in 0..common::ROUNDS_MAX {
+            if cx.table.active().is_empty() || cx.is_silent() {
+                self.discard_due(cx, until);
+                return;
+            }
+            let Some((number, batch)) = self.queue.due_batch(until) else {
+                return;
+            };
+            self.push_batch(cx, number, &batch);
+        }
+    }
+
+    /// Marks due updates as pushed when there is nobody to send them to.
+    fn discard_due(&mut self, cx: &Context, until: Instant) {
+        while let Some((_, batch)) = self.queue.due_batch(until) {
+            let members: Vec<NameHash> = batch.into_iter().map(|(member, _)| member).collect();
+            self.queue.pushed(&members, cx.now, Duration::ZERO, 0);
+        }
+    }
+
+    fn push_batch(&mut self, cx: &mut Context, number: usize, batch: &[(NameHash, Form)]) {
+        let rounds = cx.push_rounds();
+        let mut cargo = Cargo::new(cx.datagram_budget());
+        let mut done = Vec::new();
+        for &(member, form) in batch {
+            let update = update_for(cx, member, form);
+            if update.is_some_and(|update| !cargo.put(member, update)) {
+                break;
+            }
+            done.push(member);
+        }
+        // Every update fits an empty datagram; if one did not, it would still not hold up others.
+        if done.is_empty() {
+            done.extend(batch.first().map(|&(member, _)| member));
+        }
+        self.queue
+            .pushed(&done, cx.now, cx.config.push_gap, rounds.len());
+        let round = rounds.get(number).or(rounds.last());
+        if let (Some(&round), false) = (round, cargo.updates.is_empty()) {
+            self.push_to_round(cx, round, cargo.updates);
+        }
+    }
+
+    fn push_to_round(&mut self, cx: &mut Context, round: Round, updates: Vec<Update>) {
+        let message = Message::News(News {
+            sender: cx.sender(),
+            gossip: bare_gossip(cx, updates),
+        });
+        for peer in cx.push_peers(round) {
+            if let Some(to) = cx.address_of(peer) {
+                let bytes = cx.send_measured(to, &message);
+                self.push_budget.take(cx.now, bytes);
+            }
+        }
+    }
+}
+
+/// Sends a single update to `peer`.
+pub fn send_update(cx: &mut Context, peer: NameHash, update: Update) {
+    if let Some(to) = cx.address_of(peer) {
+        let news = News {
+            sender: cx.sender(),
+            gossip: bare_gossip(cx, vec![update]),
+        };
+        cx.send(to, &Message::News(news));
+    }
+}

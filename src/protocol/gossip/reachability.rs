@@ -1,0 +1,241 @@
+//! Gossips reports of blocked paths and derives their likely causes.
+
+use super::Disseminator;
+use super::reach_reports::{Hand, Heard, ReachReports};
+use crate::member::{NameHash, NodeName};
+use crate::protocol::context::{Context, Life};
+use crate::protocol::stats::{Rejection, labels};
+use crate::time::Instant;
+use crate::wire::{Extension, GenerationLow, ReachReport, Unreached, Ways};
+
+/// Bytes of reports on one message.
+const REPORT_BYTES_MAX: usize = 500;
+
+labels! {
+    /// How a member is reached by one transport.
+    Reach {
+        /// It answers.
+        Reachable = "reachable",
+        /// It does not answer.
+        Unreachable = "unreachable",
+        /// It answers short datagrams, not the largest.
+        ShortOnly = "short-only",
+        /// It was not asked.
+        Unknown = "unknown",
+    }
+}
+
+labels! {
+    /// Why an observer does not reach a member, as far as both their reports tell.
+    ReachCause {
+        /// Datagrams pass in neither direction, streams do.
+        UdpBlocked = "udp-blocked",
+        /// Streams do not pass, datagrams do.
+        TcpBlocked = "tcp-blocked",
+        /// What the observer sends does not arrive, what the subject sends does.
+        OneWayThere = "one-way",
+        /// What the observer sends arrives, what the subject sends does not.
+        OneWayBack = "one-way",
+        /// The largest datagrams do not pass.
+        Mtu = "mtu",
+        /// Neither datagrams nor streams pass, though others reach the subject.
+        NoPath = "no-path",
+    }
+}
+
+/// An observer that does not reach a member which others, or streams, show to be alive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreachedPair {
+    /// Who does not reach.
+    pub observer: NodeName,
+    /// Whom.
+    pub subject: NodeName,
+    /// By datagram.
+    pub datagram: Reach,
+    /// By stream.
+    pub stream: Reach,
+    /// Whether datagrams of the subject arrive at the observer.
+    pub heard: bool,
+    /// Since when, in this node's time.
+    pub since: Instant,
+    /// The likely cause.
+    pub cause: ReachCause,
+}
+
+impl Disseminator {
+    /// The latest report of each observer.
+    pub fn reach_reports(&self) -> &ReachReports {
+        &self.reports
+    }
+
+    /// Publishes this node's own blocked paths.
+    pub fn report_unreached(&mut self, cx: &Context, unreached: Vec<(Unreached, Instant)>) {
+        if unreached.is_empty() && self.reports.is_empty() {
+            return;
+        }
+        let own = (cx.local.hash, GenerationLow::of(cx.local.generation));
+        let size = cx.table.size();
+        self.reports.observe(cx.now, own, unreached, size);
+    }
+
+    /// Drops expired reports and those of departed members.
+    pub fn sweep_reports(&mut self, cx: &Context) {
+        let (table, own) = (&cx.table, cx.local.hash);
+        self.reports.sweep(cx.now, |observer, generation| {
+            let held = table.get(observer);
+            held.is_some_and(|entry| {
+                GenerationLow::of(entry.record.standing.generation) == generation
+                    && (observer == own || table.is_active(observer))
+            })
+        });
+    }
+
+    /// The reports that fit into `room`, which is reduced accordingly.
+    pub(super) fn piggyback_reports(
+        &mut self,
+        cx: &Context,
+        room: &mut usize,
+    ) -> Option<Extension> {
+        if self.reports.is_empty() {
+            return None;
+        }
+        let riders = self.reports.riders(cx.now);
+        let (extension, count) = Extension::reach(&riders, (*room).min(REPORT_BYTES_MAX))?;
+        for rider in &riders[..count] {
+            self.reports.rode(rider.observer);
+        }
+        *room -= extension.encoded_bytes().min(*room);
+        Some(extension)
+    }
+
+    /// Merges the reports piggybacked on the current message.
+    pub fn on_reports(&mut self, cx: &mut Context, extensions: &[Extension]) {
+        for told in extensions.iter().filter_map(Extension::as_reach) {
+            match told {
+                Ok(reports) => reports
+                    .iter()
+                    .for_each(|report| self.merge_report(cx, report)),
+                Err(error) => cx.reject(error.into()),
+            }
+        }
+    }
+
+    fn merge_report(&mut self, cx: &mut Context, report: &ReachReport) {
+        let observer = report.observer;
+        let held = cx.table.get(observer);
+        let same_life = held.is_some_and(|entry| {
+            GenerationLow::of(entry.record.standing.generation) == report.generation
+        });
+        if !same_life || cx.life != Life::Ready {
+            return;
+        }
+        if observer == cx.local.hash {
+            self.reports.hear_own(report.number);
+            return;
+        }
+        if !cx.table.is_active(observer) {
+            return;
+        }
+        let hand = if cx.current_sender == Some(observer) {
+            Hand::First
+        } else {
+            Hand::Second
+        };
+        let size = cx.table.size();
+        if self.reports.hear(cx.now, report, hand, size) == Heard::Refused {
+            cx.reject(Rejection::Limit);
+        }
+    }
+
+    /// The pairs of active members with a reported blocked path, sorted by name.
+    pub fn unreached(&self, cx: &Context) -> Vec<UnreachedPair> {
+        let mut pairs = Vec::new();
+        for (observer, report) in self.reports.iter() {
+            for (told, since) in &report.unreached {
+                let known = active_name(cx, observer).zip(active_name(cx, told.subject));
+                if let Some((observer_name, subject)) = known
+                    && told.subject != observer
+                {
+                    pairs.push(UnreachedPair {
+                        observer: observer_name,
+                        subject,
+                        datagram: datagram_reach(told.ways),
+                        stream: stream_reach(told.ways),
+                        heard: told.ways.heard,
+                        since: *since,
+                        cause: self.cause(observer, told),
+                    });
+                }
+            }
+        }
+        pairs.sort_by(|one, other| {
+            (&one.observer, &one.subject).cmp(&(&other.observer, &other.subject))
+        });
+        pairs
+    }
+
+    /// Infers the cause from the reports of both ends.
+    fn cause(&self, observer: NameHash, told: &Unreached) -> ReachCause {
+        let ways = told.ways;
+        let back = self.reports.get(told.subject).and_then(|report| {
+            let about = |(back, _): &&(Unreached, Instant)| back.subject == observer;
+            report.unreached.iter().find(about)
+        });
+        let heard_there = back.is_some_and(|(back, _)| back.ways.heard);
+        match ways {
+            Ways {
+                datagrams_lost: true,
+                heard: true,
+                ..
+            } => ReachCause::OneWayThere,
+            Ways {
+                datagrams_lost: true,
+                ..
+            } if heard_there => ReachCause::OneWayBack,
+            Ways {
+                datagrams_lost: true,
+                streams_lost: true,
+                ..
+            } => ReachCause::NoPath,
+            Ways {
+                datagrams_lost: true,
+                ..
+            } => ReachCause::UdpBlocked,
+            Ways {
+                streams_lost: true, ..
+            } => ReachCause::TcpBlocked,
+            _ => ReachCause::Mtu,
+        }
+    }
+}
+
+fn active_name(cx: &Context, member: NameHash) -> Option<NodeName> {
+    let active = member == cx.local.hash || cx.table.is_active(member);
+    let entry = cx.table.get(member).filter(|_| active)?;
+    Some(entry.record.name.clone())
+}
+
+fn datagram_reach(ways: Ways) -> Reach {
+    match ways {
+        Ways {
+            datagrams_lost: true,
+            ..
+        } => Reach::Unreachable,
+        Ways {
+            large_lost: true, ..
+        } => Reach::ShortOnly,
+        _ => Reach::Reachable,
+    }
+}
+
+fn stream_reach(ways: Ways) -> Reach {
+    match ways {
+        Ways {
+            streams_lost: true, ..
+        } => Reach::Unreachable,
+        Ways {
+            streams_pass: true, ..
+        } => Reach::Reachable,
+        _ => Reach::Unknown,
+    }
+}

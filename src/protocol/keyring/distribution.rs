@@ -1,0 +1,137 @@
+//! Changes the keyring and spreads it.
+
+use std::sync::Arc;
+
+use rand::RngExt;
+
+use super::{KeyBook, SELDOM};
+use crate::member::{Keyring, KeyringChange, NameHash};
+use crate::protocol::context::Context;
+use crate::protocol::outbox::Event;
+use crate::protocol::stats::Rejection;
+use crate::wire::{Extension, Gossip, KeyringHeld, KeyringTold, Message, Sender};
+
+impl KeyBook {
+    /// The keyring of this node, or `None` if encryption is off.
+    pub fn keyring(&self) -> Option<&Arc<Keyring>> {
+        self.ring()
+    }
+
+    /// Sets the initial keyring.
+    pub fn install(&mut self, ring: &Arc<Keyring>) {
+        self.set(Arc::clone(ring));
+    }
+
+    /// Applies an operator's change and reports the result.
+    pub fn change(&mut self, cx: &mut Context, change: &KeyringChange) {
+        let Some(mut ring) = self.ring().map(|ring| (**ring).clone()) else {
+            return;
+        };
+        let outcome = ring.change(change, cx.local.hash);
+        if outcome == Ok(true) {
+            self.replace_ring(cx, ring.into());
+        }
+        cx.emit(Event::KeyringSet(outcome));
+    }
+
+    fn replace_ring(&mut self, cx: &mut Context, ring: Arc<Keyring>) {
+        self.set(Arc::clone(&ring));
+        if self.is_polling() {
+            // What members said is of before.
+            self.restart_poll(cx);
+        }
+        cx.emit(Event::KeyringChanged(ring));
+    }
+
+    /// Sends the keyring to `member`. With `asks`, the member replies with its key ids.
+    pub(super) fn send_ring(&self, cx: &mut Context, member: NameHash, asks: bool) {
+        let (Some(to), Some(told)) = (cx.address_of(member), self.ring_message(cx, asks)) else {
+            return;
+        };
+        cx.send(to, &told);
+    }
+
+    fn ring_message(&self, cx: &Context, asks: bool) -> Option<Message> {
+        let ring = self.ring()?;
+        Some(Message::KeyringTold(KeyringTold {
+            sender: cx.sender(),
+            ring: (**ring).clone(),
+            asks,
+        }))
+    }
+
+    /// The keyring for a joiner, if it has changed since it was read from the key file.
+    pub fn ring_for_joiner(&self, cx: &Context) -> Option<Message> {
+        let changed = self.ring().is_some_and(|ring| !ring.is_of_file());
+        changed.then(|| self.ring_message(cx, false)).flatten()
+    }
+
+    /// The keyring checksum, if it is due and fits into `room`, which is reduced accordingly.
+    pub fn piggyback(&mut self, cx: &mut Context, room: &mut usize) -> Option<Extension> {
+        self.ring()?;
+        let drawn = cx.rngs.keys.random_ratio(1, SELDOM);
+        if !self.is_to_be_told(drawn) {
+            return None;
+        }
+        let extension = Extension::keys(self.sum());
+        *room = room.checked_sub(extension.encoded_bytes())?;
+        Some(extension)
+    }
+
+    /// Makes the ack carry a checksum if the ping did.
+    pub fn on_ping(&mut self, gossip: &Gossip) {
+        self.echo = gossip.extensions.iter().any(|it| it.as_keys().is_some());
+    }
+
+    /// Sends the keyring to a member whose checksum differs. The member replies with its own.
+    pub fn on_ack(&self, cx: &mut Context, member: NameHash, gossip: &Gossip) {
+        let told = gossip.extensions.iter().find_map(Extension::as_keys);
+        if told.is_some_and(|sum| sum != self.sum()) && cx.table.is_active(member) {
+            self.send_ring(cx, member, false);
+        }
+    }
+
+    /// Handles a keyring received over UDP.
+    pub fn on_keyring(&mut self, cx: &mut Context, told: &KeyringTold) {
+        let sender = told.sender.member;
+        if !is_active_sender(cx, &told.sender) || !self.merge(cx, told) {
+            cx.reject(Rejection::Unsolicited);
+            return;
+        }
+        cx.observe_sender(&told.sender);
+        // Only to the recorded address, and a larger answer than the question only to who has shown
+        // that it listens there.
+        if told.ring.sum() != self.sum() && cx.answered_recently(sender) {
+            self.send_ring(cx, sender, false);
+        }
+        if told.asks {
+            self.send_key_ids(cx, sender);
+        }
+    }
+
+    /// Merges a received keyring. Returns `false` if encryption is off.
+    pub fn merge(&mut self, cx: &mut Context, told: &KeyringTold) -> bool {
+        let Some(held) = self.ring() else {
+            return false;
+        };
+        let mut ring = (**held).clone();
+        if ring.merge(&told.ring) {
+            self.replace_ring(cx, ring.into());
+        }
+        true
+    }
+
+    fn send_key_ids(&self, cx: &mut Context, member: NameHash) {
+        let (Some(to), Some(ring)) = (cx.address_of(member), self.ring()) else {
+            return;
+        };
+        let held = KeyringHeld::of(cx.sender(), ring);
+        cx.send(to, &Message::KeyringHeld(held));
+    }
+}
+
+/// Whether the sender is the current generation of an active member. The address of any other
+/// may belong to somebody else by now.
+pub(super) fn is_active_sender(cx: &Context, sender: &Sender) -> bool {
+    cx.table.is_active(sender.member) && cx.is_current(sender)
+}

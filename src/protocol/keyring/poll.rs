@@ -1,0 +1,81 @@
+//! Asks all members which keys they hold.
+
+use std::time::Duration;
+
+use super::KeyBook;
+use super::distribution::is_active_sender;
+use crate::member::{NameHash, NodeName};
+use crate::protocol::context::{Context, Timer};
+use crate::protocol::outbox::{Event, KeyringReport, KeysHeld};
+use crate::protocol::stats::Rejection;
+use crate::wire::KeyringHeld;
+
+/// Pause between two rounds of a poll.
+const ROUND: Duration = Duration::from_millis(200);
+
+impl KeyBook {
+    /// Starts a poll, which also sends the keyring to every active member. A request during a poll
+    /// shares its result, so that frequent requests cannot starve each other.
+    pub fn start_poll(&mut self, cx: &mut Context) {
+        if self.ring().is_none() || self.is_polling() {
+            return;
+        }
+        self.restart_poll(cx);
+        self.on_timer(cx);
+    }
+
+    /// Discards the answers so far and polls all active members.
+    pub(super) fn restart_poll(&mut self, cx: &Context) {
+        let others = cx.table.active().iter().copied();
+        self.begin_poll(cx.now, others);
+    }
+
+    /// Runs the next round of the poll, or ends it.
+    pub fn on_timer(&mut self, cx: &mut Context) {
+        let table = &cx.table;
+        self.retain_asked(|member| table.is_active(member));
+        if self.end_poll(cx) {
+            return;
+        }
+        for member in self.next_round() {
+            self.send_ring(cx, member, true);
+        }
+        if self.is_polling() {
+            cx.timers.set(Timer::Keys, cx.now, ROUND);
+        }
+    }
+
+    /// Reports the poll if it is complete or has timed out. Returns whether it did.
+    pub(super) fn end_poll(&mut self, cx: &mut Context) -> bool {
+        let ended = self.take_ended(cx.now);
+        let (Some((answers, silent)), Some(ring)) = (ended, self.ring().cloned()) else {
+            return false;
+        };
+        cx.timers.cancel(Timer::Keys);
+        let own = KeysHeld {
+            keys: ring.keys().map(|key| key.id()).collect(),
+            primary: ring.primary().0,
+        };
+        let named = |member: NameHash| Some(cx.table.get(member)?.record.name.clone());
+        let mut held: Vec<(NodeName, KeysHeld)> = answers
+            .into_iter()
+            .chain([(cx.local.hash, own)])
+            .filter_map(|(member, keys)| Some((named(member)?, keys)))
+            .collect();
+        held.sort_by(|one, other| one.0.cmp(&other.0));
+        let mut silent: Vec<NodeName> = silent.into_iter().filter_map(named).collect();
+        silent.sort();
+        cx.emit(Event::KeyringPolled(KeyringReport { ring, held, silent }));
+        true
+    }
+
+    /// Handles a member's answer to the poll.
+    pub fn on_key_ids(&mut self, cx: &mut Context, held: &KeyringHeld) {
+        if !is_active_sender(cx, &held.sender) || !self.note_held(held) {
+            cx.reject(Rejection::Unsolicited);
+            return;
+        }
+        cx.observe_sender(&held.sender);
+        self.end_poll(cx);
+    }
+}

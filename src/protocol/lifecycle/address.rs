@@ -1,0 +1,102 @@
+//! Changes the advertised address within one generation.
+
+use std::net::SocketAddr;
+
+use rand::seq::IndexedRandom;
+
+use super::Lifecycle;
+use crate::member::{MetadataError, NameHash, Record};
+use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT};
+use crate::protocol::gossip::Disseminator;
+use crate::protocol::metadata;
+use crate::protocol::outbox::{MetadataOutcome, RefusalReason};
+use crate::wire::{Ask, Delta, List, Message, Salt};
+
+/// Number of members that receive the new record over TCP.
+const ANNOUNCE_FANOUT: usize = 3;
+
+impl Lifecycle {
+    /// Changes the advertised address and announces it.
+    pub fn set_address(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        address: SocketAddr,
+    ) -> Result<MetadataOutcome, MetadataError> {
+        let Some(held) = cx.own_metadata().filter(|held| held.address != address) else {
+            return Ok(MetadataOutcome::Unchanged);
+        };
+        let mut metadata = (**held).clone();
+        metadata.address = address;
+        let lease_left = cx.lease_left(cx.local.hash);
+        self.address_version = metadata::replace_local(cx, gossip, metadata, lease_left)?;
+        match cx.life {
+            Life::Ready => announce_address(cx),
+            Life::Joining => {
+                self.seeds.resume(cx.now);
+                self.try_seeds(cx);
+            }
+            Life::Silent | Life::Leaving | Life::Forgotten => {}
+        }
+        Ok(MetadataOutcome::Changed)
+    }
+
+    /// Whether this node has changed its address and still claims its name.
+    pub(super) fn has_moved(&self, cx: &Context) -> bool {
+        self.address_version > 0 && !cx.is_silent()
+    }
+
+    /// Whether `record` describes this process before its latest address change.
+    pub(super) fn predates_address(&self, cx: &Context, record: &Record) -> bool {
+        let version = record.current_metadata().map(|metadata| metadata.version);
+        record.name.hash() == cx.local.hash
+            && record.standing.instance() == cx.own_standing().instance()
+            && version.is_some_and(|version| version < self.address_version)
+    }
+
+    /// Handles a join that `asked` refused because it lists this node at an earlier address:
+    /// corrects its record and retries.
+    pub(super) fn retry_after_move(
+        &mut self,
+        cx: &mut Context,
+        address: SocketAddr,
+        asked: SocketAddr,
+    ) {
+        push_own_record(cx, asked);
+        self.on_join_refused(cx, address, RefusalReason::Unavailable);
+    }
+}
+
+/// Sends the local record to a few members. Gossip alone is not enough: it skips members that
+/// this node considers dead, and peers would fetch large metadata from the old address.
+fn announce_address(cx: &mut Context) {
+    let peers = match cx.table.active() {
+        [] => cx.table.dead(),
+        active => active,
+    };
+    let peers = peers.sample(&mut cx.rngs.join, ANNOUNCE_FANOUT);
+    for peer in peers.copied().collect::<Vec<NameHash>>() {
+        if let Some(to) = cx.address_of(peer) {
+            push_own_record(cx, to);
+        }
+    }
+}
+
+/// Sends the local record over TCP as an anti-entropy delta, which every wire version accepts.
+fn push_own_record(cx: &mut Context, to: SocketAddr) {
+    let Some(own) = cx.table.get(cx.local.hash) else {
+        return;
+    };
+    let delta = Message::Delta(Delta {
+        sender: cx.sender(),
+        ask: Ask(0),
+        cookie: None,
+        salt: Salt(0),
+        wanted: List::default(),
+        records: vec![cx.record_update(own)].into(),
+        last: true,
+        extensions: List::default(),
+    });
+    let exchange = cx.new_exchange_id();
+    cx.open_exchange(exchange, Exchange::Announce, to, &[delta], TABLE_TIMEOUT);
+}

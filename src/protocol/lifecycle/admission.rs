@@ -1,0 +1,233 @@
+//! Admits joiners without giving one name to two processes.
+
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+
+use super::Lifecycle;
+use super::join::become_ready;
+use crate::member::{Generation, NameHash, Record};
+use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::events::EventState;
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::outbox::StreamId;
+use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::stats::{Queue, Rejection};
+use crate::time::Instant;
+use crate::wire::{List, Message, RecordUpdate, RefusalCode, Superseded};
+
+/// Joins that wait for an answer of the recorded holder of their name.
+pub const ADMISSIONS_MAX: usize = 64;
+/// Members named to a joiner that is sent elsewhere.
+const REDIRECTS: usize = List::<(), 8>::MAX;
+/// Pause between two questions to the recorded holder.
+const ADMISSION_PAUSE: Duration = Duration::from_millis(300);
+/// Joins that are served in a second, while others could serve them too.
+pub const JOINS_PER_SECOND: u32 = 20;
+
+/// A newcomer whose name is held by another instance, which is being asked whether it runs.
+#[derive(Clone, Debug)]
+pub(super) struct Admission {
+    record: RecordUpdate,
+    /// When silence admits the newcomer: a holder may stand still for the pause tolerance.
+    until: Instant,
+}
+
+impl Lifecycle {
+    /// Screens a join request. Returns the record if admission can proceed at once; otherwise the
+    /// request has been answered or waits for a probe.
+    #[must_use]
+    pub fn on_join_request(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        stream: StreamId,
+        joiner: RecordUpdate,
+    ) -> Option<RecordUpdate> {
+        let member = joiner.record.name.hash();
+        if let Err(reason) = cx.check_record(&joiner.record) {
+            cx.reject(reason);
+            let code = match reason {
+                Rejection::FutureGeneration => RefusalCode::FUTURE_GENERATION,
+                Rejection::NameCollision => RefusalCode::NAME_CONFLICT,
+                _ => RefusalCode::RECORD,
+            };
+            cx.refuse(stream, code, None);
+        } else if member == cx.local.hash {
+            self.self_join |= self.is_own_process(cx, &joiner.record);
+            cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(member));
+        } else if cx.life == Life::Leaving {
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+        } else if self.must_redirect(cx) {
+            redirect_joiner(cx, stream, member);
+        } else if is_contested(cx, member, &joiner) {
+            self.probe_holder(cx, piggyback, prober, stream, member, joiner);
+        } else {
+            return Some(joiner);
+        }
+        None
+    }
+
+    /// Whether the join rate limit is exhausted and other members could take over.
+    fn must_redirect(&self, cx: &Context) -> bool {
+        !self.join_budget.wait(cx.now).is_zero() && !cx.table.active().is_empty()
+    }
+
+    /// Probes the current holder of the name. Ownership is decided by a probe and not by the order
+    /// in which claims arrive (moby/moby PR#53688).
+    fn probe_holder(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        stream: StreamId,
+        member: NameHash,
+        record: RecordUpdate,
+    ) {
+        let claimed = record.record.standing.generation;
+        let held = cx.table.get(member);
+        let elsewhere = held.is_some_and(|held| is_elsewhere(&held.record, &record.record));
+        if !elsewhere && cx.target(member).map(|target| target.generation) == Some(claimed) {
+            // A ping names a life by its generation: the newcomer, at the holder's address, would
+            // answer for the holder. It has to take another one first.
+            supersede(cx, stream, claimed);
+            return;
+        }
+        if self.admissions.len() >= ADMISSIONS_MAX {
+            cx.drop_for_limit(Queue::Admissions);
+            cx.refuse(stream, RefusalCode::UNAVAILABLE, None);
+            return;
+        }
+        let until = cx.now + cx.config.pause_tolerance;
+        self.admissions.insert(stream, Admission { record, until });
+        prober.ping_name_holder(cx, piggyback, stream, member);
+        ping_holder(cx, piggyback, prober, stream, member);
+    }
+
+    /// Shortens the wait to one ack timeout, because nothing listens at the holder's address.
+    pub fn on_holder_refused(&mut self, cx: &mut Context, stream: StreamId) {
+        if let Some(admission) = self.admissions.get_mut(&stream) {
+            admission.until = cx.now;
+            let member = admission.record.record.name.hash();
+            let wait = probe::ack_timeout(cx, member);
+            cx.timers.set(Timer::Admission(stream), cx.now, wait);
+        }
+    }
+
+    /// Probes the silent holder again, or returns `true` if the joiner can now be admitted.
+    #[must_use]
+    pub fn on_admission_timer(
+        &self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        stream: StreamId,
+    ) -> bool {
+        let Some(admission) = self.admissions.get(&stream) else {
+            return false;
+        };
+        let member = admission.record.record.name.hash();
+        if cx.now < admission.until && is_contested(cx, member, &admission.record) {
+            ping_holder(cx, piggyback, prober, stream, member);
+            return false;
+        }
+        true
+    }
+
+    /// Refuses the joiner because the holder of the name has answered.
+    pub fn refuse_admission(&mut self, cx: &mut Context, stream: StreamId, holder: NameHash) {
+        if self.take_admission(cx, stream).is_some() {
+            cx.refuse(stream, RefusalCode::NAME_CONFLICT, Some(holder));
+        }
+    }
+
+    /// Ends a pending admission and returns the joiner's record.
+    pub fn take_admission(&mut self, cx: &mut Context, stream: StreamId) -> Option<RecordUpdate> {
+        let admission = self.admissions.remove(&stream)?;
+        cx.timers.cancel(Timer::Admission(stream));
+        Some(admission.record)
+    }
+
+    /// Counts an admission against the rate limit and ends this node's own joining state.
+    pub fn on_admitted(&mut self, cx: &mut Context, events: &mut EventState) {
+        self.join_budget.take(cx.now, 1);
+        // Serving a join is an exchange of tables too; but a life that is years ahead of all clocks
+        // is listed by nobody, and must not take itself for a member.
+        if !self.clock_ahead {
+            become_ready(cx, events);
+        }
+    }
+}
+
+/// Redirects `joiner` to random members.
+pub fn redirect_joiner(cx: &mut Context, stream: StreamId, joiner: NameHash) {
+    let active = cx.table.active();
+    let drawn: Vec<NameHash> = active
+        .sample(&mut cx.rngs.join, REDIRECTS + 1)
+        .copied()
+        .filter(|&member| member != joiner)
+        .collect();
+    let others = drawn.into_iter().filter(|&member| !cx.is_suspect(member));
+    let others = others.filter_map(|member| cx.address_of(member));
+    let others = others.take(REDIRECTS).collect();
+    cx.answer_busy(stream, others);
+}
+
+fn supersede(cx: &mut Context, stream: StreamId, generation: Generation) {
+    let superseded = Superseded { generation };
+    cx.answer(stream, &[Message::Superseded(superseded)]);
+}
+
+/// Whether the name belongs to another process that may be running.
+fn is_contested(cx: &Context, member: NameHash, joiner: &RecordUpdate) -> bool {
+    cx.table.get(member).is_some_and(|held| {
+        let (standing, claimed) = (held.record.standing, joiner.record.standing);
+        // With the same node id a later life is a restart. What is not later and elsewhere is a
+        // copy of the same identity.
+        let copied =
+            claimed.generation <= standing.generation && is_elsewhere(&held.record, &joiner.record);
+        standing.status.is_active() && (standing.node_id != claimed.node_id || copied)
+    })
+}
+
+fn ping_holder(
+    cx: &mut Context,
+    piggyback: &mut Piggyback,
+    prober: &mut Prober,
+    stream: StreamId,
+    member: NameHash,
+) {
+    prober.ping(cx, piggyback, member, Purpose::Admission(stream));
+    let pause = probe::ack_timeout(cx, member).max(ADMISSION_PAUSE);
+    cx.timers.set(Timer::Admission(stream), cx.now, pause);
+}
+
+/// Whether the joiner's generation is acceptable. If not, the request is answered.
+pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdate) -> bool {
+    let member = joiner.record.name.hash();
+    let claimed = joiner.record.standing;
+    if let Some(held) = cx.table.get(member) {
+        let elsewhere = is_elsewhere(&held.record, &joiner.record);
+        let held = held.record.standing;
+        if held.forgotten && held.generation >= claimed.generation {
+            cx.refuse(stream, RefusalCode::FORGOTTEN, Some(member));
+            return false;
+        }
+        let same_life = held.instance() == claimed.instance() && !elsewhere;
+        if held.generation >= claimed.generation && !same_life {
+            supersede(cx, stream, held.generation);
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether two records about one name are of processes at different addresses.
+fn is_elsewhere(one: &Record, other: &Record) -> bool {
+    let address = |record: &Record| record.current_metadata().map(|metadata| metadata.address);
+    match (address(one), address(other)) {
+        (Some(one), Some(other)) => one != other,
+        _ => false,
+    }
+}

@@ -1,0 +1,295 @@
+//! Resolves two processes running under one name.
+//!
+//! The process with the lower (generation, node id) falls silent: it stops probing and gossiping
+//! and is not ready. If both are equal, as after copying a data directory, the one whose metadata
+//! loses the merge falls silent. It notifies its rival, so that both report the conflict, and
+//! periodically tries to rejoin. That succeeds once the rival is gone.
+
+use std::cmp::Ordering;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+
+use super::Lifecycle;
+use super::seeds::JoinState;
+use crate::member::{Generation, Metadata, NodeId, Record, Tags};
+use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::context::{Context, Life};
+use crate::protocol::membership::Membership;
+use crate::protocol::outbox::EventKind;
+use crate::protocol::probe::Prober;
+use crate::protocol::table::Entry;
+use crate::time::Instant;
+use crate::wire::{
+    Ack, Extension, Fingerprint, Flags, Gossip, Heartbeats, Holders, Message, Ping, ProbeSeq,
+    RecordUpdate, Target, Update,
+};
+
+/// A conflict is reported, and the other process told, at most this often.
+const REPORT_PERIOD: Duration = Duration::from_secs(60);
+/// A node that does not give way shows a conflict for so long after it has last met the other.
+const SHOWN_FOR: Duration = Duration::from_secs(180);
+/// How often a silent node asks to be admitted.
+const RETURN_PERIOD: Duration = Duration::from_secs(30);
+
+/// Another process that runs under this node's name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rival {
+    /// Where it is reached; unknown until its own record has come.
+    pub address: Option<SocketAddr>,
+    /// Its restart number.
+    pub generation: Generation,
+    /// Its node id; the same as this node's for a copied data directory.
+    pub node_id: NodeId,
+    /// Whether this node gives way: it is silent, and not ready.
+    pub prevails: bool,
+}
+
+/// What a node keeps of a conflict about its name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Conflict {
+    rival: Option<Rival>,
+    met_at: Instant,
+    reported_at: Option<Instant>,
+    /// The question by which the rival was told.
+    asked: Option<ProbeSeq>,
+    return_at: Instant,
+}
+
+impl Lifecycle {
+    /// Another process known to run under this node's name.
+    pub fn rival(&self, cx: &Context) -> Option<Rival> {
+        let fresh = cx.now.since(self.conflict.met_at) < SHOWN_FOR;
+        let shown = |rival: &Rival| rival.prevails || fresh;
+        self.conflict.rival.filter(shown)
+    }
+
+    /// Checks a received record with this node's name. Returns whether it belongs to a process that
+    /// outranks this one.
+    pub fn check_for_rival(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        told: &Record,
+    ) -> bool {
+        match self.rank(cx, told) {
+            // The past: this very process, or one before it.
+            None | Some(Ordering::Less) => false,
+            Some(order) => {
+                // Who has not been admitted is told so by those that it asks.
+                if cx.life == Life::Ready || cx.is_silent() {
+                    self.on_rival(cx, prober, membership, told, order);
+                }
+                order == Ordering::Greater
+            }
+        }
+    }
+
+    /// Ranks the process of a record against this one, or returns `None` if it is this one.
+    fn rank(&self, cx: &Context, told: &Record) -> Option<Ordering> {
+        let own = &cx.table.get(cx.local.hash)?.record;
+        let (own_life, life) = (own.standing.instance(), told.standing.instance());
+        if own_life != life {
+            return Some(life.cmp(&own_life));
+        }
+        if self.predates_address(cx, told) {
+            return None;
+        }
+        // The same identity at another address is a copy of this process.
+        let (own, told) = (own.current_metadata()?, told.current_metadata()?);
+        (told.address != own.address).then(|| match told.cmp(own) {
+            Ordering::Greater => Ordering::Greater,
+            // It was told, so it is there; but this one stays.
+            _ => Ordering::Equal,
+        })
+    }
+
+    /// Whether the record describes this process.
+    pub(super) fn is_own_process(&self, cx: &Context, told: &Record) -> bool {
+        told.name.hash() == cx.local.hash && self.rank(cx, told).is_none()
+    }
+
+    /// Yields to the running `holder` because of which a join was refused.
+    pub(super) fn yield_to_holder(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        holder: &Record,
+    ) {
+        self.on_rival(cx, prober, membership, holder, Ordering::Greater);
+    }
+
+    /// Records a rival, and falls silent if it ranks higher.
+    fn on_rival(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        told: &Record,
+        order: Ordering,
+    ) {
+        if cx.life == Life::Leaving {
+            return;
+        }
+        let falls_silent = order == Ordering::Greater && cx.life == Life::Ready;
+        if falls_silent {
+            self.fall_silent(cx, membership);
+        }
+        if !told.standing.status.is_active() {
+            // A later life of this name that has gone: nobody to be told, and the way is free.
+            let soon = cx.now + cx.config.probe_period;
+            self.conflict.return_at = self.conflict.return_at.min(soon);
+            return;
+        }
+        let (generation, node_id) = told.standing.instance();
+        self.conflict.met_at = cx.now;
+        self.conflict.rival = Some(Rival {
+            address: told.current_metadata().map(|metadata| metadata.address),
+            generation,
+            node_id,
+            prevails: order == Ordering::Greater,
+        });
+        let recent = |at: Instant| cx.now.since(at) < REPORT_PERIOD;
+        if falls_silent || !self.conflict.reported_at.is_some_and(recent) {
+            self.report_conflict(cx);
+            self.notify_rival(cx, prober);
+        }
+    }
+
+    fn report_conflict(&mut self, cx: &mut Context) {
+        self.conflict.reported_at = Some(cx.now);
+        let rival = self.conflict.rival.and_then(|rival| rival.address);
+        cx.emit(cx.own_event(EventKind::Conflict, rival, None));
+    }
+
+    /// Pings the rival's generation, which only a concurrently running process can do.
+    fn notify_rival(&mut self, cx: &mut Context, prober: &mut Prober) {
+        let (Some(rival), Some(own)) = (self.conflict.rival, cx.table.get(cx.local.hash)) else {
+            return;
+        };
+        let Some(to) = rival
+            .address
+            .filter(|&to| Some(to) != cx.address_of(cx.local.hash))
+        else {
+            return;
+        };
+        let yields = rival.prevails.then(|| Extension::mark(Extension::YIELDS));
+        let gossip = Gossip {
+            fingerprint: Fingerprint(cx.table.fingerprint()),
+            flags: Flags { quiet: false },
+            updates: vec![Update::Record(bare_record(cx, own))].into(),
+            heartbeats: Heartbeats::default(),
+            holders: Holders::Untold,
+            extensions: yields.into_iter().collect::<Vec<_>>().into(),
+        };
+        let seq = prober.next_seq();
+        self.conflict.asked = Some(seq);
+        let ping = Ping {
+            sender: cx.sender(),
+            seq,
+            target: Target {
+                member: cx.local.hash,
+                generation: rival.generation,
+            },
+            period: cx.period_phase(),
+            gossip,
+        };
+        cx.send(to, &Message::Ping(ping));
+    }
+
+    /// Handles a ping from another process with this name, or returns `false` if it is from anybody
+    /// else. If the rival says that it yields, this node stays.
+    pub fn on_rival_ping(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        ping: &Ping,
+    ) -> bool {
+        if ping.sender.member != cx.local.hash {
+            return false;
+        }
+        let own = |update: &&Update| match update {
+            Update::Record(told) => told.record.name.hash() == cx.local.hash,
+            Update::Status(_) | Update::Announced(_) => false,
+        };
+        let told = match ping.gossip.updates.iter().find(own) {
+            Some(Update::Record(told)) => Arc::clone(&told.record),
+            _ => return true,
+        };
+        let yields = |extension: &Extension| extension.tag == Extension::YIELDS;
+        let sound = cx.check_record(&told).is_ok();
+        if sound && ping.gossip.extensions.iter().any(yields) && !cx.is_silent() {
+            self.on_rival(cx, prober, membership, &told, Ordering::Equal);
+        } else if let Some(order) = self.rank(cx, &told).filter(|_| sound) {
+            // Who has not been admitted gives way to who has been, whatever their generations.
+            let joining = cx.life == Life::Joining;
+            let order = if joining { Ordering::Greater } else { order };
+            self.on_rival(cx, prober, membership, &told, order);
+        }
+        true
+    }
+
+    /// Handles the rival's ack, or returns `false` if `ack` is something else.
+    pub fn on_rival_ack(&mut self, cx: &Context, ack: &Ack) -> bool {
+        let answers = self.conflict.asked == Some(ack.seq) && ack.sender.member == cx.local.hash;
+        if answers {
+            self.conflict.asked = None;
+            self.conflict.met_at = cx.now;
+        }
+        answers
+    }
+
+    fn fall_silent(&mut self, cx: &mut Context, membership: &mut Membership) {
+        cx.life = Life::Silent;
+        self.admitted = false;
+        self.raised = false;
+        self.conflict.return_at = cx.now + RETURN_PERIOD;
+        membership.drop_all_suspicions(cx);
+    }
+
+    /// Periodically asks a random member to admit this node while it is silent.
+    pub fn retry_if_silent(&mut self, cx: &mut Context) {
+        if !cx.is_silent() || cx.now < self.conflict.return_at {
+            return;
+        }
+        self.conflict.return_at = cx.now + RETURN_PERIOD;
+        let member = cx.table.active().choose(&mut cx.rngs.join).copied();
+        let Some(address) = member.and_then(|member| cx.address_of(member)) else {
+            return;
+        };
+        if !self.seeds.hear(address, cx.now) {
+            self.seeds.settle(address, JoinState::Waiting(cx.now));
+        }
+        self.try_seeds(cx);
+    }
+
+    /// Clears the conflict after admission.
+    pub(super) fn end_conflict(&mut self, cx: &mut Context) {
+        self.conflict = Conflict::default();
+        if cx.is_silent() {
+            cx.life = Life::Joining;
+        }
+    }
+}
+
+/// The local record without tags and services, which might not fit into a ping.
+fn bare_record(cx: &Context, own: &Entry<ArrivalWindow>) -> RecordUpdate {
+    let mut told = cx.record_update(own);
+    let mut record = Record::clone(&told.record);
+    record.metadata = own.record.current_metadata().map(|metadata| {
+        let bare = Metadata {
+            tags: Tags::new(),
+            services: Vec::new(),
+            maintenance: None,
+            ..(**metadata).clone()
+        };
+        bare.into()
+    });
+    told.record = record.into();
+    told
+}

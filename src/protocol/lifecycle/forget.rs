@@ -1,0 +1,430 @@
+//! Removes a member from the whole cluster for good.
+//!
+//! A dead or left member is forgotten at once. An active one is probed first and removed only if it
+//! stays silent. The tombstone outranks every incarnation of its generation; a later generation is
+//! a new member.
+
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+
+use super::Lifecycle;
+use super::join::report_join;
+use crate::member::{Generation, NameHash, NodeName, Status};
+use crate::protocol::context::{Context, Life, Punctuality, Timer, restated};
+use crate::protocol::gossip::{self, Disseminator, Piggyback};
+use crate::protocol::membership::Membership;
+use crate::protocol::outbox::{Event, EventKind, JoinOutcome, MemberEvent, RefusalReason};
+use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::stats::Queue;
+use crate::sorted::SortedSet;
+use crate::time::Instant;
+use crate::wire::Update;
+
+/// Members whose forgetting is followed at a time.
+pub const FORGETTINGS_MAX: usize = 64;
+/// Added to the pause tolerance: the time the accused has to answer.
+const ANSWER_MARGIN: Duration = Duration::from_secs(1);
+/// Pause between two questions to the accused, and relays that ask it too each time.
+const ASK_PAUSE: Duration = Duration::from_millis(500);
+const ASK_RELAYS: usize = 3;
+/// How long the answer of the accused is remembered; then it is asked anew.
+const REFUSED_FOR: Duration = Duration::from_secs(60);
+/// Pause between two rounds of asking who knows, the members asked in one, and when to give up.
+const TELL_PAUSE: Duration = Duration::from_millis(200);
+const TOLD_AT_ONCE: usize = 100;
+const TELL_FOR: Duration = Duration::from_secs(600);
+
+/// Where the forgetting of one member stands.
+#[derive(Clone, Debug)]
+pub(super) enum Stage {
+    /// The accused is asked.
+    Asking {
+        life: Generation,
+        since: Instant,
+        until: Instant,
+    },
+    /// It has answered.
+    Refused { life: Generation, at: Instant },
+    /// The members are told, each until it acknowledges.
+    Telling {
+        told: SortedSet<NameHash>,
+        cursor: NameHash,
+        since: Instant,
+    },
+    /// All alive members have acknowledged.
+    Told,
+}
+
+/// How far the forgetting of a member has come, at the node that is asked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Forgetting {
+    /// There is no such member.
+    Unknown,
+    /// It is this node, which leaves rather.
+    Itself,
+    /// This node is not part of the cluster.
+    NotReady,
+    /// This node has no contact to anybody, and cannot tell whether the member runs.
+    Isolated,
+    /// Too many members are being forgotten.
+    Busy,
+    /// It may be running, and is asked.
+    Asking {
+        /// How long it still has to answer.
+        left: Duration,
+    },
+    /// It has answered: it runs, and stays.
+    Refused {
+        /// How long ago.
+        ago: Duration,
+    },
+    /// It is forgotten.
+    Spreading {
+        /// Alive members that are known to know, this node included.
+        known: usize,
+        /// Alive members, this node included.
+        alive: usize,
+    },
+}
+
+impl Lifecycle {
+    /// The progress of forgetting `name`.
+    pub fn forgetting(&self, cx: &Context, membership: &Membership, name: &NodeName) -> Forgetting {
+        let member = name.hash();
+        if cx.life != Life::Ready {
+            return Forgetting::NotReady;
+        }
+        if member == cx.local.hash {
+            return Forgetting::Itself;
+        }
+        let held = cx.table.get(member);
+        let Some(entry) = held.filter(|entry| entry.listed || entry.is_forgotten()) else {
+            return Forgetting::Unknown;
+        };
+        let alive = cx.table.size();
+        match self.removals.get(&member) {
+            Some(Stage::Told) => Forgetting::Spreading {
+                known: alive,
+                alive,
+            },
+            Some(Stage::Telling { told, .. }) => {
+                let knows = |member: &&NameHash| cx.table.is_active(**member);
+                let known = 1 + told.iter().filter(knows).count();
+                Forgetting::Spreading { known, alive }
+            }
+            _ if entry.is_forgotten() => Forgetting::Spreading { known: 1, alive },
+            Some(Stage::Asking { .. }) | None if is_cut_off(cx, membership) => Forgetting::Isolated,
+            Some(Stage::Asking { until, .. }) => Forgetting::Asking {
+                left: until.since(cx.now),
+            },
+            Some(Stage::Refused { at, .. }) => Forgetting::Refused {
+                ago: cx.now.since(*at),
+            },
+            None => Forgetting::Busy,
+        }
+    }
+
+    /// Starts forgetting `name`. Repeating the request while it runs has no effect.
+    pub fn forget(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        name: &NodeName,
+    ) {
+        let member = name.hash();
+        if cx.life != Life::Ready || member == cx.local.hash {
+            return;
+        }
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let standing = entry.record.standing;
+        if entry.is_forgotten() {
+            self.start_confirming(cx, member);
+        } else if !standing.status.is_active() && entry.listed {
+            self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
+        } else if standing.status.is_active()
+            && !self.is_decided(cx, member, standing.generation)
+            && !is_cut_off(cx, membership)
+        {
+            self.start_liveness_check(cx, piggyback, prober, member, standing.generation);
+        }
+    }
+
+    /// Whether this generation is being probed or has answered recently. An answer expires sooner
+    /// during maintenance, when nobody would report the member's failure.
+    fn is_decided(&self, cx: &Context, member: NameHash, life: Generation) -> bool {
+        match self.removals.get(&member) {
+            Some(Stage::Asking { life: asked, .. }) => *asked == life,
+            Some(Stage::Refused { life: asked, at }) => {
+                let excused = cx.in_maintenance(member);
+                let brief = excused.then_some(cx.config.pause_tolerance);
+                *asked == life && cx.now.since(*at) < brief.unwrap_or(REFUSED_FOR)
+            }
+            Some(Stage::Telling { .. } | Stage::Told) | None => false,
+        }
+    }
+
+    fn start_liveness_check(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        life: Generation,
+    ) {
+        if !self.make_room_for(member) {
+            cx.drop_for_limit(Queue::Forgettings);
+            return;
+        }
+        let (since, patience) = (cx.now, cx.config.pause_tolerance + ANSWER_MARGIN);
+        let until = since + patience;
+        self.removals
+            .insert(member, Stage::Asking { life, since, until });
+        prober.ping_over_tcp(cx, piggyback, member);
+        probe_liveness(cx, piggyback, prober, member, patience);
+    }
+
+    /// Makes room to track `member` by dropping a finished removal. Returns whether there is room.
+    fn make_room_for(&mut self, member: NameHash) -> bool {
+        if self.removals.len() < FORGETTINGS_MAX || self.removals.contains_key(&member) {
+            return true;
+        }
+        let over = |stage: &Stage| matches!(stage, Stage::Told | Stage::Refused { .. });
+        let finished = self.removals.iter().find(|(_, stage)| over(stage));
+        let finished = finished.map(|(&member, _)| member);
+        finished.is_some_and(|member| self.removals.remove(&member).is_some())
+    }
+
+    /// Refuses to forget `member`, which answered a probe sent at `asked_at`.
+    pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
+        if let Some(Stage::Asking { life, since, .. }) = self.removals.get(&member)
+            && asked_at >= *since
+        {
+            let refused = Stage::Refused {
+                life: *life,
+                at: cx.now,
+            };
+            self.removals.insert(member, refused);
+            cx.timers.cancel(Timer::Forget(member));
+        }
+    }
+
+    /// Runs the next step of forgetting `member`.
+    pub fn on_forget_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        member: NameHash,
+        punctuality: Punctuality,
+    ) {
+        let now = cx.now;
+        match self.removals.get_mut(&member) {
+            Some(Stage::Asking { life, since, until }) => {
+                // A node that stood still has not heard the answer yet.
+                if punctuality == Punctuality::Late {
+                    *until = (*until).max(now + ANSWER_MARGIN);
+                }
+                // Nor does one know anything that hears nobody, unless the accused is all there is.
+                if membership.last_contact() < *since && cx.table.active().len() > 1 {
+                    *until = (*until).max(now + ANSWER_MARGIN);
+                }
+                let (life, left) = (*life, until.since(now));
+                self.decide_forgetting(cx, piggyback, prober, membership, member, life, left);
+            }
+            Some(Stage::Telling { .. }) => self.confirm_round(cx, prober, member),
+            Some(Stage::Refused { .. } | Stage::Told) | None => {}
+        }
+    }
+
+    fn decide_forgetting(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        member: NameHash,
+        life: Generation,
+        left: Duration,
+    ) {
+        let Some(entry) = cx.table.get(member) else {
+            self.removals.remove(&member);
+            return;
+        };
+        let held = entry.record.standing;
+        if held.generation != life {
+            // Another life has begun: it runs.
+            let refused = Stage::Refused {
+                life: held.generation,
+                at: cx.now,
+            };
+            self.removals.insert(member, refused);
+        } else if !held.status.is_active() || left == Duration::ZERO {
+            self.spread_forgotten(cx, &mut piggyback.gossip, prober, membership, member);
+        } else {
+            probe_liveness(cx, piggyback, prober, member, left);
+        }
+    }
+
+    /// Creates the tombstone and starts confirming its delivery.
+    fn spread_forgotten(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        membership: &mut Membership,
+        member: NameHash,
+    ) {
+        membership.declare_forgotten(cx, gossip, prober, member);
+        self.start_confirming(cx, member);
+    }
+
+    /// Starts collecting acks for the tombstone, unless that is running or complete.
+    fn start_confirming(&mut self, cx: &mut Context, member: NameHash) {
+        let followed = matches!(
+            self.removals.get(&member),
+            Some(Stage::Telling { .. } | Stage::Told)
+        );
+        if followed || !self.make_room_for(member) {
+            return;
+        }
+        let stage = Stage::Telling {
+            told: SortedSet::new(),
+            cursor: cx.local.hash,
+            since: cx.now,
+        };
+        self.removals.insert(member, stage);
+        // The push is given a moment: most then know already, and only have to say so.
+        let pause = cx.config.push_window;
+        cx.timers.set(Timer::Forget(member), cx.now, pause);
+    }
+
+    /// Pings members that have not acknowledged. The ping carries the tombstone, so its ack proves
+    /// the merge.
+    fn confirm_round(&mut self, cx: &mut Context, prober: &mut Prober, member: NameHash) {
+        let Some(Stage::Telling {
+            told,
+            cursor,
+            since,
+        }) = self.removals.get_mut(&member)
+        else {
+            return;
+        };
+        let active = cx.table.active();
+        let split = cx.table.ring_after(*cursor);
+        let around = active[split..].iter().chain(&active[..split]);
+        let untold = around.filter(|member| !told.contains(member));
+        let round: Vec<NameHash> = untold.take(TOLD_AT_ONCE).copied().collect();
+        if round.is_empty() {
+            self.removals.insert(member, Stage::Told);
+            return;
+        }
+        if cx.now.since(*since) >= TELL_FOR {
+            self.removals.remove(&member);
+            return;
+        }
+        *cursor = round[round.len() - 1];
+        for peer in round {
+            send_tombstone(cx, prober, peer, member);
+        }
+        cx.timers.set(Timer::Forget(member), cx.now, TELL_PAUSE);
+    }
+
+    /// Records that `peer` has the tombstone of `member`.
+    pub fn on_tombstone_ack(&mut self, cx: &mut Context, member: NameHash, peer: NameHash) {
+        if let Some(Stage::Telling { told, .. }) = self.removals.get_mut(&member) {
+            told.insert(peer);
+            let is_told = |peer: &NameHash| told.contains(peer);
+            if cx.table.active().iter().all(is_told) {
+                self.removals.insert(member, Stage::Told);
+                cx.timers.cancel(Timer::Forget(member));
+            }
+        }
+    }
+
+    /// Marks this node as forgotten and answers its pending joins. The state has been reset before.
+    pub fn on_forgotten(&mut self, cx: &mut Context, fence: Generation) {
+        let from = cx.own_standing();
+        let left = from.with_status(Status::Left);
+        cx.life = Life::Forgotten;
+        for address in self.seeds.pending() {
+            report_join(cx, address, JoinOutcome::Refused(RefusalReason::Forgotten));
+        }
+        self.forgotten_upto = fence.max(cx.local.generation);
+        if let Some(entry) = cx.table.get(cx.local.hash) {
+            let told = restated(entry, left);
+            cx.merge(&told);
+        }
+        cx.emit(Event::Member(MemberEvent {
+            kind: EventKind::MemberForgotten,
+            member: cx.local.name.clone(),
+            address: cx.address_of(cx.local.hash),
+            generation: left.generation,
+            incarnation: left.incarnation,
+            from: Some(from.status),
+            to: left.status,
+            evidence: None,
+            rival: None,
+        }));
+    }
+
+    /// Rejoins with a new generation after this node was forgotten.
+    pub fn on_return(&mut self, cx: &mut Context) {
+        if cx.life != Life::Forgotten {
+            return;
+        }
+        let next = self.forgotten_upto.0.max(cx.local.generation.0) + 1;
+        let generation = Generation(next.max(cx.wall.seconds(cx.now).unwrap_or_default()));
+        cx.life = Life::Joining;
+        self.admitted = false;
+        self.raise_generation(cx, generation);
+        self.raised = false;
+        cx.emit(Event::GenerationRaised(generation));
+        self.seeds.resume(cx.now);
+        self.try_seeds(cx);
+    }
+}
+
+/// Whether silence proves nothing, because this node is isolated from several members.
+fn is_cut_off(cx: &Context, membership: &Membership) -> bool {
+    membership.is_isolated() && cx.table.active().len() > 1
+}
+
+fn probe_liveness(
+    cx: &mut Context,
+    piggyback: &mut Piggyback,
+    prober: &mut Prober,
+    member: NameHash,
+    left: Duration,
+) {
+    prober.ping(cx, piggyback, member, Purpose::Contact);
+    let others = cx.table.active().iter().filter(|&&other| other != member);
+    let others: Vec<NameHash> = others.copied().collect();
+    let relays = others.sample(&mut cx.rngs.relays, ASK_RELAYS);
+    let relays: Vec<NameHash> = relays.copied().collect();
+    for relay in relays {
+        prober.ping_through(cx, piggyback, relay, member);
+    }
+    cx.timers
+        .set(Timer::Forget(member), cx.now, left.min(ASK_PAUSE));
+}
+
+fn send_tombstone(cx: &mut Context, prober: &mut Prober, peer: NameHash, member: NameHash) {
+    let (Some(to), Some(target), Some(entry)) =
+        (cx.address_of(peer), cx.target(peer), cx.table.get(member))
+    else {
+        return;
+    };
+    let update = Update::Record(cx.record_update(entry));
+    let purpose = Purpose::Forget(member);
+    let (timeout, payload) = (
+        probe::ack_timeout(cx, peer),
+        gossip::bare_gossip(cx, vec![update]),
+    );
+    prober.ping_with(cx, (to, target), purpose, timeout, payload);
+}

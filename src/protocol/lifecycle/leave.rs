@@ -1,0 +1,164 @@
+//! Leaves gracefully: notifies every member and waits for its ack.
+
+use std::time::Duration;
+
+use super::Lifecycle;
+use crate::member::{NameHash, Status};
+use crate::protocol::context::{Context, Exchange, Life, Timer};
+use crate::protocol::gossip::{Form, Piggyback, Urgency};
+use crate::protocol::membership;
+use crate::protocol::outbox::Event;
+use crate::protocol::probe::{Prober, Purpose};
+use crate::sorted::SortedSet;
+use crate::time::Instant;
+
+/// Pause between two rounds of telling those that have not acknowledged.
+const ROUND: Duration = Duration::from_millis(100);
+/// How long the answer to a join is waited for: it says who is to be told.
+const ADMISSION_WAIT: Duration = Duration::from_secs(1);
+/// Members told in one round: a large cluster is told in several.
+const ROUND_MEMBERS_MAX: usize = 200;
+
+/// The state of leaving.
+#[derive(Clone, Debug)]
+pub(super) struct Leaving {
+    /// Who is to know.
+    expected: SortedSet<NameHash>,
+    /// Who of them has not acknowledged.
+    untold: SortedSet<NameHash>,
+    acknowledged: usize,
+    /// Whether nobody is to know, because the name is another process's.
+    silent: bool,
+    since: Instant,
+    until: Instant,
+    completed: bool,
+}
+
+impl Lifecycle {
+    /// Sets the local status to left, which is never refuted, and starts notifying members.
+    pub fn leave(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        timeout: Duration,
+    ) {
+        if self.leaving.is_some() {
+            return;
+        }
+        // The name of a silent node is another process's, and that one does not leave.
+        let silent = std::mem::replace(&mut cx.life, Life::Leaving) == Life::Silent;
+        if !silent {
+            let standing = cx.own_standing().with_status(Status::Left);
+            membership::set_own_standing(cx, &mut piggyback.gossip, standing, Form::Status);
+        }
+        self.leaving = Some(Leaving {
+            expected: SortedSet::new(),
+            untold: SortedSet::new(),
+            acknowledged: 0,
+            silent,
+            since: cx.now,
+            until: cx.now + timeout,
+            completed: false,
+        });
+        self.on_leave_round(cx, piggyback, prober);
+    }
+
+    /// Pings the members that have not acknowledged. The ping carries the local status, so its ack
+    /// proves the merge.
+    pub fn on_leave_round(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+    ) {
+        let joining = is_being_admitted(cx);
+        let Some(leaving) = &mut self.leaving else {
+            return;
+        };
+        let active = cx.table.active().iter().copied();
+        for member in active.filter(|_| !leaving.silent) {
+            if leaving.expected.insert(member) {
+                leaving.untold.insert(member);
+            }
+        }
+        leaving.untold.retain(|&member| cx.table.is_active(member));
+        let waits = joining && cx.now.since(leaving.since) < ADMISSION_WAIT;
+        if (leaving.untold.is_empty() && !waits) || cx.now >= leaving.until {
+            self.complete_leave(cx);
+            return;
+        }
+        let round: Vec<NameHash> = leaving
+            .untold
+            .iter()
+            .copied()
+            .take(ROUND_MEMBERS_MAX)
+            .collect();
+        let left = leaving.until.since(cx.now);
+        for member in round {
+            send_leave(cx, piggyback, prober, member);
+        }
+        cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
+    }
+
+    /// Continues a leave that was waiting for a join to end.
+    pub(super) fn continue_leave(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+    ) {
+        if self.leaving.as_ref().is_some_and(|it| !it.completed) {
+            self.on_leave_round(cx, piggyback, prober);
+        }
+    }
+
+    /// Records that `member` has acknowledged the leave.
+    pub fn on_leave_ack(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let Some(leaving) = &mut self.leaving else {
+            return;
+        };
+        if leaving.untold.remove(&member) {
+            leaving.acknowledged += 1;
+        }
+        if leaving.untold.is_empty() {
+            self.on_leave_round(cx, piggyback, prober);
+        }
+    }
+
+    fn complete_leave(&mut self, cx: &mut Context) {
+        cx.timers.cancel(Timer::Leave);
+        if let Some(leaving) = &mut self.leaving
+            && !leaving.completed
+        {
+            leaving.completed = true;
+            let (acknowledged, expected) = (leaving.acknowledged, leaving.expected.len());
+            cx.emit(Event::LeaveCompleted {
+                acknowledged,
+                expected,
+            });
+        }
+    }
+}
+
+/// Whether a join is in flight, whose answer may name more members to notify.
+fn is_being_admitted(cx: &Context) -> bool {
+    let asks = |exchange: &Exchange| matches!(exchange, Exchange::Join { .. });
+    cx.open_exchanges().any(asks)
+}
+
+fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, member: NameHash) {
+    // Each of these pings must carry the leave, however often it rode already.
+    let due = cx.now + cx.config.push_gap;
+    let urgency = Urgency::First;
+    piggyback
+        .gossip
+        .publish_at(cx.local.hash, Form::Status, urgency, due);
+    prober.ping(cx, piggyback, member, Purpose::Leave);
+}

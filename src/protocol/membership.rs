@@ -1,0 +1,123 @@
+//! Failure detection and the status of members.
+//!
+//! A missed probe opens a [`suspicion`]. Further misses and the nacks of relays ([`confirmation`])
+//! accrue as phi, weighted by the measured packet loss. At one threshold the member becomes
+//! suspect. It is declared dead at a higher one, and only after the pause tolerance. Any fresh ack
+//! closes the suspicion, but only the member itself can refute a gossiped status, by raising its
+//! incarnation ([`updates`]).
+//!
+//! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
+//! healing [`partition`] are delayed so that they can be refuted. Members with heavy packet loss
+//! are subject to [`eviction`]. The [`ledger`] records evidence to [`explain`] a status and never
+//! influences one.
+
+mod confirmation;
+mod deferred;
+mod detector;
+mod eviction;
+mod explain;
+mod flaps;
+mod isolation;
+mod ledger;
+mod loss_test;
+mod partition;
+mod quarantine;
+mod recording;
+mod relay_choice;
+mod suspicion;
+#[cfg(test)]
+mod tests;
+mod traffic;
+mod updates;
+
+use super::context::Context;
+use crate::member::NameHash;
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+use deferred::Hold;
+use flaps::Patience;
+use ledger::LedgerBook;
+use loss_test::{ClosedCase, Trial};
+use quarantine::Quarantine;
+use suspicion::Case;
+
+pub use updates::{Source, set_own_standing};
+
+// For the test of the table in `limits`.
+#[cfg(test)]
+pub use {
+    deferred::KEPT_MAX, detector::CASES_MAX, detector::EXCUSED_CASES_MAX, ledger::LEDGERS_MAX,
+    ledger::traffic::TRAFFIC_MAX,
+};
+
+/// Decides the status of members from probe results and gossip.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    suspicions: SortedMap<NameHash, Case>,
+    /// Suspicions closed a moment ago, whose late replies may still start a loss test.
+    recently_closed: SortedMap<NameHash, ClosedCase>,
+    loss_tests: SortedMap<NameHash, Trial>,
+    flaps: Patience,
+    /// Set while this node itself is evicted.
+    quarantine: Option<Quarantine>,
+    /// The time of the latest reply from any member.
+    contact_at: Instant,
+    isolated: bool,
+    /// The time at which each member was declared dead during isolation.
+    isolated_verdicts: SortedMap<NameHash, Instant>,
+    deferred: Hold,
+    /// Members whose death the current message dates later than this node does.
+    misdated: Vec<NameHash>,
+    tombstone_sent_at: Instant,
+    ledgers: LedgerBook,
+}
+
+impl Membership {
+    /// Creates the state of a node that suspects nobody.
+    pub fn new(cx: &Context) -> Self {
+        Membership {
+            suspicions: SortedMap::new(),
+            recently_closed: SortedMap::new(),
+            loss_tests: SortedMap::new(),
+            flaps: Patience::default(),
+            quarantine: None,
+            contact_at: Instant::ORIGIN,
+            isolated: false,
+            isolated_verdicts: SortedMap::new(),
+            deferred: Hold::new(cx.local.hash, cx.config.heal_hold),
+            misdated: Vec::new(),
+            tombstone_sent_at: Instant::ORIGIN,
+            ledgers: LedgerBook::default(),
+        }
+    }
+
+    /// Ends isolation and drops all suspicions, loss tests and deferred verdicts.
+    pub fn reset(&mut self, cx: &mut Context) {
+        self.end_isolation(cx);
+        self.contact_at = cx.now;
+        self.suspicions.clear();
+        self.loss_tests.clear();
+        self.recently_closed.clear();
+        self.deferred = Hold::new(cx.local.hash, cx.config.heal_hold);
+    }
+
+    /// Whether this node has lost contact with all members.
+    pub fn is_isolated(&self) -> bool {
+        self.isolated
+    }
+
+    /// The time of the latest reply from any member.
+    pub fn last_contact(&self) -> Instant {
+        self.contact_at
+    }
+
+    /// The number of open suspicions.
+    pub fn suspicion_count(&self) -> usize {
+        self.suspicions.len()
+    }
+
+    /// The number of deferred verdicts.
+    pub fn deferred_count(&self) -> usize {
+        self.deferred.len()
+    }
+}

@@ -1,0 +1,341 @@
+//! Schedules the direct and indirect probes that confirm or disprove a suspicion.
+
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+
+use super::Membership;
+use super::relay_choice::{self, Candidate};
+use super::suspicion::{Case, FEW, Phase, SMALL_CLUSTER};
+use crate::member::{NameHash, Status};
+use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::context::{self, Context, Punctuality, Timer};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::table::Entry;
+use crate::time::Instant;
+
+/// Relays asked by the stages of an open case, in units of a sixth of `relays`: more at each, until
+/// loss explains the silence no longer. Where little is lost, hardly any of those first missed are
+/// in trouble, and the first stage asks one.
+const STAGES: [usize; 5] = [6, 12, 24, 48, 48];
+const STAGES_OF_CALM: [usize; 5] = [2, 6, 18, 48, 48];
+/// Up to this share of misses, of which a loss of 13 % makes as much, a network is calm.
+const CALM: f64 = 0.25;
+/// The same unit for each stage after these, one per period.
+const LATER_STAGE: usize = 24;
+const STAGE_UNIT: usize = 6;
+/// In small clusters few relays exist, and each is asked again sooner and more often.
+const SMALL_CLUSTER_GAP: Duration = Duration::from_millis(110);
+const SMALL_CLUSTER_STAGES: usize = 40;
+/// Pace of the rounds while a suspicion waits for the pause tolerance; where hardly anybody can be
+/// asked, they are asked more often.
+const ROUND: Duration = Duration::from_millis(500);
+const ROUND_OF_FEW: Duration = Duration::from_millis(250);
+/// Pace of the pings while an announced maintenance runs, which may be long.
+const EXCUSED_ROUND: Duration = Duration::from_secs(10);
+/// Relays asked per such round.
+const ROUND_RELAYS: usize = 2;
+/// At this stage, and then so many rounds apart, the accused is asked over a stream as well: where
+/// only its datagrams are blocked, it answers there.
+const STREAM_STAGE: usize = 2;
+const STREAM_ROUNDS: u32 = 4;
+/// Rounds of the late window in quick succession, and most relays in one.
+const QUICK_FINAL_ROUNDS: u32 = 3;
+const FINAL_RELAYS_MAX: usize = 32;
+/// Members looked at for one that is to be asked, and at least so many.
+const CANDIDATES_PER_RELAY: usize = 3;
+const CANDIDATES_MIN: usize = 32;
+/// Clusters up to this size hear of every heartbeat soon; and the most that their absence says.
+const HEARTBEAT_CLUSTER_MAX: usize = 20;
+const HEARTBEAT_DECADES_MAX: f64 = 2.0;
+/// Relays that a zone must have for its word about a member of it to suffice.
+const BESIDE_MIN: usize = 3;
+/// Added to the pause tolerance, so that a pause of just that length passes.
+const FINAL_MARGIN: Duration = Duration::from_millis(5);
+/// The tag by which members say where they stand.
+const ZONE_TAG: &str = "zone";
+
+impl Membership {
+    /// Runs the next probe round of a suspicion.
+    pub fn on_suspicion_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        punctuality: Punctuality,
+    ) {
+        let Some(case) = self.suspicions.get_mut(&member) else {
+            return;
+        };
+        if punctuality == Punctuality::Late {
+            case.fall_back();
+            cx.timers
+                .set(Timer::Case(member), cx.now, probe::relay_timeout(cx));
+            return;
+        }
+        let phase = case.phase;
+        match phase {
+            Phase::Open => self.escalate(cx, piggyback, prober, member),
+            Phase::Suspect { since }
+                if cx.health.awake(cx.now) < self.final_at(cx, member, since) =>
+            {
+                self.wait_round(cx, piggyback, prober, member, since);
+            }
+            Phase::Suspect { .. } | Phase::Final { .. } if cx.in_maintenance(member) => {
+                self.wait_for_lease(cx, piggyback, prober, member);
+            }
+            Phase::Suspect { .. } | Phase::Final { .. } => {
+                self.final_round(cx, piggyback, prober, member)
+            }
+        }
+        self.evaluate_isolated(cx, member);
+    }
+
+    /// Runs the next stage before the member is suspect: more relays and another direct ping.
+    pub(super) fn escalate(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let calm = cx.loss.share() < CALM;
+        let Some(case) = self.suspicions.get_mut(&member) else {
+            return;
+        };
+        let plan = if calm { STAGES_OF_CALM } else { STAGES };
+        let units = plan.get(case.stages).copied().unwrap_or(LATER_STAGE);
+        case.stages += 1;
+        let stages = case.stages;
+        let relays = (cx.config.relays * units / STAGE_UNIT).max(1);
+        self.ask_relays(cx, piggyback, prober, member, relays);
+        prober.ping(cx, piggyback, member, Purpose::Case);
+        let blocked = prober.is_udp_blocked(member);
+        if stages == if blocked { 1 } else { STREAM_STAGE } {
+            prober.ping_over_tcp(cx, piggyback, member);
+        }
+        let small = cx.table.size() <= SMALL_CLUSTER;
+        let gap = if stages <= plan.len() && (!small || self.has_fresh_relays(cx, member)) {
+            probe::relay_timeout(cx)
+        } else if stages <= SMALL_CLUSTER_STAGES && small {
+            SMALL_CLUSTER_GAP
+        } else {
+            cx.config.probe_period
+        };
+        cx.timers.set(Timer::Case(member), cx.now, gap);
+    }
+
+    /// Runs a round within the pause tolerance: one ping, and two relays unless another member
+    /// raised the suspicion first.
+    fn wait_round(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        since: Instant,
+    ) {
+        let Some(case) = self.suspicions.get_mut(&member) else {
+            return;
+        };
+        case.rounds += 1;
+        let (rounds, seconded) = (case.rounds, case.seconds_others);
+        prober.ping(cx, piggyback, member, Purpose::Case);
+        if !seconded {
+            self.ask_relays(cx, piggyback, prober, member, ROUND_RELAYS);
+        }
+        if rounds.is_multiple_of(STREAM_ROUNDS) {
+            prober.ping_over_tcp(cx, piggyback, member);
+        }
+        let left = self
+            .final_at(cx, member, since)
+            .since(cx.health.awake(cx.now));
+        cx.timers
+            .set(Timer::Case(member), cx.now, left.min(round_interval(cx)));
+    }
+
+    /// Pings occasionally while the member is in maintenance, during which it is never declared
+    /// dead.
+    fn wait_for_lease(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if let Some(case) = self.suspicions.get_mut(&member) {
+            case.fall_back();
+        }
+        prober.ping(cx, piggyback, member, Purpose::Case);
+        let left = cx.lease_left(member);
+        cx.timers
+            .set(Timer::Case(member), cx.now, left.min(EXCUSED_ROUND));
+    }
+
+    /// Runs a round after the pause tolerance, with as many relays as the verdict still needs.
+    fn final_round(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let circumstances = self.circumstances(cx, member);
+        let heartbeats = excess_heartbeat_phi(cx, member);
+        let Some(case) = self.suspicions.get_mut(&member) else {
+            return;
+        };
+        let first = matches!(case.phase, Phase::Suspect { .. });
+        case.begin_final_round();
+        if first {
+            case.missed_heartbeats(heartbeats);
+        }
+        let share = cx.loss.share().max(case.unheard_share(&circumstances));
+        let decades = context::decades(share);
+        let relays = case.relays_needed(&circumstances, decades, share, FINAL_RELAYS_MAX);
+        let quick = matches!(
+            case.phase,
+            Phase::Final {
+                rounds: ..=QUICK_FINAL_ROUNDS,
+                ..
+            }
+        );
+        prober.ping(cx, piggyback, member, Purpose::Case);
+        self.ask_relays(cx, piggyback, prober, member, relays);
+        let gap = if quick {
+            probe::relay_timeout(cx)
+        } else {
+            round_interval(cx)
+        };
+        cx.timers.set(Timer::Case(member), cx.now, gap);
+    }
+
+    /// Probes `member` through the `wanted` most suitable relays.
+    fn ask_relays(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        wanted: usize,
+    ) {
+        for relay in self.choose_relays(cx, member, wanted) {
+            if let Some(case) = self.suspicions.get_mut(&member) {
+                case.note_asked(relay);
+            }
+            prober.ping_through(cx, piggyback, relay, member);
+        }
+    }
+
+    /// Probes `member` through relays in its own zone, so that loss between zones is not blamed on
+    /// it. Uses any relays if the zone has too few.
+    pub(super) fn ask_relays_in_zone(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        wanted: usize,
+    ) {
+        let mut beside: Vec<NameHash> = Vec::new();
+        if let Some(zone) = cx.table.get(member).and_then(zone_of) {
+            let stands_there = |&other: &NameHash| {
+                let relay = self.eligible_relay(cx, other, member);
+                relay.and_then(zone_of) == Some(zone)
+            };
+            beside = cx.table.active().to_vec();
+            beside.retain(stands_there);
+        }
+        if beside.len() < BESIDE_MIN {
+            self.ask_relays(cx, piggyback, prober, member, wanted);
+            return;
+        }
+        let chosen = beside.sample(&mut cx.rngs.relays, wanted);
+        for relay in chosen.copied().collect::<Vec<_>>() {
+            prober.ping_through(cx, piggyback, relay, member);
+        }
+    }
+
+    /// The entry of `other`, unless it is `member` or is itself under suspicion.
+    fn eligible_relay<'a>(
+        &self,
+        cx: &'a Context,
+        other: NameHash,
+        member: NameHash,
+    ) -> Option<&'a Entry<ArrivalWindow>> {
+        let entry = cx.table.get(other)?;
+        let suspect = entry.record.standing.status == Status::Suspect;
+        (other != member && !suspect && !self.suspicions.contains_key(&other)).then_some(entry)
+    }
+
+    /// Chooses among the observers of `member` and random eligible members.
+    fn choose_relays(&self, cx: &mut Context, member: NameHash, wanted: usize) -> Vec<NameHash> {
+        let active = cx.table.active();
+        let observers = probe::observers(member, active);
+        let looked_at = (CANDIDATES_PER_RELAY * wanted).max(CANDIDATES_MIN);
+        let drawn = active.sample(&mut cx.rngs.relays, looked_at);
+        let mut others: Vec<NameHash> = drawn.copied().collect();
+        others.retain(|other| !observers.contains(other));
+        let case = self.suspicions.get(&member);
+        let candidate = |(&other, observer): (&NameHash, bool)| {
+            let entry = self.eligible_relay(cx, other, member)?;
+            Some(Candidate {
+                member: other,
+                asked: case.is_some_and(|case| case.has_asked(other)),
+                observer,
+                zone: zone_of(entry),
+            })
+        };
+        let observers = observers.iter().map(|other| (other, true));
+        let all = observers.chain(others.iter().map(|other| (other, false)));
+        relay_choice::choose(all.filter_map(candidate).collect(), wanted)
+    }
+
+    /// Whether some members have not yet been asked to probe `member`.
+    fn has_fresh_relays(&self, cx: &Context, member: NameHash) -> bool {
+        let asked = self.suspicions.get(&member).map_or(0, Case::asked);
+        asked + 1 < cx.table.active().len()
+    }
+
+    fn final_at(&self, cx: &Context, member: NameHash, since: Instant) -> Instant {
+        since + self.tolerance(cx, member) + FINAL_MARGIN
+    }
+
+    /// The pause tolerance for `member`.
+    pub(super) fn tolerance(&self, cx: &Context, member: NameHash) -> Duration {
+        let most = cx.config.pause_tolerance_factor_max;
+        let factor = self.flaps.factor(member, cx.now, cx.table.size());
+        cx.config.pause_tolerance.saturating_mul(factor.min(most))
+    }
+}
+
+/// The heartbeat phi of `member` above the median of the others. Only small clusters forward
+/// heartbeats often enough for this, and with two members they are not independent of acks.
+fn excess_heartbeat_phi(cx: &Context, member: NameHash) -> f64 {
+    let active = cx.table.active();
+    if !(3..=HEARTBEAT_CLUSTER_MAX).contains(&cx.table.size()) {
+        return 0.0;
+    }
+    let others = active.iter().filter(|&&other| other != member);
+    let mut usual: Vec<f64> = others.map(|&other| cx.heartbeat_phi(other)).collect();
+    usual.sort_unstable_by(f64::total_cmp);
+    let median = usual.get(usual.len() / 2).copied().unwrap_or_default();
+    (cx.heartbeat_phi(member) - median).clamp(0.0, HEARTBEAT_DECADES_MAX)
+}
+
+/// The time between probe rounds.
+pub(super) fn round_interval(cx: &Context) -> Duration {
+    if cx.table.size() <= FEW {
+        ROUND_OF_FEW
+    } else {
+        ROUND
+    }
+}
+
+/// The zone that a member stands in, by its own account.
+fn zone_of(entry: &Entry<ArrivalWindow>) -> Option<&str> {
+    let tags = &entry.record.current_metadata()?.tags;
+    tags.get(ZONE_TAG).map(String::as_str)
+}

@@ -1,0 +1,505 @@
+//! Takes a suspicion from the first missed probe to a verdict, or closes it.
+
+use std::time::Duration;
+
+use super::Membership;
+use super::confirmation::round_interval;
+use super::eviction::was_evicted;
+use super::loss_test::ClosedCase;
+use super::suspicion::{Case, Circumstances, Phase, Verdict};
+use crate::member::{NameHash, Status};
+use crate::protocol::config::{Schedule, Spreading};
+use crate::protocol::context::{self, Context, Timer};
+use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::probe::{self, Probe, Prober, Purpose, RINGS};
+use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
+use crate::time::Instant;
+use crate::wire::Nack;
+
+/// Most cases at a time; a further miss waits for its next probe.
+pub const CASES_MAX: usize = 64;
+/// Most cases beside these against members whose maintenance runs: planned absences of many,
+/// however long, must not keep others from being looked after.
+pub const EXCUSED_CASES_MAX: usize = 1024;
+/// Counting reachable members stops here.
+const REACHABLE_ENOUGH: usize = 3;
+/// Expected false deaths of a whole cluster: one a year, at one decision per member and second.
+const SECONDS_PER_YEAR: f64 = 3.15e7;
+/// An answer that comes so long after its question proves life only for then: it may have been
+/// under way since before the member's end.
+const STALE_PROOF: Duration = Duration::from_secs(1);
+/// With more cases than this a node has enough to look after.
+const WARDED_CASES_MAX: usize = 8;
+
+impl Membership {
+    /// Handles a probe that was missed or void.
+    pub fn on_probe_timeout(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        probe: &Probe,
+        outcome: ProbeOutcome,
+    ) {
+        match probe.purpose {
+            _ if outcome == ProbeOutcome::Void => self.count_probe(cx, probe, outcome),
+            Purpose::Scheduled | Purpose::Case | Purpose::Prompted => {
+                self.count_probe(cx, probe, outcome);
+                self.on_miss(cx, piggyback, prober, probe);
+            }
+            Purpose::Relayed { .. } | Purpose::Stream(_) => {
+                self.count_probe(cx, probe, outcome);
+                self.record_silent_relay(probe);
+                self.ping_silent_relay(cx, piggyback, prober, probe.purpose);
+            }
+            _ => self.record_probe(cx, probe, outcome),
+        }
+    }
+
+    /// Counts a missed direct probe against its target, opening a suspicion if necessary.
+    pub fn on_miss(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        probe: &Probe,
+    ) {
+        let member = probe.target.member;
+        if cx.target(member) != Some(probe.target) {
+            return;
+        }
+        let opened = !self.suspicions.contains_key(&member);
+        if opened && probe.purpose == Purpose::Case {
+            // The case it was sent for is closed. The member's next answer counts it as lost.
+            return;
+        }
+        if opened && !self.open_suspicion(cx, member, probe) {
+            return;
+        }
+        let circumstances = self.circumstances(cx, member);
+        let share = cx.loss.share().max(cx.health.miss_floor(cx.now));
+        let (own, times) = (cx.local.hash, (cx.now, self.contact_at));
+        if let Some(case) = self.suspicions.get_mut(&member) {
+            let decades = context::decades(share.max(case.unheard_share(&circumstances)));
+            case.missed(own, probe.sent_at, decades, times, &circumstances);
+        }
+        if opened {
+            self.escalate(cx, piggyback, prober, member);
+        }
+        self.evaluate(cx, piggyback, prober, member);
+    }
+
+    /// A relay asked in a case was not heard of.
+    fn record_silent_relay(&mut self, probe: &Probe) {
+        if let Purpose::Relayed { .. } = probe.purpose
+            && let Some(case) = self.suspicions.get_mut(&probe.target.member)
+        {
+            case.unheard();
+        }
+    }
+
+    fn open_suspicion(&mut self, cx: &mut Context, member: NameHash, probe: &Probe) -> bool {
+        if !cx.table.is_active(member)
+            || cx.config.spreading == Spreading::Infection
+            || cx.is_silent()
+            || self.is_evicted(cx)
+            || !has_had_contact(cx, member)
+        {
+            return false;
+        }
+        if !self.has_room_for(cx, member) {
+            cx.count_dropped(Queue::Cases);
+            return false;
+        }
+        let awake = cx.health.awake(cx.now);
+        self.suspicions
+            .insert(member, Case::new(probe.sent_at, awake));
+        true
+    }
+
+    fn has_room_for(&self, cx: &Context, accused: NameHash) -> bool {
+        if !cx.has_leases() {
+            return self.suspicions.len() < CASES_MAX;
+        }
+        let excused = self
+            .suspicions
+            .keys()
+            .filter(|&&member| cx.in_maintenance(member));
+        let excused = excused.count();
+        if cx.in_maintenance(accused) {
+            excused < EXCUSED_CASES_MAX
+        } else {
+            self.suspicions.len() - excused < CASES_MAX
+        }
+    }
+
+    /// The thresholds and connectivity under which `member` is judged.
+    pub(super) fn circumstances(&self, cx: &Context, member: NameHash) -> Circumstances {
+        let cluster = cx.table.size();
+        let recent = cx.config.pause_tolerance / 2 + cx.config.probe_period;
+        let answering = cx.contacts.iter().filter(|&(other, contact)| {
+            let answered = contact.answered_at;
+            other != member && answered.is_some_and(|at| cx.now.since(at) <= recent)
+        });
+        let reachable = answering
+            .clone()
+            .filter(|&(other, _)| {
+                !self.suspicions.contains_key(&other) && cx.table.is_active(other)
+            })
+            .take(REACHABLE_ENOUGH)
+            .count();
+        // Where only evicted members answer, this node is not cut off, and has nobody to ask.
+        let is_left = reachable == 0 && answering.clone().any(|(other, _)| was_evicted(cx, other));
+        Circumstances {
+            cluster: if is_left { 2 } else { cluster },
+            reachable,
+            phi_suspect: cx.config.phi_suspect,
+            phi_late: cx.config.phi_late,
+            phi_dead: cx
+                .config
+                .phi_dead
+                .max(libm::log10(cluster as f64 * SECONDS_PER_YEAR)),
+        }
+    }
+
+    /// Handles a relay's report that the target of `probe` did not answer.
+    pub fn on_nack(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        probe: &Probe,
+        nack: &Nack,
+    ) {
+        let member = probe.target.member;
+        self.sample_nack(cx, prober, member, nack);
+        // The nack may have been long under way, but it was written after its question.
+        let answered_at = nack
+            .answered
+            .duration()
+            .map(|ago| probe.sent_at.before(ago));
+        if let Some(at) = answered_at
+            && self
+                .suspicions
+                .get(&member)
+                .is_some_and(|case| at > case.began)
+        {
+            // It answered the witness after this case began.
+            self.clear_suspicion(cx, prober, member);
+            return;
+        }
+        self.add_confirmation(
+            cx,
+            piggyback,
+            prober,
+            nack.sender.member,
+            member,
+            nack.miss_rate.share(),
+        );
+    }
+
+    /// A relay says that `member` does not answer it.
+    fn add_confirmation(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        witness: NameHash,
+        member: NameHash,
+        miss_rate: f64,
+    ) {
+        self.record_witness(cx, witness, member, miss_rate);
+        let circumstances = self.circumstances(cx, member);
+        if let Some(case) = self.suspicions.get_mut(&member) {
+            let decades = context::decades(miss_rate.max(case.unheard_share(&circumstances)));
+            case.witnessed(witness, decades, cx.now, &circumstances);
+            case.note_witness_misses(miss_rate);
+            self.evaluate(cx, piggyback, prober, member);
+        }
+    }
+
+    /// Closes the suspicion of `member` if an ack to a probe sent at `asked_at` disproves it.
+    pub fn on_alive(
+        &mut self,
+        cx: &mut Context,
+        prober: &Prober,
+        member: NameHash,
+        asked_at: Instant,
+    ) {
+        let stale = cx.now.since(asked_at) > STALE_PROOF;
+        let case = self.suspicions.get(&member);
+        if case.is_some_and(|case| case.is_disproved_by(asked_at, stale)) {
+            self.clear_suspicion(cx, prober, member);
+        }
+    }
+
+    /// Handles proof that `member` and this node reach each other. That ends isolation and
+    /// validates the misses of other members.
+    pub fn on_contact(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        self.contact_at = cx.now;
+        self.end_isolation(cx);
+        self.validate_misses(cx, piggyback, prober, member);
+    }
+
+    /// Handles a reply other than an ack as proof of contact.
+    pub fn on_reply(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if cx.record_reply(member, cx.now).is_some() {
+            self.on_contact(cx, piggyback, prober, member);
+        }
+    }
+
+    /// Counts the pending misses of all members but `except`, now that the local network is known
+    /// to work.
+    fn validate_misses(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        except: NameHash,
+    ) {
+        let members: Vec<NameHash> = self
+            .suspicions
+            .keys()
+            .copied()
+            .filter(|&member| member != except)
+            .collect();
+        for member in members {
+            let circumstances = self.circumstances(cx, member);
+            if let Some(case) = self.suspicions.get_mut(&member) {
+                case.vouched(cx.local.hash, cx.now, &circumstances);
+            }
+            self.evaluate(cx, piggyback, prober, member);
+        }
+    }
+
+    /// Applies the verdict that the evidence supports.
+    fn evaluate(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        self.sample_phi(cx, member);
+        let circumstances = self.circumstances(cx, member);
+        let Some(case) = self.suspicions.get(&member) else {
+            return;
+        };
+        match case.verdict(&circumstances) {
+            Verdict::Undecided => {}
+            Verdict::Suspect => self.suspect(cx, piggyback, prober, member),
+            // A maintenance of which this node heard only now.
+            Verdict::Dead if cx.in_maintenance(member) => {}
+            Verdict::Dead => self.declare_dead(cx, piggyback, prober, member),
+        }
+    }
+
+    fn suspect(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let evidence = self.evidence(cx, "own", member);
+        let (awake, accused) = (cx.health.awake(cx.now), cx.is_suspect(member));
+        if let Some(case) = self.suspicions.get_mut(&member) {
+            case.suspect(cx.now, awake);
+            case.seconds_others = accused;
+        }
+        cx.stats.suspicions.add(SuspicionOutcome::Raised, 1);
+        self.declare_status(
+            cx,
+            &mut piggyback.gossip,
+            prober,
+            member,
+            Status::Suspect,
+            evidence,
+        );
+        if !accused {
+            self.start_loss_test(cx, prober, member);
+            self.probe_observed_by(cx, piggyback, prober, member);
+        }
+        piggyback.send_status(cx, member);
+        cx.timers.set(
+            Timer::Case(member),
+            cx.now,
+            round_interval(cx).min(cx.config.pause_tolerance),
+        );
+    }
+
+    /// Immediately probes the members that `suspect` was monitoring. In a mass failure each
+    /// detection then leads to the next.
+    fn probe_observed_by(
+        &self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        suspect: NameHash,
+    ) {
+        let active = cx.table.active();
+        let busy = self.suspicions.len() > WARDED_CASES_MAX;
+        if cx.config.schedule != Schedule::Slots || active.len() <= usize::from(RINGS) || busy {
+            return;
+        }
+        let next = |ring| probe::successor(suspect, active, ring);
+        let mut wards: Vec<NameHash> = (0..RINGS).filter_map(next).collect();
+        wards.sort_unstable();
+        wards.dedup();
+        wards.retain(|ward| !self.suspicions.contains_key(ward) && !cx.is_suspect(*ward));
+        for ward in wards {
+            prober.ping(cx, piggyback, ward, Purpose::Scheduled);
+        }
+    }
+
+    fn declare_dead(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let evidence = self.evidence(cx, "own", member);
+        self.declare_status(
+            cx,
+            &mut piggyback.gossip,
+            prober,
+            member,
+            Status::Dead,
+            evidence,
+        );
+        piggyback.send_status(cx, member);
+    }
+
+    /// Declares members dead that have been silent beyond the staleness limit. An isolated node
+    /// that kept them alive for longer would resurrect them once their tombstones have expired
+    /// elsewhere.
+    pub fn force_overdue_verdicts(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+    ) {
+        let limit = cx.staleness_limit();
+        let contact_at = self.contact_at.max(cx.local.first_period);
+        let overdue: Vec<NameHash> = if cx.now.since(contact_at) > limit {
+            cx.table.active().to_vec()
+        } else {
+            let cases = self.suspicions.iter();
+            let old = cases.filter(|(member, case)| {
+                let waits = cx.in_maintenance(**member);
+                !waits && cx.now.since(case.began) > limit
+            });
+            old.map(|(&member, _)| member).collect()
+        };
+        for member in overdue {
+            // Whom it hears of is not braked, though nobody answers it: the way there is cut.
+            if self.silence_of(cx, member) <= limit {
+                continue;
+            }
+            let evidence = self.evidence(cx, "own", member);
+            self.declare_status(cx, gossip, prober, member, Status::Dead, evidence);
+        }
+    }
+
+    /// The time since `member` last answered, or since its last heartbeat before the suspicion
+    /// began. Later heartbeats do not count, because the member may be unable to receive.
+    pub(super) fn silence_of(&self, cx: &Context, member: NameHash) -> Duration {
+        cx.table.get(member).map_or(Duration::ZERO, |entry| {
+            let answered_at = cx.answered_at(member).unwrap_or_default();
+            let sign = entry.counted_at.max(answered_at);
+            let case = self.suspicions.get(&member);
+            cx.now.since(case.map_or(sign, |case| sign.min(case.began)))
+        })
+    }
+
+    /// Closes the suspicion of a member that answered. Its status changes only when its refutation
+    /// arrives.
+    fn clear_suspicion(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
+        self.record_cleared(cx, member);
+        if let Some(case) = self.suspicions.get(&member) {
+            let closed = ClosedCase::new(cx.now, case.nacks(), case.witness_misses());
+            self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
+            self.record_closed(cx, prober, member, closed);
+        }
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        if entry.isolated_verdict {
+            self.end_isolation(cx);
+        } else if entry.record.standing.status == Status::Suspect {
+            // Its refutation may have been lost: ask for it until it comes.
+            cx.timers.set(
+                Timer::ForeignSuspicion(member),
+                cx.now,
+                cx.config.probe_period,
+            );
+        }
+    }
+
+    /// Removes the suspicion of `member`, if any.
+    pub(super) fn drop_suspicion(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        outcome: SuspicionOutcome,
+    ) {
+        cx.timers.cancel(Timer::Case(member));
+        if self
+            .suspicions
+            .remove(&member)
+            .is_some_and(|case| case.phase != Phase::Open)
+        {
+            cx.stats.suspicions.add(outcome, 1);
+        }
+    }
+
+    /// Removes all suspicions without a verdict.
+    pub fn drop_all_suspicions(&mut self, cx: &mut Context) {
+        let accused: Vec<NameHash> = self.suspicions.keys().copied().collect();
+        for member in accused {
+            self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
+        }
+    }
+
+    /// Probes a member that others have suspected for longer than a verdict takes.
+    pub fn on_foreign_suspicion(
+        &self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if cx.is_suspect(member) && !cx.is_silent() && !self.suspicions.contains_key(&member) {
+            prober.ping(cx, piggyback, member, Purpose::Scheduled);
+            cx.timers.set(
+                Timer::ForeignSuspicion(member),
+                cx.now,
+                cx.config.probe_period,
+            );
+        }
+    }
+}
+
+/// Whether any active member has ever answered, or there is no other member to ask. A newcomer
+/// that nobody answers must not suspect the whole cluster.
+fn has_had_contact(cx: &Context, accused: NameHash) -> bool {
+    let alone = cx.table.active().iter().all(|&member| member == accused);
+    alone
+        || cx
+            .contacts
+            .iter()
+            .any(|(member, contact)| contact.answered_at.is_some() && cx.table.is_active(member))
+}

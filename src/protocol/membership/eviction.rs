@@ -1,0 +1,274 @@
+//! Evicts members with heavy packet loss, and quarantines this node when it is evicted.
+
+use rand::seq::IndexedRandom;
+
+use super::loss_test::{self, ClosedCase, Finding, RELAY_MISSES_MAX, Trial, WITNESSES};
+use super::quarantine::{Quarantine, Step};
+use super::updates::set_own_standing;
+use super::{Membership, ledger};
+use crate::member::{NameHash, Standing, Status};
+use crate::protocol::context::{Context, Life, Punctuality, Timer};
+use crate::protocol::gossip::{Disseminator, Form, Piggyback};
+use crate::protocol::outbox::Evidence;
+use crate::protocol::probe::{Prober, Purpose};
+use crate::time::Instant;
+use crate::wire::{Nack, ProbeSeq};
+
+/// Trials at a time; a further one begins when its reason comes again.
+const TRIALS_MAX: usize = 4;
+/// The rule by which a lossy member is declared dead.
+pub(super) const RULE: &str = ledger::DEGRADED;
+
+impl Membership {
+    /// Keeps the statistics of a suspicion that an ack has closed.
+    pub(super) fn record_closed(
+        &mut self,
+        cx: &mut Context,
+        prober: &Prober,
+        member: NameHash,
+        closed: ClosedCase,
+    ) {
+        let now = cx.now;
+        self.recently_closed.retain(|_, it| !it.is_over(now));
+        self.recently_closed.insert(member, closed);
+        self.test_if_anomalous(cx, prober, member);
+    }
+
+    fn test_if_anomalous(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
+        let closed = self.recently_closed.get(&member);
+        if closed.is_some_and(ClosedCase::is_odd) {
+            self.start_loss_test(cx, prober, member);
+        }
+    }
+
+    /// The recently closed suspicion of `member`, unless a new one is open.
+    fn closed_suspicion(&mut self, cx: &Context, member: NameHash) -> Option<&mut ClosedCase> {
+        let now = cx.now;
+        let closed = self.recently_closed.get_mut(&member)?;
+        (!closed.is_over(now) && !self.suspicions.contains_key(&member)).then_some(closed)
+    }
+
+    /// Starts measuring the packet loss of `member`.
+    pub(super) fn start_loss_test(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
+        let trials = &self.loss_tests;
+        let full = trials.len() >= TRIALS_MAX || trials.contains_key(&member);
+        let (Some(target), false) = (cx.target(member), full) else {
+            return;
+        };
+        // Where much is lost no relay counts, few are not enough, and datagrams may be blocked.
+        let proves_nothing = cx.loss.share() >= RELAY_MISSES_MAX
+            || cx.table.active().len() <= WITNESSES
+            || prober.is_udp_blocked(member);
+        if proves_nothing || !cx.table.is_active(member) {
+            return;
+        }
+        self.loss_tests.insert(member, Trial::new(target, cx.now));
+        cx.timers
+            .set(Timer::Trial(member), cx.now, loss_test::ROUND);
+    }
+
+    /// Cancels the loss test of `member`.
+    pub(super) fn drop_loss_test(&mut self, cx: &mut Context, member: NameHash) {
+        if self.loss_tests.remove(&member).is_some() {
+            cx.timers.cancel(Timer::Trial(member));
+        }
+    }
+
+    /// Counts a nack towards the loss test of `member`.
+    pub(super) fn sample_nack(
+        &mut self,
+        cx: &mut Context,
+        prober: &Prober,
+        member: NameHash,
+        nack: &Nack,
+    ) {
+        let misses = nack.miss_rate.share();
+        if let Some(trial) = self.loss_tests.get_mut(&member) {
+            if misses < RELAY_MISSES_MAX {
+                trial.failed(nack.seq, nack.sender.member, cx.now);
+            }
+        } else if let Some(closed) = self.closed_suspicion(cx, member) {
+            closed.failed(misses);
+            self.test_if_anomalous(cx, prober, member);
+        }
+    }
+
+    /// Counts a relayed ack towards the loss test of `member`. It is `late` if a nack came first.
+    pub fn sample_indirect_ack(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        seq: ProbeSeq,
+        late: bool,
+    ) {
+        if let Some(trial) = self.loss_tests.get_mut(&member) {
+            if late {
+                trial.answered_late(seq);
+            } else {
+                trial.answered(seq, cx.now);
+            }
+        } else if let Some(closed) = self.closed_suspicion(cx, member) {
+            closed.answered();
+        }
+    }
+
+    /// Runs the next round of a loss test.
+    pub fn on_loss_test_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        punctuality: Punctuality,
+    ) {
+        // That it answers no datagrams is nothing new then, and streams reach it.
+        if prober.is_udp_blocked(member) {
+            self.drop_loss_test(cx, member);
+            return;
+        }
+        let (now, misses) = (cx.now, cx.loss.share());
+        let Some(trial) = self.loss_tests.get_mut(&member) else {
+            return;
+        };
+        if punctuality == Punctuality::Late {
+            trial.excuse();
+        }
+        let relays = trial.relays(now, self.suspicions.contains_key(&member));
+        match trial.judge(now, misses) {
+            Finding::Open => {
+                self.ask_relays_in_zone(cx, piggyback, prober, member, relays);
+                cx.timers.set(Timer::Trial(member), now, loss_test::ROUND);
+            }
+            Finding::Cleared => self.drop_loss_test(cx, member),
+            // Somebody announced that it may be absent, and is not judged meanwhile.
+            Finding::Lossy if cx.in_maintenance(member) => self.drop_loss_test(cx, member),
+            Finding::Lossy => self.evict(cx, piggyback, prober, member),
+        }
+    }
+
+    fn evict(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let misses = cx.loss.share();
+        let (Some(entry), Some(trial)) = (cx.table.get(member), self.loss_tests.get(&member))
+        else {
+            return;
+        };
+        let held = entry.record.standing;
+        if (member, held.generation) != (trial.target.member, trial.target.generation) {
+            self.drop_loss_test(cx, member);
+            return;
+        }
+        let evidence = Evidence {
+            phi: trial.evidence(misses).2,
+            witnesses: trial.witnesses(),
+            ..Evidence::new(RULE, self.silence_of(cx, member))
+        };
+        let standing = Standing {
+            strikes: held.strikes.saturating_add(1),
+            status: Status::Dead,
+            ..held
+        };
+        cx.stats.evictions += 1;
+        self.declare_standing(
+            cx,
+            &mut piggyback.gossip,
+            prober,
+            member,
+            standing,
+            evidence,
+        );
+        piggyback.send_status(cx, member);
+    }
+
+    /// Accepts an eviction of this node.
+    pub(super) fn enter_quarantine(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        claim: Standing,
+    ) {
+        self.quarantine = Some(Quarantine::new(claim.strikes, cx.now));
+        self.suspicions.clear();
+        self.claim_standing(cx, gossip, claim);
+    }
+
+    /// Tests, after the quarantine, whether this node has recovered. Runs once per period.
+    pub fn step_quarantine(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+    ) {
+        let Some(quarantine) = &mut self.quarantine else {
+            return;
+        };
+        match quarantine.step(cx.now) {
+            Step::Wait => {}
+            Step::Ask(questions) => {
+                let active = cx.table.active();
+                let asked = active.sample(&mut cx.rngs.relays, questions);
+                let asked: Vec<NameHash> = asked.copied().collect();
+                quarantine.asked(asked.len(), cx.now);
+                for member in asked {
+                    prober.ping(cx, piggyback, member, Purpose::Try);
+                }
+            }
+            Step::Return => self.leave_quarantine(cx, &mut piggyback.gossip),
+        }
+    }
+
+    /// Counts an ack towards the recovery test.
+    pub fn on_recovery_ack(&mut self) {
+        if let Some(quarantine) = &mut self.quarantine {
+            quarantine.answered();
+        }
+    }
+
+    fn leave_quarantine(&mut self, cx: &mut Context, gossip: &mut Disseminator) {
+        self.quarantine = None;
+        let own = cx.own_standing();
+        let back = Standing {
+            incarnation: own.incarnation.past(),
+            status: Status::Alive,
+            ..own
+        };
+        cx.stats.refutations += 1;
+        self.claim_standing(cx, gossip, back);
+    }
+
+    /// Drops the quarantine, because the evicted generation has ended.
+    pub fn cancel_quarantine(&mut self) {
+        self.quarantine = None;
+    }
+
+    /// Sets the state of this node and reports the change.
+    fn claim_standing(&self, cx: &mut Context, gossip: &mut Disseminator, standing: Standing) {
+        if let Some(change) = set_own_standing(cx, gossip, standing, Form::Status) {
+            let silence = cx.now.since(self.contact_at);
+            let evidence = Evidence::new(RULE, silence);
+            cx.emit_change(cx.local.hash, &change, Some(evidence));
+        }
+    }
+
+    /// The end of this node's quarantine, if it is in one.
+    pub fn quarantine_ends(&self) -> Option<Instant> {
+        let quarantine = self.quarantine.as_ref()?;
+        Some(quarantine.ends())
+    }
+
+    /// Whether this node is evicted and has not returned.
+    pub(super) fn is_evicted(&self, cx: &Context) -> bool {
+        cx.life == Life::Ready && self.quarantine.is_some()
+    }
+}
+
+/// Whether `member` is dead and has been evicted before. If it answers, it is in quarantine.
+pub(super) fn was_evicted(cx: &Context, member: NameHash) -> bool {
+    let held = cx.table.get(member).map(|entry| entry.record.standing);
+    held.is_some_and(|held| held.status == Status::Dead && held.strikes > 0)
+}

@@ -1,0 +1,328 @@
+//! Builds explanations of a member's status from the ledger.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use super::Membership;
+use super::eviction::RULE;
+use super::ledger::{
+    AccusationNote, Doubt, Ledger, PhiNote, ProbeNote, RefutationNote, VerdictNote, WitnessNote,
+};
+use super::suspicion::{Case, Phase};
+use crate::member::{NameHash, NodeName, Status};
+use crate::protocol::accrual::{ArrivalWindow, PHI_MAX};
+use crate::protocol::context::{self, Context};
+use crate::protocol::outbox::{
+    Accusation, CasePhase, CaseReport, Evidence, Explanation, HeartbeatReport, OwnReport,
+    PhiSample, ProbeReport, ProbeWay, RefutationReport, Thresholds, VerdictReport, WitnessReport,
+};
+use crate::protocol::table::Entry;
+use crate::sorted::SortedSet;
+use crate::time::Instant;
+
+/// Questions in the report of a case, the latest.
+const REPORTED_PROBES_MAX: usize = 16;
+/// Witnesses in it, the weightiest.
+const REPORTED_WITNESSES_MAX: usize = 12;
+
+impl Membership {
+    /// The current evidence for a verdict about `member`.
+    pub(super) fn evidence(&self, cx: &Context, rule: &'static str, member: NameHash) -> Evidence {
+        let silence = self.silence_of(cx, member);
+        let Some(case) = self.suspicions.get(&member) else {
+            return Evidence::new(rule, silence);
+        };
+        Evidence {
+            phi: case.phi().min(PHI_MAX),
+            witnesses: case.witnesses(),
+            report: Some(self.report(cx, member, case, cx.now).into()),
+            ..Evidence::new(rule, silence)
+        }
+    }
+
+    /// The status of `name` with its reason and all recorded evidence.
+    pub fn explain(&self, cx: &Context, name: &NodeName, now: Instant) -> Option<Explanation> {
+        self.explain_member(cx, name.hash(), now)
+    }
+
+    /// A counter that grows whenever evidence is recorded.
+    pub fn evidence_revision(&self) -> u64 {
+        self.ledgers.revision()
+    }
+
+    /// The explanations of members with evidence recorded after `revision`, ordered by name hash.
+    pub fn explained_since(
+        &self,
+        cx: &Context,
+        revision: u64,
+        now: Instant,
+    ) -> impl Iterator<Item = (NameHash, Explanation)> {
+        let changed: SortedSet<NameHash> = self.ledgers.changed_since(revision).collect();
+        changed
+            .into_iter()
+            .filter_map(move |member| Some((member, self.explain_member(cx, member, now)?)))
+    }
+
+    /// The phi of this node's open suspicion of `name`, or `None` if there is none.
+    pub fn case_phi(&self, name: &NodeName) -> Option<f64> {
+        self.suspicions.get(&name.hash()).map(Case::phi)
+    }
+
+    /// The phi shown for `member`: that of its suspicion, or else of its heartbeats.
+    pub fn phi(&self, cx: &Context, member: NameHash, now: Instant) -> f64 {
+        if let Some(case) = self.suspicions.get(&member) {
+            return case.phi().min(PHI_MAX);
+        }
+        let dead = |entry: &&Entry<ArrivalWindow>| entry.record.standing.status == Status::Dead;
+        match cx.table.get(member).filter(dead) {
+            Some(entry) => {
+                let silence = now.since(entry.counted_at);
+                let decades = context::decades(cx.loss.share());
+                entry.arrivals.phi_far(silence, decades)
+            }
+            None => cx.heartbeat_phi_at(member, now),
+        }
+    }
+
+    fn explain_member(&self, cx: &Context, member: NameHash, now: Instant) -> Option<Explanation> {
+        let entry = cx.table.get(member).filter(|entry| entry.is_shown())?;
+        let (rule, rule_at, told_by) = self.reason(cx, member, entry);
+        let ledger = self.ledgers.get(member);
+        let doubt = ledger.and_then(|ledger| ledger.doubt.as_deref());
+        let case = self.suspicions.get(&member);
+        Some(Explanation {
+            name: entry.record.name.clone(),
+            rule,
+            rule_ago: rule_at.map(|at| now.since(at)),
+            told_by: told_by.and_then(|teller| cx.name_of(teller)),
+            case: case.map(|case| self.report(cx, member, case, now)),
+            verdict: self.ledgers.verdict(member).map(|it| verdict(it, now)),
+            probes: self.probes_of(cx, member, usize::MAX, now),
+            phi: doubt.map_or_else(Vec::new, |doubt| samples(doubt, now)),
+            accusers: self.accusers(cx, member, now),
+            refutations: doubt.map_or_else(Vec::new, |doubt| refutation_reports(cx, doubt, now)),
+            heartbeats: (member != cx.local.hash).then(|| heartbeat_report(cx, member, entry, now)),
+            traffic: self.traffic_of(member, now),
+            own: self.own_report(cx, now),
+            thresholds: self.thresholds(cx, member),
+        })
+    }
+
+    /// The rule behind the status of `member`, when it applied, and who reported it.
+    fn reason(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        entry: &Entry<ArrivalWindow>,
+    ) -> (Cow<'static, str>, Option<Instant>, Option<NameHash>) {
+        let standing = entry.record.standing;
+        if member == cx.local.hash {
+            let rule = if self.is_evicted(cx) { RULE } else { "self" };
+            return (rule.into(), None, None);
+        }
+        let verdict = self.ledgers.verdict(member);
+        let shown = standing.with_status(entry.shown_status());
+        if let Some(verdict) = verdict.filter(|verdict| verdict.standing == shown) {
+            return (verdict.evidence.rule.clone(), Some(verdict.at), None);
+        }
+        if entry.isolated_verdict {
+            return ("isolated".into(), None, None);
+        }
+        let answered_at = cx.answered_at(member);
+        if let (Status::Alive, Some(at)) = (standing.status, answered_at) {
+            return ("answered".into(), Some(at), None);
+        }
+        let hearsay = self.ledgers.hearsay(member);
+        let at = hearsay.map(|told| told.at);
+        ("told".into(), at, hearsay.and_then(|told| told.by))
+    }
+
+    fn report(&self, cx: &Context, member: NameHash, case: &Case, now: Instant) -> CaseReport {
+        let ledger = self.ledgers.get(member);
+        let (own_misses, witnessed) = phi_by_source(cx, member, case);
+        let phi = case.phi().min(PHI_MAX);
+        let awake = cx.health.awake(now);
+        let (phase, since) = match case.phase {
+            Phase::Open => (CasePhase::Open, None),
+            Phase::Suspect { since } => (CasePhase::Suspect, Some(since)),
+            Phase::Final { since, .. } => (CasePhase::Final, Some(since)),
+        };
+        let circumstances = self.circumstances(cx, member);
+        let late = self.ledgers.lateness();
+        let late = late.filter(|&(at, _)| at >= case.began);
+        CaseReport {
+            phase,
+            began: now.since(case.began),
+            suspected: since.map(|since| awake.since(since)),
+            phi,
+            own_misses,
+            witnessed,
+            heartbeats: (phi - own_misses - witnessed).max(0.0),
+            late_phi: case.late_phi(),
+            witness_count: case.witnesses(),
+            witnesses: witnesses_of(cx, member, case, ledger, now),
+            reachable: circumstances.reachable,
+            cluster: circumstances.cluster,
+            lateness: late.map(|(_, length)| length).sum(),
+            contact: now.since(self.contact_at),
+            thresholds: self.thresholds(cx, member),
+            probes: self.probes_of(cx, member, REPORTED_PROBES_MAX, now),
+        }
+    }
+
+    /// The latest `limit` probes of `member`.
+    fn probes_of(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        limit: usize,
+        now: Instant,
+    ) -> Vec<ProbeReport> {
+        let notes = self.ledgers.probes(member);
+        let surplus = notes.len().saturating_sub(limit);
+        let notes = notes.into_iter().skip(surplus);
+        notes.map(|note| probe_report(cx, &note, now)).collect()
+    }
+
+    fn accusers(&self, cx: &Context, member: NameHash, now: Instant) -> Vec<Accusation> {
+        let notes = self.ledgers.accusations(member).into_iter();
+        let report = |note: AccusationNote| Accusation {
+            by: note.by.and_then(|teller| cx.name_of(teller)),
+            status: note.status,
+            incarnation: note.incarnation,
+            ago: now.since(note.at),
+        };
+        notes.map(report).collect()
+    }
+
+    fn own_report(&self, cx: &Context, now: Instant) -> OwnReport {
+        let contact = (self.contact_at > Instant::ORIGIN).then(|| now.since(self.contact_at));
+        let lateness = self.ledgers.lateness();
+        OwnReport {
+            isolated: self.isolated,
+            local_health: cx.health.score(),
+            miss_rate: cx.loss.share(),
+            contact,
+            lateness: lateness.map(|(at, by)| (now.since(at), by)).collect(),
+        }
+    }
+
+    fn thresholds(&self, cx: &Context, member: NameHash) -> Thresholds {
+        let circumstances = self.circumstances(cx, member);
+        Thresholds {
+            phi_suspect: circumstances.phi_suspect,
+            phi_late: circumstances.phi_late,
+            phi_dead: circumstances.phi_dead,
+            pause_tolerance: self.tolerance(cx, member),
+        }
+    }
+}
+
+/// The phi from this node's own misses and the phi from nacks.
+pub(super) fn phi_by_source(cx: &Context, member: NameHash, case: &Case) -> (f64, f64) {
+    let (mut own, mut witnessed) = (0.0, 0.0);
+    for (observer, decades) in case.tallies() {
+        if observer == cx.local.hash {
+            own += decades;
+        } else if observer != member {
+            witnessed += decades;
+        }
+    }
+    (own, witnessed)
+}
+
+fn witnesses_of(
+    cx: &Context,
+    member: NameHash,
+    case: &Case,
+    ledger: Option<&Ledger>,
+    now: Instant,
+) -> Vec<WitnessReport> {
+    let doubt = ledger.and_then(|ledger| ledger.doubt.as_deref());
+    let notes = doubt.map_or(&[][..], |doubt| doubt.witnesses(case.began));
+    let counted = |note: &WitnessNote| {
+        let mut tallies = case.tallies();
+        tallies.find(|&(observer, _)| observer == note.witness && observer != member)
+    };
+    let mut reports: Vec<WitnessReport> = notes
+        .iter()
+        .map(|note| WitnessReport {
+            name: cx.name_of(note.witness),
+            decades: counted(note).map_or(0.0, |(_, decades)| decades),
+            answers: note.answers,
+            miss_rate: note.miss_rate,
+            ago: now.since(note.at),
+        })
+        .collect();
+    reports.sort_by(|one, other| other.decades.total_cmp(&one.decades));
+    reports.truncate(REPORTED_WITNESSES_MAX);
+    reports
+}
+
+fn refutation_reports(cx: &Context, doubt: &Doubt, now: Instant) -> Vec<RefutationReport> {
+    let notes = doubt.refutations.iter();
+    let report = |note: &RefutationNote| RefutationReport {
+        how: note.how,
+        by: note.by.and_then(|bringer| cx.name_of(bringer)),
+        lifted: note.lifted,
+        incarnation: note.incarnation,
+        ago: now.since(note.at),
+    };
+    notes.map(report).collect()
+}
+
+fn heartbeat_report(
+    cx: &Context,
+    member: NameHash,
+    entry: &Entry<ArrivalWindow>,
+    now: Instant,
+) -> HeartbeatReport {
+    let (mean, deviation) = entry.arrivals.intervals();
+    HeartbeatReport {
+        ago: now.since(entry.counted_at),
+        mean,
+        deviation,
+        phi: cx.heartbeat_phi_at(member, now),
+    }
+}
+
+fn probe_report(cx: &Context, note: &ProbeNote, now: Instant) -> ProbeReport {
+    let other = cx.name_of(note.other);
+    let own = cx.name_of(cx.local.hash);
+    let (observer, asked_by) = match note.way {
+        ProbeWay::Relayed => (other, None),
+        ProbeWay::AskedFor => (own, other),
+        ProbeWay::Direct | ProbeWay::Stream => (own, None),
+    };
+    ProbeReport {
+        way: note.way,
+        observer,
+        asked_by,
+        ago: now.since(note.sent_at),
+        outcome: note.outcome,
+        round_trip: (note.round_trip > 0).then(|| Duration::from_micros(note.round_trip.into())),
+    }
+}
+
+fn verdict(note: &VerdictNote, now: Instant) -> VerdictReport {
+    VerdictReport {
+        status: note.standing.status,
+        generation: note.standing.generation,
+        ago: now.since(note.at),
+        evidence: note.evidence.clone(),
+    }
+}
+
+fn samples(doubt: &Doubt, now: Instant) -> Vec<PhiSample> {
+    let sample = |note: &PhiNote| PhiSample {
+        ago: now.since(note.at),
+        phi: note.phi.min(PHI_MAX),
+        own_misses: note.own_misses,
+        witnessed: note.witnessed,
+        heartbeats: (note.phi - note.own_misses - note.witnessed).max(0.0),
+        late_phi: note.late_phi,
+        witnesses: note.witnesses,
+        heartbeat_phi: note.heartbeat_phi,
+    };
+    doubt.phi.iter().map(sample).collect()
+}

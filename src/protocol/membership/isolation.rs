@@ -1,0 +1,87 @@
+//! Handles the loss of contact with all members.
+
+use super::Membership;
+use super::suspicion::Case;
+use crate::member::NameHash;
+use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::context::Context;
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::outbox::{EventKind, Evidence};
+use crate::protocol::probe::{Prober, Purpose};
+use crate::protocol::table::Entry;
+use crate::time::Instant;
+
+impl Membership {
+    /// Marks `member` dead locally if nobody is reachable. Such a verdict is shown but not
+    /// gossiped, and the first reply lifts it.
+    pub(super) fn evaluate_isolated(&mut self, cx: &mut Context, member: NameHash) {
+        let circumstances = self.circumstances(cx, member);
+        let Some(case) = self.suspicions.get(&member) else {
+            return;
+        };
+        let age = cx.health.awake(cx.now).since(case.opened);
+        let old = age >= 2 * cx.config.pause_tolerance;
+        if circumstances.reachable > 0 || circumstances.cluster <= 2 || !old {
+            return;
+        }
+        self.record_isolated_verdict(cx, member);
+        cx.table.set_isolated_verdict(member, true);
+        if !self.isolated {
+            self.isolated = true;
+            self.emit_isolation(cx, "contact-lost");
+        }
+    }
+
+    /// Lifts all verdicts made during isolation.
+    pub(super) fn end_isolation(&mut self, cx: &mut Context) {
+        if !self.isolated {
+            return;
+        }
+        self.isolated = false;
+        self.suspicions.values_mut().for_each(Case::reconnected);
+        let members: Vec<NameHash> = cx
+            .table
+            .iter()
+            .filter(|(_, entry)| entry.isolated_verdict)
+            .map(|(member, _)| member)
+            .collect();
+        for member in members {
+            self.record_cleared(cx, member);
+            cx.table.set_isolated_verdict(member, false);
+            self.deferred.note_return(member, cx.now);
+        }
+        self.isolated_verdicts.clear();
+        self.emit_isolation(cx, "contact-regained");
+    }
+
+    /// Pings a silent relay directly while isolated. Relays serve only members they know, and a
+    /// node whose clock was years behind may know none yet still be reachable.
+    pub(super) fn ping_silent_relay(
+        &self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        purpose: Purpose,
+    ) {
+        if let Purpose::Relayed { relay, .. } = purpose
+            && self.isolated
+        {
+            prober.ping(cx, piggyback, relay, Purpose::Scheduled);
+        }
+    }
+
+    /// The time since which `member` has had the status shown to readers.
+    pub fn shown_since(&self, member: NameHash, entry: &Entry<ArrivalWindow>) -> Instant {
+        let judged = self.isolated_verdicts.get(&member);
+        match judged.filter(|_| entry.isolated_verdict) {
+            Some(&at) => at,
+            None => entry.since,
+        }
+    }
+
+    fn emit_isolation(&self, cx: &mut Context, rule: &'static str) {
+        let evidence = Evidence::new(rule, cx.now.since(self.contact_at));
+        let event = cx.own_event(EventKind::Isolated, None, Some(evidence));
+        cx.emit(event);
+    }
+}

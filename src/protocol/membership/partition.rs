@@ -1,0 +1,159 @@
+//! Heals partitions: a verdict from the other side goes to its subject before it is applied.
+
+use super::Membership;
+use super::deferred::Kept;
+use super::updates::Source;
+use crate::member::{NameHash, Standing, Status};
+use crate::protocol::context::{Context, Timer, restated};
+use crate::protocol::gossip::{self, Disseminator};
+use crate::protocol::probe::Prober;
+use crate::protocol::stats::Queue;
+use crate::wire::{Age, Message, News, RecordUpdate, StatusUpdate, Update};
+
+/// Deaths whose dates are corrected in one answer; a status takes less than 28 bytes.
+const CORRECTED_MAX: usize = 32;
+
+impl Membership {
+    /// Whether the current sender and this node considered each other dead until recently, in
+    /// either direction.
+    fn sender_was_partitioned(&self, cx: &Context) -> bool {
+        let Some(teller) = cx.current_sender else {
+            return false;
+        };
+        let held_dead = cx.table.get(teller).is_some_and(|entry| {
+            entry.record.standing.status == Status::Dead || entry.isolated_verdict
+        });
+        held_dead || self.deferred.is_returning(teller, cx.now)
+    }
+
+    /// Treats the current sender as partitioned if it claims that this node is dead.
+    pub fn record_accuser(&mut self, cx: &Context, claim: Standing) {
+        if let Some(teller) = cx.current_sender
+            && claim.status == Status::Dead
+        {
+            self.deferred.note_return(teller, cx.now);
+        }
+    }
+
+    /// Defers a verdict from across a partition. Returns whether the update was one.
+    pub(super) fn defer_verdict(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        told: &RecordUpdate,
+    ) -> bool {
+        let Some(entry) = cx.table.get(member) else {
+            return false;
+        };
+        let (held, claim) = (entry.record.standing, told.record.standing);
+        let verdict = matches!(claim.status, Status::Suspect | Status::Dead)
+            && held.status.is_active()
+            && claim == held.with_status(claim.status)
+            && claim > held;
+        if !verdict || !self.sender_was_partitioned(cx) {
+            return false;
+        }
+        let decided = cx.now.before(told.age.duration());
+        if !self.deferred.keep(member, claim, decided, cx.now) {
+            cx.count_dropped(Queue::HeldVerdicts);
+        }
+        true
+    }
+
+    /// Starts collecting age corrections for a new message.
+    pub fn begin_message(&mut self) {
+        self.misdated.clear();
+    }
+
+    /// Notes a death that the sender dates later than this node. Fingerprints ignore ages, so
+    /// without a correction the sender would list the member for longer than everybody else.
+    pub(super) fn check_age(&mut self, cx: &Context, member: NameHash, told: &RecordUpdate) {
+        let younger = &mut self.misdated;
+        if younger.len() < CORRECTED_MAX && cx.table.is_younger(cx.now, told) {
+            younger.push(member);
+        }
+    }
+
+    /// Sends the collected age corrections to the current sender.
+    pub fn correct_ages(&mut self, cx: &mut Context) {
+        let younger = std::mem::take(&mut self.misdated);
+        let (Some(teller), false) = (cx.current_sender, younger.is_empty()) else {
+            return;
+        };
+        let status = |&member: &NameHash| {
+            let entry = cx.table.get(member)?;
+            let age = Age::from_duration(cx.now.since(entry.since));
+            let claim = StatusUpdate::of(member, &entry.record.standing, age);
+            Some(Update::Status(claim))
+        };
+        let updates: Vec<Update> = younger.iter().filter_map(status).collect();
+        if let Some(to) = cx.address_of(teller) {
+            let news = News {
+                sender: cx.sender(),
+                gossip: gossip::bare_gossip(cx, updates),
+            };
+            cx.send(to, &Message::News(news));
+        }
+    }
+
+    /// Sets the timer for deferred verdicts.
+    pub fn arm_deferred(&self, cx: &mut Context) {
+        match self.deferred.next_at() {
+            Some(at) if cx.timers.deadline(Timer::Hold) == Some(at) => {}
+            Some(at) => cx.timers.set(Timer::Hold, cx.now, at.since(cx.now)),
+            None => cx.timers.cancel(Timer::Hold),
+        }
+    }
+
+    /// Stops treating members as partitioned once they have been back for a while.
+    pub fn expire_returns(&mut self, cx: &Context) {
+        self.deferred.expire(cx.now);
+    }
+
+    /// Applies the verdicts that were not refuted in time, and sends the next ones to their
+    /// subjects.
+    pub fn on_deferred_timer(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+    ) {
+        for (member, kept) in self.deferred.take_unrefuted(cx.now) {
+            self.apply_unrefuted(cx, gossip, prober, member, &kept);
+        }
+        for (member, kept) in self.deferred.ask_now(cx.now) {
+            let age = Age::from_duration(cx.now.since(kept.decided));
+            let claim = StatusUpdate::of(member, &kept.standing, age);
+            gossip::send_update(cx, member, Update::Status(claim));
+        }
+    }
+
+    fn apply_unrefuted(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+        kept: &Kept,
+    ) {
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let told = RecordUpdate {
+            age: Age::from_duration(cx.now.since(kept.decided)),
+            ..restated(entry, kept.standing)
+        };
+        if let Some(change) = cx.merge(&told) {
+            let evidence = self.record_remote_verdict(cx, member, &change);
+            self.apply_change(
+                cx,
+                gossip,
+                prober,
+                member,
+                &change,
+                Source::Told,
+                Some(evidence),
+            );
+        }
+    }
+}

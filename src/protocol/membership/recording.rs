@@ -1,0 +1,248 @@
+//! Writes evidence to the ledger.
+
+use std::time::Duration;
+
+use super::Membership;
+use super::explain::phi_by_source;
+use super::ledger::{AccusationNote, LedgerBook, PhiNote, ProbeNote, RefutationNote};
+use super::suspicion::Phase;
+use crate::member::{NameHash, Standing, Status};
+use crate::protocol::context::Context;
+use crate::protocol::outbox::{Event, Evidence, ProbeWay, Refutation};
+use crate::protocol::probe::{Probe, Purpose, probe_kind};
+use crate::protocol::stats::ProbeOutcome;
+use crate::protocol::table::Change;
+
+impl Membership {
+    /// Counts a finished probe and records it.
+    pub fn count_probe(&mut self, cx: &mut Context, probe: &Probe, outcome: ProbeOutcome) {
+        cx.stats.probes.add((probe_kind(probe.purpose), outcome), 1);
+        self.record_probe(cx, probe, outcome);
+    }
+
+    /// Records a finished probe. A late ack amends the earlier timeout.
+    pub(super) fn record_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
+        let (way, other) = match probe.purpose {
+            // Not asked of a member as one.
+            Purpose::Remembered { .. } | Purpose::Admission(_) => return,
+            // Many at once, which would take the place of what a verdict rests on.
+            Purpose::Examined(_) | Purpose::CallBack { .. } => return,
+            Purpose::Relayed { relay, .. } => (ProbeWay::Relayed, relay),
+            Purpose::Relay { asker, .. } => (ProbeWay::AskedFor, asker),
+            Purpose::Stream(_) => (ProbeWay::Stream, cx.local.hash),
+            _ => (ProbeWay::Direct, cx.local.hash),
+        };
+        let answered = !matches!(outcome, ProbeOutcome::Missed | ProbeOutcome::Void);
+        let round_trip = match answered {
+            true => cx.now.since(probe.sent_at).as_micros().max(1),
+            false => 0,
+        };
+        let note = ProbeNote {
+            sent_at: probe.sent_at,
+            other,
+            round_trip: u32::try_from(round_trip).unwrap_or(u32::MAX),
+            way,
+            outcome,
+        };
+        let amended = probe.timed_out && answered;
+        self.ledgers.note_probe(probe.target.member, note, amended);
+    }
+
+    /// Records a nack from `witness` about `member`.
+    pub(super) fn record_witness(
+        &mut self,
+        cx: &Context,
+        witness: NameHash,
+        member: NameHash,
+        miss_rate: f64,
+    ) {
+        if let Some(case) = self.suspicions.get(&member) {
+            let times = (case.began, cx.now);
+            self.ledgers.note_witness(member, witness, miss_rate, times);
+        }
+    }
+
+    /// Records the phi of an open suspicion, at most once per second.
+    pub(super) fn sample_phi(&mut self, cx: &Context, member: NameHash) {
+        if self.ledgers.is_phi_due(member, cx.now) {
+            self.record_phi(cx, member);
+        }
+    }
+
+    fn record_phi(&mut self, cx: &Context, member: NameHash) {
+        let Some(case) = self.suspicions.get(&member) else {
+            return;
+        };
+        let (own_misses, witnessed) = phi_by_source(cx, member, case);
+        let note = PhiNote {
+            at: cx.now,
+            phi: case.phi(),
+            own_misses,
+            witnessed,
+            late_phi: case.late_phi(),
+            heartbeat_phi: cx.heartbeat_phi(member),
+            witnesses: u32::try_from(case.witnesses()).unwrap_or(u32::MAX),
+        };
+        self.ledgers.note_phi(member, note);
+    }
+
+    /// Records a local verdict and its evidence.
+    pub(super) fn record_verdict(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        standing: Standing,
+        evidence: &Evidence,
+    ) {
+        self.record_phi(cx, member);
+        self.ledgers
+            .note_verdict(member, standing, evidence.clone(), cx.now);
+    }
+
+    /// Records a verdict made during isolation, once.
+    pub(super) fn record_isolated_verdict(&mut self, cx: &Context, member: NameHash) {
+        let Some(entry) = cx.table.get(member).filter(|it| !it.isolated_verdict) else {
+            return;
+        };
+        let standing = entry.record.standing.with_status(Status::Dead);
+        self.isolated_verdicts.insert(member, cx.now);
+        let evidence = self.evidence(cx, "isolated", member);
+        self.record_verdict(cx, member, standing, &evidence);
+    }
+
+    /// Records a received claim that `member` is suspect or dead.
+    pub(super) fn record_accusation(&mut self, cx: &Context, member: NameHash, claim: Standing) {
+        let note = AccusationNote::of(cx.current_sender, claim, cx.now);
+        self.ledgers.note_accusation(member, note);
+    }
+
+    /// Records a status learned through gossip and returns its evidence.
+    pub(super) fn record_remote_verdict(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        change: &Change,
+    ) -> Evidence {
+        if change.before != Some(change.after) {
+            let evicted = change.after.status == Status::Dead
+                && change
+                    .before
+                    .is_some_and(|before| before.strikes < change.after.strikes);
+            self.ledgers
+                .note_hearsay(member, cx.current_sender, (change.after, evicted), cx.now);
+        }
+        let told_by = cx.current_sender.and_then(|teller| cx.name_of(teller));
+        Evidence {
+            told_by,
+            ..Evidence::new("told", self.silence_of(cx, member))
+        }
+    }
+
+    /// Records that an ack cleared `member`. The latest recorded probe shows how.
+    pub(super) fn record_cleared(&mut self, cx: &Context, member: NameHash) {
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let doubted = self.suspicions.get(&member).map(|case| case.phase);
+        let lifted = match doubted {
+            _ if entry.isolated_verdict => Status::Dead,
+            Some(Phase::Suspect { .. } | Phase::Final { .. }) => Status::Suspect,
+            _ => return,
+        };
+        let incarnation = entry.record.standing.incarnation;
+        let last = self.ledgers.last_probe(member);
+        let (how, by) = match last.map(|note| (note.way, note.outcome, note.other)) {
+            Some((ProbeWay::Relayed, ProbeOutcome::Nacked, relay)) => {
+                (Refutation::Witnessed, Some(relay))
+            }
+            Some((ProbeWay::Relayed, ProbeOutcome::Acked | ProbeOutcome::Late, relay)) => {
+                (Refutation::Relayed, Some(relay))
+            }
+            Some((_, ProbeOutcome::Acked | ProbeOutcome::Late, _)) => (Refutation::Answered, None),
+            _ => (Refutation::Relaying, None),
+        };
+        let note = RefutationNote {
+            how,
+            by,
+            at: cx.now,
+            lifted,
+            incarnation,
+        };
+        self.ledgers.note_refutation(member, note);
+    }
+
+    /// Records and reports a suspicion or death that was refuted within the same generation.
+    pub(super) fn record_false_positive(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        change: &Change,
+    ) {
+        let (Some(before), after) = (change.before, change.after) else {
+            return;
+        };
+        let wrong = matches!(before.status, Status::Suspect | Status::Dead)
+            && after.status == Status::Alive
+            && before.instance() == after.instance();
+        let Some(name) = cx.name_of(member).filter(|_| wrong) else {
+            return;
+        };
+        // Who loses most packets and was evicted for it was alive; that was no mistake.
+        let evicted = self.ledgers.was_evicted(member, before);
+        let note = RefutationNote {
+            how: Refutation::Incarnation,
+            by: cx.current_sender.filter(|&teller| teller != member),
+            at: cx.now,
+            lifted: before.status,
+            incarnation: after.incarnation,
+        };
+        self.ledgers.note_refutation(member, note);
+        if evicted {
+            return;
+        }
+        if before.status == Status::Dead {
+            cx.stats.false_deaths += 1;
+        }
+        cx.emit(Event::Mistake {
+            member: name,
+            status: before.status,
+            lasted: cx.now.since(change.since),
+        });
+    }
+
+    /// Records that this node refuted `claim`.
+    pub(super) fn record_own_refutation(
+        &mut self,
+        cx: &Context,
+        claim: Standing,
+        refuted: Standing,
+    ) {
+        let own = cx.local.hash;
+        self.record_own_accusation(cx, claim);
+        let note = RefutationNote {
+            how: Refutation::Incarnation,
+            by: None,
+            at: cx.now,
+            lifted: claim.status,
+            incarnation: refuted.incarnation,
+        };
+        self.ledgers.note_refutation(own, note);
+    }
+
+    /// Records a claim against this node.
+    pub(super) fn record_own_accusation(&mut self, cx: &Context, claim: Standing) {
+        let note = AccusationNote::of(cx.current_sender, claim, cx.now);
+        self.ledgers.begin(cx.local.hash);
+        self.ledgers.note_accusation(cx.local.hash, note);
+    }
+
+    /// Records that a deadline was handled late.
+    pub fn record_lateness(&mut self, cx: &Context, lateness: Duration) {
+        self.ledgers.note_lateness(cx.now, lateness);
+    }
+
+    /// Discards all recorded evidence.
+    pub fn clear_ledger(&mut self) {
+        self.ledgers = LedgerBook::default();
+    }
+}

@@ -1,0 +1,76 @@
+//! Suspicions, refutation and the reset.
+
+use super::*;
+use crate::member::Status;
+use crate::protocol::context::testing::{context, identity, member};
+use crate::protocol::context::{Punctuality, Timer, restated};
+use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::probe::{Prober, Purpose};
+
+/// Probes member 1, and runs the timers without any reply until `done`.
+fn probe_until(
+    cx: &mut Context,
+    done: impl Fn(&Context, &Membership) -> bool,
+) -> (Membership, Prober) {
+    let (mut membership, mut prober) = (Membership::new(cx), Prober::new(cx));
+    let (piggyback, on_time) = (&mut Piggyback::new(cx), Punctuality::OnTime);
+    cx.record_reply(member(1), cx.now);
+    prober.ping(cx, piggyback, member(1), Purpose::Scheduled);
+    while !done(cx, &membership) {
+        assert!(cx.now.since(Instant::ORIGIN).as_secs() < 60, "timed out");
+        match cx.next_timer().unwrap() {
+            Timer::Probe(seq) => {
+                if let Some((probe, outcome)) = prober.on_timeout(cx, piggyback, seq, on_time) {
+                    membership.on_probe_timeout(cx, piggyback, &mut prober, &probe, outcome);
+                }
+            }
+            Timer::Case(member) => {
+                membership.on_suspicion_timer(cx, piggyback, &mut prober, member, on_time)
+            }
+            _ => {}
+        }
+    }
+    (membership, prober)
+}
+
+#[test]
+fn a_silent_member_is_declared_dead_only_after_the_pause_tolerance() {
+    let cx = &mut context(0, 2);
+    probe_until(cx, |cx, _| !cx.table.is_active(member(1)));
+    assert!(cx.now > Instant::ORIGIN + cx.config.pause_tolerance);
+}
+
+#[test]
+fn an_ack_closes_the_suspicion_but_leaves_the_status_to_the_member() {
+    let cx = &mut context(0, 2);
+    let (mut membership, prober) = probe_until(cx, |cx, _| cx.is_suspect(member(1)));
+    assert!(membership.case_phi(&identity(1).name) >= Some(cx.config.phi_suspect));
+    membership.on_alive(cx, &prober, member(1), cx.now);
+    assert_eq!(membership.case_phi(&identity(1).name), None);
+    assert!(cx.is_suspect(member(1)));
+}
+
+#[test]
+fn isolated_verdicts_stay_local_and_a_reset_lifts_them() {
+    let cx = &mut context(0, 10);
+    let (mut membership, prober) = probe_until(cx, |_, membership| membership.is_isolated());
+    let shown = |cx: &Context| cx.table.get(member(1)).unwrap().shown_status();
+    assert_eq!(shown(cx), Status::Dead);
+    assert!(cx.table.is_active(member(1)));
+    membership.start_loss_test(cx, &prober, member(2));
+    assert!(!membership.loss_tests.is_empty());
+    membership.reset(cx);
+    assert_eq!(shown(cx), Status::Alive);
+    assert!(membership.loss_tests.is_empty() && membership.suspicions.is_empty());
+}
+
+#[test]
+fn a_claim_against_this_node_is_refuted_once() {
+    let cx = &mut context(0, 3);
+    let (mut membership, mut gossip) = (Membership::new(cx), Disseminator::new(cx));
+    let dead = cx.own_standing().with_status(Status::Dead);
+    let claim = restated(cx.table.get(member(0)).unwrap(), dead).record;
+    assert!(membership.on_claim_about_self(cx, &mut gossip, &claim));
+    assert!(cx.own_standing() > dead && gossip.queued_updates() == 1);
+    assert!(!membership.on_claim_about_self(cx, &mut gossip, &claim));
+}

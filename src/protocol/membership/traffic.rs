@@ -1,0 +1,56 @@
+//! Uses the application's own traffic as a hint.
+//!
+//! An application notices first that a member does not respond. Other members cannot verify that,
+//! so a failure only brings the next probe forward. Successes are recorded for readers and change
+//! nothing.
+
+use super::Membership;
+use crate::member::{NameHash, Status};
+use crate::protocol::context::{Context, Life};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::input::TrafficTally;
+use crate::protocol::outbox::TrafficReport;
+use crate::protocol::probe::{Prober, Purpose};
+use crate::time::Instant;
+
+impl Membership {
+    /// Records the application's successes and failures with `member`.
+    pub fn on_traffic(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        tally: TrafficTally,
+    ) {
+        let listed = cx.table.get(member).is_some_and(|it| it.is_shown());
+        if member == cx.local.hash || !listed {
+            return;
+        }
+        self.ledgers
+            .note_traffic(member, (tally.answered, tally.failed), cx.now);
+        if tally.failed > 0 && self.may_probe_out_of_turn(cx, prober, member) {
+            prober.ping(cx, piggyback, member, Purpose::Prompted);
+        }
+    }
+
+    /// Whether an extra probe of `member` is useful and within the rate limit.
+    fn may_probe_out_of_turn(&self, cx: &Context, prober: &mut Prober, member: NameHash) -> bool {
+        let status = cx.table.get(member).map(|it| it.record.standing.status);
+        cx.life == Life::Ready
+            && status == Some(Status::Alive)
+            && !self.suspicions.contains_key(&member)
+            && prober.allow_early_probe(cx, member)
+    }
+
+    /// The traffic that the application has reported for `member`.
+    pub(super) fn traffic_of(&self, member: NameHash, now: Instant) -> Option<TrafficReport> {
+        let note = self.ledgers.traffic(member)?;
+        Some(TrafficReport {
+            answered: note.answered,
+            failed: note.failed,
+            last_answered: note.answered_at.map(|at| now.since(at)),
+            last_failed: note.failed_at.map(|at| now.since(at)),
+        })
+    }
+}

@@ -1,0 +1,283 @@
+//! Applies status changes, whether decided here or received, and refutes claims about this node.
+
+use std::time::Duration;
+
+use super::Membership;
+use crate::member::{NameHash, Record, Standing, Status, Version};
+use crate::protocol::accrual::ArrivalWindow;
+use crate::protocol::context::{Context, Life, Timer, restated};
+use crate::protocol::gossip::{self, Disseminator, Form, Urgency};
+use crate::protocol::outbox::Evidence;
+use crate::protocol::probe::Prober;
+use crate::protocol::stats::{Rejection, SuspicionOutcome};
+use crate::protocol::table::Change;
+use crate::wire::{RecordUpdate, StatusUpdate, Update};
+
+/// Shortest time between two answers with a fence.
+const FENCE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Where a record came from; it decides whether it is news.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Source {
+    /// Told by a peer: passed on.
+    Told,
+    /// Part of the table that a joiner is given: everybody else has it.
+    JoinTable,
+}
+
+impl Membership {
+    /// Expands a status update into a record. Returns `None` if it is invalid or outdated.
+    pub fn expand_status(&mut self, cx: &mut Context, told: &StatusUpdate) -> Option<RecordUpdate> {
+        // An unknown member makes the fingerprints differ, and anti-entropy brings its record.
+        let entry = cx.table.get(told.member)?;
+        let standing = told.standing(&entry.record.standing)?;
+        let held = entry.record.standing;
+        if !held.incarnation.accepts(standing.incarnation) || !held.accepts_strikes(standing) {
+            cx.reject(Rejection::Incarnation);
+            return None;
+        }
+        let nothing_new = standing < held || (standing == held && held.status.is_active());
+        if nothing_new && told.member != cx.local.hash {
+            self.record_accusation(cx, told.member, standing);
+            return None;
+        }
+        let record = Record {
+            name: entry.record.name.clone(),
+            standing,
+            metadata: None,
+        };
+        Some(RecordUpdate {
+            record: record.into(),
+            version: Version::default(),
+            age: told.age,
+            lease_left: Duration::ZERO,
+        })
+    }
+
+    /// Merges a validated record about another member. Returns whether the table changed.
+    pub fn merge_peer(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        told: &RecordUpdate,
+        source: Source,
+    ) -> bool {
+        let member = told.record.name.hash();
+        self.record_accusation(cx, member, told.record.standing);
+        if self.defer_verdict(cx, member, told) {
+            return false;
+        }
+        cx.count_metadata_conflict(member, &told.record);
+        let Some(change) = cx.merge(told) else {
+            self.answer_with_tombstone(cx, member, told);
+            self.check_age(cx, member, told);
+            return false;
+        };
+        let now = cx.now;
+        if change.after.status == Status::Suspect {
+            let wait = cx.config.pause_tolerance + 2 * cx.config.probe_period;
+            cx.timers.set(Timer::ForeignSuspicion(member), now, wait);
+        }
+        let evidence = self.record_remote_verdict(cx, member, &change);
+        self.apply_change(cx, gossip, prober, member, &change, source, Some(evidence));
+        true
+    }
+
+    /// Sends the tombstone of a forgotten member to a sender that still lists it as active, and may
+    /// have no other way to learn of it.
+    fn answer_with_tombstone(&mut self, cx: &mut Context, member: NameHash, told: &RecordUpdate) {
+        let Some(teller) = cx.current_sender.filter(|&teller| teller != member) else {
+            return;
+        };
+        let fence = cx.table.get(member).filter(|entry| entry.is_forgotten());
+        let Some(fence) = fence.filter(|_| told.record.standing.status.is_active()) else {
+            return;
+        };
+        if cx.now.since(self.tombstone_sent_at) >= FENCE_PAUSE {
+            let update = Update::Record(cx.record_update(fence));
+            self.tombstone_sent_at = cx.now;
+            gossip::send_update(cx, teller, update);
+        }
+    }
+
+    /// Applies this node's own verdict about `member`.
+    pub(super) fn declare_status(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+        status: Status,
+        evidence: Evidence,
+    ) {
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let standing = entry.record.standing.with_status(status);
+        self.declare_standing(cx, gossip, prober, member, standing, evidence);
+    }
+
+    /// Like [`Self::declare_status`], with a complete member state.
+    pub(super) fn declare_standing(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+        standing: Standing,
+        evidence: Evidence,
+    ) {
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let told = restated(entry, standing);
+        if let Some(change) = cx.merge(&told) {
+            self.record_verdict(cx, member, change.after, &evidence);
+            self.apply_change(
+                cx,
+                gossip,
+                prober,
+                member,
+                &change,
+                Source::Told,
+                Some(evidence),
+            );
+        }
+    }
+
+    /// Replaces the record of `member` with a tombstone and gossips it.
+    pub fn declare_forgotten(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let told = restated(entry, entry.record.standing.forgotten());
+        if let Some(change) = cx.merge(&told) {
+            self.apply_change(cx, gossip, prober, member, &change, Source::Told, None);
+        }
+    }
+
+    /// Refutes a claim against this node, or accepts an eviction. Returns whether the local record
+    /// changed.
+    pub fn on_claim_about_self(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        told: &Record,
+    ) -> bool {
+        let (own, claim) = (cx.own_standing(), told.standing);
+        let other_instance = claim.instance() != own.instance();
+        let accused = !other_instance && !claim.forgotten && claim > own;
+        if !accused || matches!(cx.life, Life::Leaving | Life::Silent) {
+            return false;
+        }
+        if claim.status == Status::Dead && claim.strikes > own.strikes {
+            self.record_own_accusation(cx, claim);
+            let incarnation = claim.incarnation.max(own.incarnation);
+            let evicted = Standing {
+                incarnation,
+                ..claim
+            };
+            self.enter_quarantine(cx, gossip, evicted);
+            return true;
+        }
+        cx.stats.refutations += 1;
+        let refuted = Standing {
+            incarnation: claim.incarnation.past(),
+            status: Status::Alive,
+            strikes: claim.strikes.max(own.strikes),
+            ..own
+        };
+        self.record_own_refutation(cx, claim, refuted);
+        set_own_standing(cx, gossip, refuted, Form::Status);
+        true
+    }
+
+    /// Propagates a changed record to suspicions, the probe schedule, gossip and events.
+    pub(super) fn apply_change(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+        change: &Change,
+        source: Source,
+        evidence: Option<Evidence>,
+    ) {
+        let after = change.after;
+        self.record_false_positive(cx, member, change);
+        self.deferred.settle(member, after);
+        let new_life = change.is_new_instance();
+        if let Some(before) = change.before
+            && before.status == Status::Dead
+        {
+            self.deferred.note_return(member, cx.now);
+            if !new_life && before.strikes == after.strikes && after.status.is_active() {
+                self.flaps.survived(member, cx.now);
+            }
+        }
+        if new_life {
+            self.flaps.forget(member);
+            cx.contacts.remove(member);
+            if let Some(entry) = cx.table.get_mut(member) {
+                entry.arrivals = ArrivalWindow::new(cx.config.probe_period);
+                entry.counted_at = cx.now;
+            }
+        }
+        if new_life || after.status != Status::Suspect {
+            cx.timers.cancel(Timer::ForeignSuspicion(member));
+            let dead = after.status == Status::Dead;
+            let outcome = if dead {
+                SuspicionOutcome::Confirmed
+            } else {
+                SuspicionOutcome::Refuted
+            };
+            self.drop_suspicion(cx, member, outcome);
+        }
+        if new_life || !after.status.is_active() {
+            self.drop_loss_test(cx, member);
+        }
+        prober.on_member_change(cx, member, change);
+        if source == Source::Told {
+            let form = if new_life || change.metadata {
+                Form::Record
+            } else {
+                Form::Status
+            };
+            let urgency = urgency(change);
+            gossip.publish(cx, member, form, urgency);
+        }
+        cx.emit_change(member, change, evidence);
+    }
+}
+
+/// Replaces the state of this node and gossips it.
+pub fn set_own_standing(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    standing: Standing,
+    form: Form,
+) -> Option<Change> {
+    cx.bump_version();
+    let told = restated(cx.table.get(cx.local.hash)?, standing);
+    let change = cx.merge(&told);
+    gossip.publish(cx, cx.local.hash, form, Urgency::First);
+    change
+}
+
+/// How eagerly a change is told.
+fn urgency(change: &Change) -> Urgency {
+    let before = change.before.map(|before| before.status);
+    match (before, change.after.status) {
+        (_, Status::Suspect) => Urgency::Narrow,
+        (_, Status::Dead | Status::Left) => Urgency::Verdict,
+        (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,
+        (_, Status::Alive) => Urgency::Normal,
+    }
+}

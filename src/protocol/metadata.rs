@@ -1,0 +1,73 @@
+//! Member metadata: address, tags, services and maintenance leases.
+//!
+//! Only its owner changes metadata, and raises its version each time ([`local`]). Metadata too
+//! large for a datagram is announced by digest and fetched once over TCP ([`fetch`]).
+//!
+//! A status never waits for a fetch, because the announcement carries it. Until the fetch
+//! completes, the table and its fingerprint show the previous metadata, so anti-entropy repairs a
+//! failed fetch. The metadata itself and pending announcements are part of the shared member table.
+
+mod fetch;
+mod local;
+#[cfg(test)]
+mod tests;
+
+use super::common::ByteBucket;
+use super::context::Context;
+use super::outbox::StreamId;
+use super::stats::Queue;
+use crate::wire::{self, Message, Pull, Update, Values};
+
+pub use fetch::{
+    accept_announcement, finish_announcement, is_as_announced, on_fetch_ended, reset, sweep_fetches,
+};
+pub use local::{change_local, replace_local};
+
+/// Metadata that a node gives to others on demand, in bytes per second and at once: as much as one
+/// large change in a large cluster takes from its owner.
+const SERVE_RATE: u32 = 4 << 20;
+/// See [`SERVE_RATE`].
+const SERVE_BURST: u32 = 4 << 20;
+
+/// Serves large metadata to other members, within a rate limit.
+#[derive(Clone, Debug)]
+pub struct MetadataServer {
+    serve_budget: ByteBucket,
+}
+
+impl MetadataServer {
+    /// Creates a server with a full budget.
+    pub fn new(cx: &Context) -> Self {
+        MetadataServer {
+            serve_budget: ByteBucket::new(SERVE_RATE, SERVE_BURST, cx.now),
+        }
+    }
+
+    /// Answers a request for a member's metadata. The answer is empty if this node lacks that
+    /// version or is over its budget; the requester then asks another holder.
+    pub fn on_pull(&mut self, cx: &mut Context, stream: StreamId, pull: &Pull) {
+        cx.observe_sender(&pull.sender);
+        let entry = cx.table.get(pull.member).filter(|entry| entry.listed);
+        let held = entry.filter(|entry| {
+            let current = entry.record.current_metadata();
+            let asked = (pull.generation, pull.node_id);
+            entry.record.standing.instance() == asked
+                && current.is_some_and(|held| held.version >= pull.digest.version)
+        });
+        let update = held.map(|entry| cx.record_update(entry));
+        let served = self.serve_budget.wait(cx.now).is_zero();
+        if update.is_some() && !served {
+            cx.drop_for_limit(Queue::Pulls);
+        }
+        let records: Vec<_> = update.into_iter().filter(|_| served).collect();
+        for record in &records {
+            let bytes = wire::update_bytes(&Update::Record(record.clone()));
+            self.serve_budget.take(cx.now, bytes);
+        }
+        let values = Values {
+            sender: cx.sender(),
+            records: records.into(),
+        };
+        cx.answer(stream, &[Message::Values(values)]);
+    }
+}

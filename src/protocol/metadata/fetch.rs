@@ -1,0 +1,173 @@
+//! Fetches announced metadata over TCP.
+
+use std::time::Duration;
+
+use crate::member::{Metadata, NameHash, Record, Tags, WireRange, is_advertisable};
+use crate::protocol::context::{Context, Exchange, Pulls};
+use crate::protocol::gossip::{Disseminator, Form, Urgency};
+use crate::protocol::outbox::ExchangeId;
+use crate::protocol::stats::{Queue, Rejection};
+use crate::wire::{self, Announcement, Message, Pull, RecordUpdate};
+
+/// Pulls that this node has under way at a time.
+const PULLS_MAX: usize = 8;
+/// How long one pull may take.
+const PULL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Abandons all pending fetches.
+pub fn reset(cx: &mut Context) {
+    cx.announced = Pulls::default();
+}
+
+/// Abandons fetches that have had no holder to ask for a whole period.
+pub fn sweep_fetches(cx: &mut Context) {
+    cx.announced.sweep();
+}
+
+/// Validates an announcement. Returns the record to merge and whether new metadata is now
+/// awaited. Call [`finish_announcement`] after the merge.
+pub fn accept_announcement(cx: &mut Context, told: &Announcement) -> Option<(RecordUpdate, bool)> {
+    let own = told.name.hash() == cx.local.hash;
+    let record = Record {
+        name: told.name.clone(),
+        standing: told.standing,
+        // Of a copy of this process the address is all that betrays it.
+        metadata: own.then(|| bare_metadata(told).into()),
+    };
+    let refused = if is_advertisable(told.address) {
+        cx.check_record(&record).err()
+    } else {
+        Some(Rejection::Metadata)
+    };
+    if let Some(reason) = refused {
+        cx.reject(reason);
+        return None;
+    }
+    let wanted = register_holder(cx, told);
+    let update = RecordUpdate {
+        record: record.into(),
+        version: told.version,
+        age: told.age,
+        lease_left: Duration::ZERO,
+    };
+    Some((update, wanted))
+}
+
+/// Forwards a new announcement and starts its fetch.
+pub fn finish_announcement(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    member: NameHash,
+    wanted: bool,
+) {
+    drop_obsolete_fetch(cx, member);
+    if wanted && cx.announced.wanted(member).is_some() {
+        gossip.publish(cx, member, Form::Record, Urgency::Normal);
+    }
+    start_fetches(cx);
+}
+
+/// Records the holder of announced metadata that this node lacks. Returns whether the
+/// announcement is new.
+fn register_holder(cx: &mut Context, told: &Announcement) -> bool {
+    let member = told.name.hash();
+    let instance = told.standing.instance();
+    let entry = cx.table.get(member);
+    let another_wins = entry.is_some_and(|entry| {
+        entry.record.standing.instance() != instance && entry.record.standing > told.standing
+    });
+    if member == cx.local.hash || another_wins {
+        return false;
+    }
+    let held = entry.and_then(|entry| entry.record.current_metadata());
+    let held = held.filter(|held| (held.generation, held.node_id) == instance);
+    let lacks = held.is_none_or(|held| {
+        // Two contents under one version: the merge decides, once both are known.
+        held.version < told.digest.version
+            || (held.version == told.digest.version
+                && cx.metadata_digest(member, held) != told.digest)
+    });
+    if lacks && cx.announced.is_full_for(member) {
+        cx.count_dropped(Queue::MetadataPulls);
+    }
+    let from = (told.address, told.holder);
+    lacks && cx.announced.announced(member, instance, told.digest, from)
+}
+
+/// Cancels the fetch for a record that has expired or was superseded.
+fn drop_obsolete_fetch(cx: &mut Context, member: NameHash) {
+    let Some((instance, _)) = cx.announced.wanted(member) else {
+        return;
+    };
+    let entry = cx.table.get(member).filter(|entry| entry.listed);
+    if entry.is_none_or(|entry| entry.record.standing.instance() != instance) {
+        cx.announced.drop(member);
+    }
+}
+
+/// Starts pending fetches up to the concurrency limit.
+fn start_fetches(cx: &mut Context) {
+    while running_fetches(cx) < PULLS_MAX {
+        let Some((member, source, (generation, node_id), digest)) = cx.announced.next() else {
+            return;
+        };
+        // A holder of whom nothing is known yet is passed over.
+        let Some(to) = cx.address_of(source).filter(|_| source != cx.local.hash) else {
+            continue;
+        };
+        let pull = Pull {
+            sender: cx.sender(),
+            member,
+            generation,
+            node_id,
+            digest,
+        };
+        let exchange = cx.new_exchange_id();
+        cx.announced.started(member, exchange);
+        let purpose = Exchange::Pull { member };
+        let request = [Message::Pull(pull)];
+        cx.open_exchange(exchange, purpose, to, &request, PULL_TIMEOUT);
+    }
+}
+
+fn running_fetches(cx: &Context) -> usize {
+    let pull = |purpose: &&Exchange| matches!(purpose, Exchange::Pull { .. });
+    cx.open_exchanges().filter(pull).count()
+}
+
+/// Whether `record` belongs to `member` and matches the announced digest.
+pub fn is_as_announced(cx: &Context, member: NameHash, record: &Record) -> bool {
+    let Some(metadata) = record.current_metadata() else {
+        return false;
+    };
+    let instance = (metadata.generation, metadata.node_id);
+    let differs = cx.announced.wanted(member).is_some_and(|(wanted, digest)| {
+        (wanted, digest.version) == (instance, metadata.version)
+            && wire::metadata_digest(metadata) != digest
+    });
+    record.name.hash() == member && !differs
+}
+
+/// Ends a fetch. If the metadata is still missing, the next holder is asked.
+pub fn on_fetch_ended(cx: &mut Context, exchange: ExchangeId, member: NameHash) {
+    cx.announced.ended(member, exchange);
+    start_fetches(cx);
+}
+
+/// As much of the metadata as an announcement tells.
+fn bare_metadata(told: &Announcement) -> Metadata {
+    let (generation, node_id) = told.standing.instance();
+    Metadata {
+        generation,
+        node_id,
+        version: told.digest.version,
+        address: told.address,
+        tags: Tags::new(),
+        services: Vec::new(),
+        wire: WireRange {
+            min: wire::VERSION,
+            max: wire::VERSION,
+        },
+        maintenance: None,
+    }
+}

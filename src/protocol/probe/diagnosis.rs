@@ -1,0 +1,252 @@
+//! Runs an on-demand diagnosis of every transport in both directions.
+
+use std::net::SocketAddr;
+
+use super::Prober;
+use super::findings::{CALL_BACKS_MAX, Findings, ROUND};
+use super::pending::{Probe, Purpose};
+use super::timeout::relay_timeout;
+use crate::member::NameHash;
+use crate::protocol::context::{Context, Exchange, Timer};
+use crate::protocol::gossip::{Fill, Piggyback};
+use crate::protocol::outbox::{Event, Inquiry, PathReport, PathsReport};
+use crate::protocol::stats::Queue;
+use crate::wire::{self, Extension, Flags, Message, Nack, Ping, PingReq, ProbeSeq, RelayedAck};
+
+impl Prober {
+    /// Starts a diagnosis. A request during a running one shares its result.
+    pub fn start_diagnosis(&mut self, cx: &mut Context) {
+        if self.diagnosis.is_running() {
+            return;
+        }
+        let begins = self.diagnosis.begin(cx.now, cx.table.active());
+        let pause = begins.since(cx.now);
+        cx.timers.set(Timer::Examination, cx.now, pause);
+    }
+
+    /// Runs the next round of the diagnosis, or ends it.
+    pub fn on_diagnosis_timer(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        let largest = u16::try_from(cx.datagram_budget()).unwrap_or(u16::MAX);
+        for (member, asked) in self.diagnosis.next_round(largest) {
+            self.send_inquiry(cx, piggyback, member, asked);
+        }
+        if !self.finish_diagnosis(cx) {
+            cx.timers.set(Timer::Examination, cx.now, ROUND);
+        }
+    }
+
+    fn send_inquiry(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        asked: Inquiry,
+    ) {
+        let purpose = Purpose::Examined(asked);
+        match asked {
+            Inquiry::Datagram | Inquiry::Largest | Inquiry::Sized(_) => {
+                self.ping(cx, piggyback, member, purpose)
+            }
+            Inquiry::Stream => self.ping_over_tcp_for(cx, piggyback, member, purpose),
+            Inquiry::Back | Inquiry::BackByStream => {
+                self.request_call_back(cx, piggyback, member, asked)
+            }
+        }
+    }
+
+    /// Sends `member` a ping-req whose target is this node.
+    fn request_call_back(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        asked: Inquiry,
+    ) {
+        let own = cx.target(cx.local.hash);
+        let (Some(to), Some(target), Some(own)) = (cx.address_of(member), cx.target(member), own)
+        else {
+            return;
+        };
+        let seq = self.open_probe(cx, target, Purpose::Examined(asked));
+        cx.timers.set(Timer::Probe(seq), cx.now, relay_timeout(cx));
+        let flags = Flags {
+            quiet: cx.is_quiet(),
+        };
+        let mark = Extension::mark(Extension::BY_STREAM);
+        let budget = cx.datagram_budget() - mark.encoded_bytes();
+        let mut gossip = piggyback.build(cx, Some(member), budget, flags, Fill::Riders);
+        if asked == Inquiry::BackByStream {
+            gossip.extensions.push(mark);
+        }
+        let request = PingReq {
+            sender: cx.sender(),
+            seq,
+            target: own,
+            gossip,
+        };
+        cx.send(to, &Message::PingReq(request));
+    }
+
+    /// Records the ack of a diagnostic probe.
+    pub(super) fn record_finding(&mut self, cx: &Context, probe: &Probe) {
+        let Purpose::Examined(asked) = probe.purpose else {
+            return;
+        };
+        let (round_trip, largest) = (cx.now.since(probe.sent_at), cx.datagram_budget());
+        let Some(findings) = self.diagnosis.of(probe.target.member) else {
+            return;
+        };
+        match asked {
+            Inquiry::Datagram => {
+                let shortest = findings
+                    .datagram
+                    .map_or(round_trip, |it| it.min(round_trip));
+                findings.datagram = Some(shortest);
+            }
+            Inquiry::Largest => {
+                findings.largest_answered = true;
+                findings.largest_bytes = largest;
+            }
+            Inquiry::Sized(bytes) => {
+                findings.largest_bytes = findings.largest_bytes.max(bytes.into());
+            }
+            Inquiry::Stream => findings.stream = Some(round_trip),
+            Inquiry::Back | Inquiry::BackByStream => {}
+        }
+    }
+
+    /// Handles the confirmation of a call-back. Returns `false` if `ack` is something else.
+    pub(super) fn on_call_back_ack(&mut self, cx: &mut Context, ack: &RelayedAck) -> bool {
+        let Some(asked) = self.pending_call_back(ack.seq, ack.sender.member) else {
+            return false;
+        };
+        self.close_probe(cx, ack.seq);
+        cx.observe_sender(&ack.sender);
+        let by_stream = ack
+            .extensions
+            .iter()
+            .any(|extension| extension.tag == Extension::BY_STREAM);
+        if let Some(findings) = self.diagnosis.of(ack.sender.member) {
+            match (asked, by_stream) {
+                (Inquiry::BackByStream, true) => findings.back_by_stream = true,
+                (Inquiry::BackByStream, false) => findings.streams_unknown = true,
+                _ => findings.back = true,
+            }
+        }
+        self.finish_diagnosis(cx);
+        true
+    }
+
+    /// Handles a failed call-back, which a later round retries. Returns `false` if `nack` is
+    /// something else.
+    pub(super) fn on_call_back_nack(&self, cx: &mut Context, nack: &Nack) -> bool {
+        let asked = self.pending_call_back(nack.seq, nack.sender.member);
+        if asked.is_some() {
+            cx.observe_sender(&nack.sender);
+        }
+        asked.is_some()
+    }
+
+    fn pending_call_back(&self, seq: ProbeSeq, member: NameHash) -> Option<Inquiry> {
+        let probe = self.pending.get(seq)?;
+        match probe.purpose {
+            Purpose::Examined(asked @ (Inquiry::Back | Inquiry::BackByStream))
+                if probe.target.member == member =>
+            {
+                Some(asked)
+            }
+            _ => None,
+        }
+    }
+
+    /// Pings a member over TCP at its own request.
+    pub(super) fn call_back(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        (requester, asker): (SocketAddr, NameHash),
+        seq: ProbeSeq,
+    ) {
+        if self.pending.calling_back() >= CALL_BACKS_MAX {
+            return cx.drop_for_limit(Queue::Relays);
+        }
+        let exchange = cx.new_exchange_id();
+        let purpose = Purpose::CallBack { requester, seq };
+        self.open_tcp_ping(cx, piggyback, asker, purpose, (exchange, Exchange::Ping));
+    }
+
+    /// Reports the diagnosis if it is complete or has timed out. Returns whether none is running
+    /// now.
+    pub fn finish_diagnosis(&mut self, cx: &mut Context) -> bool {
+        let Some(found) = self.diagnosis.take_ended(cx.now) else {
+            return !self.diagnosis.is_running();
+        };
+        cx.timers.cancel(Timer::Examination);
+        let others = cx.table.active().len();
+        let found = found.into_iter();
+        let mut paths: Vec<PathReport> = found
+            .filter_map(|(member, findings)| self.build_path_report(cx, member, findings))
+            .collect();
+        paths.sort_by(|one, other| one.member.cmp(&other.member));
+        cx.emit(Event::Examined(PathsReport {
+            paths,
+            others,
+            datagram_bytes: cx.datagram_budget(),
+        }));
+        true
+    }
+
+    /// Ends a running diagnosis with an empty report: partial findings would look like faults.
+    pub(super) fn abort_diagnosis(&mut self, cx: &mut Context) {
+        if self.diagnosis.abort() {
+            cx.emit(Event::Examined(PathsReport {
+                paths: Vec::new(),
+                others: cx.table.active().len(),
+                datagram_bytes: cx.datagram_budget(),
+            }));
+        }
+    }
+
+    /// Returns `None` if the member has been removed in the meantime.
+    fn build_path_report(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        findings: Findings,
+    ) -> Option<PathReport> {
+        Some(PathReport {
+            member: cx.table.get(member)?.record.name.clone(),
+            address: cx.address_of(member)?,
+            datagram: findings.datagram,
+            largest_bytes: findings.largest_bytes,
+            largest_answered: findings.largest_answered,
+            stream: findings.stream,
+            back: findings.back,
+            back_by_stream: match findings.streams_unknown {
+                true => None,
+                false => Some(findings.back_by_stream),
+            },
+            heard: findings.heard,
+            clock_ahead: findings.clock_ahead.or_else(|| self.skew.ahead(member)),
+        })
+    }
+}
+
+/// Extends `ping` to `bytes` with filler that does not ask for a padded ack.
+pub(super) fn fill_ping(cx: &Context, ping: &mut Ping, bytes: u16) {
+    let length = wire::encode(cx.cluster, &Message::Ping(ping.clone())).len();
+    let room = usize::from(bytes).saturating_sub(length);
+    for filling in Extension::filling(room) {
+        ping.gossip.extensions.push(filling);
+    }
+}
+
+/// Confirms that a TCP call-back was answered.
+pub fn confirm_call_back(cx: &mut Context, requester: SocketAddr, seq: ProbeSeq) {
+    let ack = RelayedAck {
+        sender: cx.sender(),
+        seq,
+        extensions: vec![Extension::mark(Extension::BY_STREAM)].into(),
+    };
+    cx.send(requester, &Message::RelayedAck(ack));
+}

@@ -1,0 +1,52 @@
+//! Probes brought forward: how often this node's own traffic may ask for one.
+
+use std::collections::VecDeque;
+
+use crate::member::NameHash;
+use crate::time::Instant;
+
+use crate::protocol::config::Config;
+
+/// Probes brought forward in one period, whatever a program reports: reports add little to what a
+/// node sends anyway, also when they are wrong.
+pub const PROMPTS_MAX: usize = 4;
+
+/// Who was probed out of turn within the last period.
+#[derive(Clone, Debug, Default)]
+pub struct Prompts(VecDeque<(NameHash, Instant)>);
+
+impl Prompts {
+    /// Whether `member` may be probed out of turn now; counted as done if so.
+    pub fn admit(&mut self, member: NameHash, now: Instant, config: &Config) -> bool {
+        let recent = |&(_, at): &(NameHash, Instant)| now.since(at) < config.probe_period;
+        while self.0.front().is_some_and(|held| !recent(held)) {
+            self.0.pop_front();
+        }
+        if self.0.len() >= PROMPTS_MAX || self.0.iter().any(|&(held, _)| held == member) {
+            return false;
+        }
+        self.0.push_back((member, now));
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_member_is_probed_once_a_period_and_few_are() {
+        let config = Config::lan();
+        let member = |n: u8| NameHash::from_wire([n; 8]);
+        let mut prompts = Prompts::default();
+        let mut now = Instant::ORIGIN + Duration::from_secs(1);
+        assert!(prompts.admit(member(0), now, &config));
+        assert!(!prompts.admit(member(0), now, &config), "within a period");
+        let admitted = (1..100).filter(|&n| prompts.admit(member(n), now, &config));
+        assert_eq!(admitted.count(), PROMPTS_MAX - 1);
+        now = now + config.probe_period;
+        assert!(prompts.admit(member(0), now, &config));
+    }
+}

@@ -1,0 +1,208 @@
+//! Indirect probes (SWIM's ping-req), as the requester and as the relay.
+//!
+//! A relay pings only listed members, at their advertised addresses, for listed members and at a
+//! limited rate. It cannot be used to reach arbitrary addresses or to amplify traffic.
+
+use std::net::SocketAddr;
+
+use super::Prober;
+use super::pending::{Probe, Purpose};
+use super::ping::build_ping;
+use super::relay_limiter::RELAYING_MAX;
+use super::timeout::{ack_timeout, relay_timeout};
+use crate::member::NameHash;
+use crate::protocol::context::{Context, Timer};
+use crate::protocol::gossip::{Fill, Piggyback};
+use crate::protocol::stats::{Queue, Rejection};
+use crate::wire::{
+    Centiseconds, Extension, Flags, List, Message, MissRate, Nack, PingReq, ProbeSeq, RelayedAck,
+    Sender, Target,
+};
+
+impl Prober {
+    /// Asks `relay` to ping `member`.
+    pub fn ping_through(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        relay: NameHash,
+        member: NameHash,
+    ) {
+        let (Some(to), Some(target)) = (cx.address_of(relay), cx.target(member)) else {
+            return;
+        };
+        let purpose = Purpose::Relayed {
+            relay,
+            denied: false,
+        };
+        let seq = self.open_probe(cx, target, purpose);
+        cx.timers.set(Timer::Probe(seq), cx.now, relay_timeout(cx));
+        let flags = Flags {
+            quiet: cx.is_quiet(),
+        };
+        let gossip = piggyback.build(cx, Some(relay), cx.datagram_budget(), flags, Fill::Riders);
+        let request = PingReq {
+            sender: cx.sender(),
+            seq,
+            target,
+            gossip,
+        };
+        cx.send(to, &Message::PingReq(request));
+    }
+
+    /// Matches a nack to its indirect probe. Returns `None` if it is unsolicited or part of a
+    /// diagnosis.
+    pub fn accept_nack(&mut self, cx: &mut Context, nack: &Nack) -> Option<Probe> {
+        if self.on_call_back_nack(cx, nack) {
+            return None;
+        }
+        let Some((probe, false)) = self.match_relay_reply(cx, nack.seq, &nack.sender) else {
+            cx.reject(Rejection::Unsolicited);
+            return None;
+        };
+        // It stays open: the relay passes a late answer on too.
+        if let Some(kept) = self.pending.get_mut(nack.seq) {
+            let relay = nack.sender.member;
+            kept.purpose = Purpose::Relayed {
+                relay,
+                denied: true,
+            };
+            kept.timed_out = true;
+        }
+        Some(probe)
+    }
+
+    /// Closes the indirect probe that `ack` answers. Returns it, and whether a nack came first.
+    pub fn accept_relayed_ack(
+        &mut self,
+        cx: &mut Context,
+        ack: &RelayedAck,
+    ) -> Option<(Probe, bool)> {
+        if self.on_call_back_ack(cx, ack) {
+            return None;
+        }
+        let Some((probe, denied)) = self.match_relay_reply(cx, ack.seq, &ack.sender) else {
+            cx.reject(Rejection::Unsolicited);
+            return None;
+        };
+        self.pending.close(ack.seq);
+        Some((probe, denied))
+    }
+
+    /// Finds the probe relayed by `sender` and cancels its timer. Also returns whether it was
+    /// nacked.
+    fn match_relay_reply(
+        &self,
+        cx: &mut Context,
+        seq: ProbeSeq,
+        sender: &Sender,
+    ) -> Option<(Probe, bool)> {
+        let probe = *self.pending.get(seq)?;
+        match probe.purpose {
+            Purpose::Relayed { relay, denied } if relay == sender.member => {
+                cx.timers.cancel(Timer::Probe(seq));
+                Some((probe, denied))
+            }
+            _ => None,
+        }
+    }
+
+    /// Pings the target of a valid request of `bytes`, within the relay limits.
+    pub fn serve_ping_req(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        (from, bytes): (SocketAddr, usize),
+        request: &PingReq,
+    ) {
+        // The reply is smaller than the request and goes to its source address, which behind a
+        // port mapping differs from the advertised one.
+        let asker = requester_of(request);
+        let full = self.pending.relaying() >= RELAYING_MAX;
+        if full || !self.relay_limiter.take(cx.now, asker.member) {
+            cx.drop_for_limit(Queue::Relays);
+            return;
+        }
+        let mut marks = request.gossip.extensions.iter();
+        if asker == request.target && marks.any(|mark| mark.tag == Extension::BY_STREAM) {
+            return self.call_back(cx, piggyback, (from, asker.member), request.seq);
+        }
+        let budget = cx.reply_budget(&request.sender, from, bytes);
+        self.relay_ping(cx, piggyback, (from, asker), request, budget);
+    }
+
+    /// Pings the target of `request` for its sender, with no more news than fits `budget` bytes.
+    fn relay_ping(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        (requester, asker): (SocketAddr, Target),
+        request: &PingReq,
+        budget: usize,
+    ) {
+        let target = request.target;
+        let Some(to) = cx.address_of(target.member) else {
+            return;
+        };
+        let purpose = Purpose::Relay {
+            requester,
+            asker: asker.member,
+            seq: request.seq,
+            prolonged: false,
+        };
+        let timeout = ack_timeout(cx, target.member);
+        let seq = self.open_probe(cx, target, purpose);
+        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+        let ping = build_ping(cx, piggyback, seq, target, purpose, budget);
+        cx.send(to, &Message::Ping(ping));
+    }
+}
+
+/// Whether requester and target are both listed peers. They may be the same member, testing
+/// whether it can be reached.
+pub fn may_relay(cx: &Context, request: &PingReq) -> bool {
+    let listed = |named: Target| {
+        let entry = cx.table.get(named.member);
+        let listed = entry.is_some_and(|entry| entry.listed && !entry.is_forgotten());
+        listed && cx.target(named.member) == Some(named) && named.member != cx.local.hash
+    };
+    listed(requester_of(request)) && listed(request.target) && !cx.is_silent()
+}
+
+fn requester_of(request: &PingReq) -> Target {
+    Target {
+        member: request.sender.member,
+        generation: request.sender.generation,
+    }
+}
+
+/// Informs `requester` that its target has answered.
+pub fn forward_ack(cx: &mut Context, requester: SocketAddr, seq: ProbeSeq) {
+    let ack = RelayedAck {
+        sender: cx.sender(),
+        seq,
+        extensions: List::default(),
+    };
+    cx.send(requester, &Message::RelayedAck(ack));
+}
+
+/// Informs `requester` that `member` has not answered.
+pub fn send_nack(cx: &mut Context, requester: SocketAddr, asked: ProbeSeq, member: NameHash) {
+    let nack = build_nack(cx, asked, member);
+    cx.send(requester, &Message::Nack(nack));
+}
+
+fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash) -> Nack {
+    let answered = match cx.answered_at(member) {
+        Some(at) => Centiseconds::from_duration(cx.now.since(at)),
+        None => Centiseconds::UNKNOWN,
+    };
+    let miss_rate = cx.loss.share().max(cx.health.miss_floor(cx.now));
+    Nack {
+        sender: cx.sender(),
+        seq,
+        miss_rate: MissRate::from_share(miss_rate),
+        answered,
+        extensions: List::default(),
+    }
+}

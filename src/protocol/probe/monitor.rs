@@ -1,0 +1,272 @@
+//! Continuously detects paths that block UDP, TCP or large datagrams.
+
+use std::time::Duration;
+
+use super::Prober;
+use super::paths::{Blocked, Question, Way};
+use super::pending::{Probe, Purpose};
+use crate::member::NameHash;
+use crate::protocol::config::Spreading;
+use crate::protocol::context::{self, Context};
+use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::outbox::ExchangeId;
+use crate::time::Instant;
+use crate::wire::{self, Ack, Age, Extension, List, Message, Unreached, Ways};
+
+/// Questions about paths in one period, all paths together.
+const QUESTIONS_PER_PERIOD: usize = 2;
+/// Least share of unanswered datagrams to be assumed: how many really go missing is learnt only
+/// after some dozens, and a path is not blocked because all of them have just become bad.
+const LOSS_MIN: f64 = 0.2;
+/// For how long a member is asked that said that this node does not answer it.
+const WANTED: Duration = Duration::from_secs(100);
+
+impl Prober {
+    /// Whether UDP to `member` is known to be blocked.
+    pub fn is_udp_blocked(&self, member: NameHash) -> bool {
+        self.paths.is_blocked(member)
+    }
+
+    /// Records a probe that timed out while this node was on time.
+    pub(super) fn record_path_miss(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        probe: &Probe,
+    ) {
+        let member = probe.target.member;
+        let Some(way) = way_of(probe.purpose).filter(|_| is_monitored(cx, probe)) else {
+            return;
+        };
+        let share = self.paths.loss().max(cx.health.miss_floor(cx.now));
+        let weight = match way {
+            Way::Datagrams => context::decades(share.max(LOSS_MIN)),
+            _ => context::decades(share),
+        };
+        self.paths
+            .missed(cx.now, member, way, probe.sent_at, weight);
+        if way == Way::Streams {
+            // What tells a blocked stream from a dead member: an answer by datagram.
+            self.ping(cx, piggyback, member, Purpose::Path { large: false });
+        } else if way == Way::Datagrams && self.paths.has_missed(member) {
+            self.paths.want_large(cx.now, member);
+        }
+    }
+
+    /// Records an acknowledged probe.
+    pub(super) fn record_path_ack(&mut self, cx: &Context, probe: &Probe) {
+        self.record_finding(cx, probe);
+        let member = probe.target.member;
+        match way_of(probe.purpose) {
+            Some(way) => self.paths.answered(cx.now, member, way, probe.sent_at),
+            None => self.paths.proved(cx.now, member, probe.sent_at),
+        }
+    }
+
+    /// Records that `member` answered, through a relay, a probe sent at `asked_at`.
+    pub fn record_indirect_ack(&mut self, cx: &Context, member: NameHash, asked_at: Instant) {
+        self.paths.proved(cx.now, member, asked_at);
+    }
+
+    /// Records that UDP from the sender of `message` arrives.
+    pub fn record_datagram(&mut self, cx: &Context, message: &Message) {
+        let sender = match message {
+            Message::Ping(ping) => ping.sender,
+            Message::Ack(ack) => ack.sender,
+            Message::PingReq(request) => request.sender,
+            Message::Nack(nack) => nack.sender,
+            Message::RelayedAck(ack) => ack.sender,
+            Message::News(news) => news.sender,
+            _ => return,
+        };
+        if let Some(findings) = self.diagnosis.of(sender.member) {
+            findings.heard = true;
+        }
+        if self.paths.is_watched(sender.member) && cx.is_current(&sender) {
+            self.paths.heard(cx.now, sender.member);
+        }
+    }
+
+    /// Schedules an MTU check, because a sync uses full-size datagrams.
+    pub fn on_sync_failed(&mut self, cx: &Context, member: NameHash) {
+        if cx.table.is_active(member) {
+            self.paths.want_large(cx.now, member);
+        }
+    }
+
+    /// Records a reply on an outgoing stream.
+    pub fn on_stream_reply(&mut self, cx: &Context, exchange: ExchangeId) {
+        self.tcp_check.heard(exchange, cx.now);
+    }
+
+    /// Counts an outgoing stream that ended without a reply.
+    pub fn on_stream_ended(&mut self, cx: &mut Context, exchange: ExchangeId) {
+        if !self.tcp_check.ended(exchange) {
+            cx.stats.streams_failed += 1;
+        }
+    }
+
+    /// The time of the latest reply on an outgoing stream.
+    pub fn stream_answered_at(&self) -> Option<Instant> {
+        self.tcp_check.answered_at()
+    }
+
+    /// Pings the next member over TCP when a check is due. A failure is counted but raises no
+    /// suspicion.
+    pub fn check_tcp(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        let due = self.tcp_check.take_due(cx.table.active(), cx.now);
+        if let Some(member) = due {
+            self.ping_over_tcp(cx, piggyback, member);
+            self.try_large_datagram(cx, piggyback, member);
+        }
+    }
+
+    /// Occasionally sends a full-size ping, since small ones would hide an MTU problem.
+    fn try_large_datagram(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+    ) {
+        if cx.config.spreading != Spreading::Infection && self.paths.is_large_turn() {
+            self.ping(cx, piggyback, member, Purpose::Path { large: true });
+        }
+    }
+
+    /// Probes doubtful paths and publishes the findings. Runs once per period.
+    pub fn check_paths(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        if self.paths.is_empty() && piggyback.gossip.reach_reports().is_empty() {
+            return;
+        }
+        let table = &cx.table;
+        self.paths.sweep(cx.now, |member| table.is_active(member));
+        if !piggyback.gossip.reach_reports().is_empty() {
+            self.probe_complainers(cx, &mut piggyback.gossip);
+        }
+        for _ in 0..QUESTIONS_PER_PERIOD {
+            let Some(question) = self.paths.take_due(cx.now) else {
+                break;
+            };
+            self.probe_path(cx, piggyback, question);
+        }
+        self.report_paths(cx, &mut piggyback.gossip);
+    }
+
+    /// Schedules probes of the members that report this node as unreachable, so that they learn
+    /// whether the reverse direction works.
+    fn probe_complainers(&mut self, cx: &Context, gossip: &mut Disseminator) {
+        gossip.sweep_reports(cx);
+        let own = cx.local.hash;
+        let complains = |&(unreached, _): &(Unreached, Instant)| {
+            unreached.subject == own && unreached.ways.datagrams_lost
+        };
+        for (observer, report) in gossip.reach_reports().iter() {
+            if observer != own && report.unreached.iter().any(complains) {
+                self.paths.want(cx.now, observer, WANTED);
+            }
+        }
+    }
+
+    /// Probes a path, and checks over another transport that the member is alive.
+    fn probe_path(&mut self, cx: &mut Context, piggyback: &mut Piggyback, question: Question) {
+        let Question {
+            member,
+            way,
+            number,
+        } = question;
+        match way {
+            Way::Streams => self.ping_over_tcp(cx, piggyback, member),
+            Way::LargeDatagrams => {
+                self.ping(cx, piggyback, member, Purpose::Path { large: true });
+                self.ping(cx, piggyback, member, Purpose::Path { large: false });
+            }
+            Way::Datagrams => {
+                self.ping(cx, piggyback, member, Purpose::Path { large: false });
+                match control_relay(cx, member, number) {
+                    Some(relay) => self.ping_through(cx, piggyback, relay, member),
+                    None => self.ping_over_tcp(cx, piggyback, member),
+                }
+            }
+        }
+    }
+
+    fn report_paths(&self, cx: &Context, gossip: &mut Disseminator) {
+        let unreached: Vec<(Unreached, Instant)> =
+            self.paths.blocked(cx.now).map(unreached).collect();
+        gossip.report_unreached(cx, unreached);
+    }
+}
+
+/// Whether the probed generation is still active. Infection-style spreading allows no follow-up
+/// probes.
+fn is_monitored(cx: &Context, probe: &Probe) -> bool {
+    let member = probe.target.member;
+    cx.target(member) == Some(probe.target)
+        && cx.table.is_active(member)
+        && cx.config.spreading != Spreading::Infection
+}
+
+/// A different relay for every second probe. The others use TCP, which may work where all
+/// relays fail.
+fn control_relay(cx: &Context, member: NameHash, number: u32) -> Option<NameHash> {
+    let active = cx.table.active();
+    let place = number as usize / 2 % active.len().max(1);
+    let relay = active.get(place).filter(|&&relay| relay != member)?;
+    number.is_multiple_of(2).then_some(*relay)
+}
+
+/// Pads `ping` to the maximum datagram size.
+pub(super) fn pad_ping(cx: &Context, ping: &mut wire::Ping) {
+    let bytes = wire::encode(cx.cluster, &Message::Ping(ping.clone())).len();
+    let extensions = std::mem::take(&mut ping.gossip.extensions);
+    ping.gossip.extensions = padded(cx, extensions, bytes);
+}
+
+/// Pads the ack of a padded ping, as far as `budget` allows.
+pub(super) fn pad_ack(cx: &Context, ping: &wire::Ping, ack: &mut Ack, budget: usize) {
+    if ping.gossip.extensions.iter().any(Extension::is_padding) {
+        let bytes = wire::encode(cx.cluster, &Message::Ack(ack.clone())).len();
+        let spare = cx.datagram_budget() - budget.min(cx.datagram_budget());
+        let extensions = std::mem::take(&mut ack.gossip.extensions);
+        ack.gossip.extensions = padded(cx, extensions, bytes + spare);
+    }
+}
+
+fn padded(cx: &Context, extensions: List<Extension, 16>, bytes: usize) -> List<Extension, 16> {
+    let mut extensions = extensions.into_vec();
+    let room = cx.datagram_budget().saturating_sub(bytes);
+    let places = List::<Extension, 16>::MAX - extensions.len();
+    extensions.extend(Extension::padding(room).into_iter().take(places));
+    extensions.into()
+}
+
+/// By which way a question is asked, if that is a path of this node's own.
+fn way_of(purpose: Purpose) -> Option<Way> {
+    match purpose {
+        Purpose::Stream(_) => Some(Way::Streams),
+        Purpose::Path { large: true } => Some(Way::LargeDatagrams),
+        Purpose::Scheduled
+        | Purpose::Case
+        | Purpose::Check
+        | Purpose::Relay { .. }
+        | Purpose::Path { large: false } => Some(Way::Datagrams),
+        _ => None,
+    }
+}
+
+fn unreached((subject, blocked): (NameHash, Blocked)) -> (Unreached, Instant) {
+    let [datagrams, large, streams] = blocked.since;
+    let since = [datagrams, large, streams].into_iter().flatten().min();
+    let told = Unreached {
+        subject,
+        ways: Ways {
+            datagrams_lost: datagrams.is_some(),
+            large_lost: large.is_some(),
+            streams_lost: streams.is_some(),
+            streams_pass: blocked.streams_pass,
+            heard: blocked.heard,
+        },
+        age: Age(0),
+    };
+    (told, since.unwrap_or_default())
+}

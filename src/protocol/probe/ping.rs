@@ -1,0 +1,261 @@
+//! Direct pings over UDP and TCP, and their acks.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Prober;
+use super::diagnosis::fill_ping;
+use super::monitor::{pad_ack, pad_ping};
+use super::pending::{Probe, Purpose};
+use super::timeout::ack_timeout;
+use crate::member::NameHash;
+use crate::protocol::context::{Context, Exchange, Timer};
+use crate::protocol::gossip::{Fill, Piggyback};
+use crate::protocol::outbox::{Event, ExchangeId, Inquiry, StreamId};
+use crate::protocol::stats::{ProbeKind, ProbeOutcome, Queue};
+use crate::time::Instant;
+use crate::wire::{
+    self, Ack, Extension, Flags, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget,
+};
+
+/// One question in so many carries the clock. A node asks nine in eight periods, so it falls on
+/// each of those that it observes in turn.
+const CLOCK_QUESTIONS: u32 = 4;
+/// Streams that this node has open at a time before it adds a ping over another one. What else
+/// opens streams has limits of its own, and is not held up by pings.
+pub const STREAMS_MAX: usize = 512;
+/// How long a stream ping may take.
+const STREAM_PING_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Prober {
+    /// Pings `member` over UDP. Does nothing if its address is unknown.
+    pub fn ping(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        purpose: Purpose,
+    ) {
+        let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
+            return;
+        };
+        let timeout = ack_timeout(cx, member);
+        let seq = self.open_probe(cx, target, purpose);
+        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+        let budget = match purpose {
+            Purpose::Examined(Inquiry::Sized(bytes)) => bytes.into(),
+            _ => cx.datagram_budget(),
+        };
+        let mut ping = build_ping(cx, piggyback, seq, target, purpose, budget);
+        match purpose {
+            Purpose::Path { large: true } | Purpose::Examined(Inquiry::Largest) => {
+                pad_ping(cx, &mut ping);
+            }
+            Purpose::Examined(Inquiry::Sized(bytes)) => fill_ping(cx, &mut ping, bytes),
+            _ => {}
+        }
+        cx.send(to, &Message::Ping(ping));
+    }
+
+    /// Sends a ping that carries exactly `gossip`.
+    pub fn ping_with(
+        &mut self,
+        cx: &mut Context,
+        (to, target): (SocketAddr, Target),
+        purpose: Purpose,
+        timeout: Duration,
+        gossip: Gossip,
+    ) {
+        let seq = self.open_probe(cx, target, purpose);
+        cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+        let ping = Ping {
+            sender: cx.sender(),
+            seq,
+            target,
+            period: cx.period_phase(),
+            gossip,
+        };
+        cx.send(to, &Message::Ping(ping));
+    }
+
+    /// Pings `member` over TCP, which works where UDP is blocked. Skipped while too many streams
+    /// are open.
+    pub fn ping_over_tcp(&mut self, cx: &mut Context, piggyback: &mut Piggyback, member: NameHash) {
+        if cx.exchange_count() >= STREAMS_MAX {
+            return cx.count_dropped(Queue::Streams);
+        }
+        let exchange = cx.new_exchange_id();
+        self.open_tcp_ping(
+            cx,
+            piggyback,
+            member,
+            Purpose::Stream(exchange),
+            (exchange, Exchange::Ping),
+        );
+    }
+
+    /// Like [`Self::ping_over_tcp`], for another `purpose`.
+    pub(super) fn ping_over_tcp_for(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        purpose: Purpose,
+    ) {
+        if cx.exchange_count() >= STREAMS_MAX {
+            return cx.count_dropped(Queue::Streams);
+        }
+        let exchange = cx.new_exchange_id();
+        self.open_tcp_ping(cx, piggyback, member, purpose, (exchange, Exchange::Ping));
+    }
+
+    /// Pings the holder of a contested name over TCP. A host without the process refuses the
+    /// connection at once, whereas a paused process stays silent.
+    pub fn ping_name_holder(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        stream: StreamId,
+        member: NameHash,
+    ) {
+        let until = cx.now + STREAM_PING_TIMEOUT;
+        let exchange = (cx.new_exchange_id(), Exchange::AskHolder { stream, until });
+        self.open_tcp_ping(cx, piggyback, member, Purpose::Admission(stream), exchange);
+    }
+
+    /// Opens a stream and sends a ping on it.
+    pub(super) fn open_tcp_ping(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        purpose: Purpose,
+        (exchange, carried): (ExchangeId, Exchange),
+    ) {
+        let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
+            return;
+        };
+        let seq = self.open_probe(cx, target, purpose);
+        cx.timers
+            .set(Timer::Probe(seq), cx.now, STREAM_PING_TIMEOUT);
+        let budget = cx.datagram_budget();
+        let ping = Message::Ping(build_ping(cx, piggyback, seq, target, purpose, budget));
+        cx.open_exchange(exchange, carried, to, &[ping], STREAM_PING_TIMEOUT);
+    }
+
+    /// Closes an acknowledged probe and updates the round-trip, loss and path estimates.
+    pub fn record_ack(&mut self, cx: &mut Context, seq: ProbeSeq, probe: &Probe) -> ProbeOutcome {
+        self.close_probe(cx, seq);
+        let member = probe.target.member;
+        let round_trip = cx.now.since(probe.sent_at);
+        let kind = probe_kind(probe.purpose);
+        // A late ack raises the timeout but does not affect the loss estimate.
+        if !probe.timed_out && probe.purpose.measures_loss() {
+            cx.loss.answered();
+        }
+        cx.emit(Event::ProbeAnswered(round_trip));
+        if let Some(contact) = cx.record_reply(member, probe.sent_at)
+            && kind == ProbeKind::Direct
+        {
+            contact.round_trip.record(round_trip);
+        }
+        self.record_path_ack(cx, probe);
+        if probe.timed_out {
+            ProbeOutcome::Late
+        } else {
+            ProbeOutcome::Acked
+        }
+    }
+
+    /// Counts the unanswered probes sent before `asked_at` as lost, since `member` was alive then.
+    pub fn count_losses(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
+        let lost = cx
+            .target(member)
+            .map_or(0, |target| self.pending.settle(target, asked_at));
+        // What a blocked path loses says nothing of the others.
+        let charged = if self.paths.is_blocked(member) {
+            0
+        } else {
+            lost
+        };
+        for _ in 0..charged {
+            cx.loss.missed();
+        }
+    }
+}
+
+/// Builds a ping with as much gossip as fits into `budget` bytes.
+pub(super) fn build_ping(
+    cx: &mut Context,
+    piggyback: &mut Piggyback,
+    seq: ProbeSeq,
+    target: Target,
+    purpose: Purpose,
+    budget: usize,
+) -> Ping {
+    let flags = Flags {
+        quiet: cx.is_quiet(),
+    };
+    let peer = Some(target.member);
+    let fill = match purpose {
+        Purpose::Scheduled => Fill::Heartbeats,
+        _ => Fill::Riders,
+    };
+    let mut gossip = piggyback.build(cx, peer, budget, flags, fill);
+    let calls_back = matches!(purpose, Purpose::CallBack { .. });
+    if (calls_back || seq.0.is_multiple_of(CLOCK_QUESTIONS))
+        && let Some(seconds) = cx.wall.seconds(cx.now)
+    {
+        gossip.extensions.push(Extension::clock(seconds));
+    }
+    Ping {
+        sender: cx.sender(),
+        seq,
+        target,
+        period: cx.period_phase(),
+        gossip,
+    }
+}
+
+/// Builds the ack for `ping` in at most `budget` bytes.
+pub fn build_ack(
+    cx: &mut Context,
+    piggyback: &mut Piggyback,
+    ping: &Ping,
+    budget: usize,
+    quiet: bool,
+    fill: Fill,
+) -> Message {
+    let (peer, flags) = (Some(ping.sender.member), Flags { quiet });
+    let mut ack = Ack {
+        sender: cx.sender(),
+        seq: ping.seq,
+        period: cx.period_phase(),
+        gossip: piggyback.build(cx, peer, budget, flags, fill),
+    };
+    pad_ack(cx, ping, &mut ack, budget);
+    Message::Ack(ack)
+}
+
+/// Builds the reply to a ping that was meant for another member or generation.
+pub fn build_wrong_target(cx: &Context, ping: &Ping, budget: usize) -> Message {
+    let own = cx.table.get(cx.local.hash);
+    let record = own.map(|entry| cx.datagram_update(cx.local.hash, entry));
+    let fits = |update: &Update| wire::update_bytes(update) + 48 <= budget;
+    Message::WrongTarget(WrongTarget {
+        sender: cx.sender(),
+        seq: ping.seq,
+        updates: record.filter(fits).into_iter().collect::<Vec<_>>().into(),
+    })
+}
+
+/// Under which kind a question is counted.
+pub fn probe_kind(purpose: Purpose) -> ProbeKind {
+    match purpose {
+        Purpose::Relayed { .. } => ProbeKind::Relayed,
+        Purpose::Stream(_) | Purpose::Examined(Inquiry::Stream) | Purpose::CallBack { .. } => {
+            ProbeKind::Stream
+        }
+        _ => ProbeKind::Direct,
+    }
+}

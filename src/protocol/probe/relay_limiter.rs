@@ -1,0 +1,117 @@
+//! How often this node pings for others: it is neither a scanner nor an amplifier.
+
+use std::time::Duration;
+
+use crate::member::NameHash;
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+
+/// Pings for others under way at a time.
+pub const RELAYING_MAX: usize = 128;
+/// Pings for one member: one per pause on average, and so many at once. A member that has the most
+/// cases open at a time asks each relay once a stage about each.
+const ASKER_PAUSE: Duration = Duration::from_micros(7_812);
+pub const ASKER_BURST: u32 = 512;
+/// Pings for all members together. When a quarter of a large cluster crashes, a relay is asked some
+/// hundred times a second.
+const TOTAL_PAUSE: Duration = Duration::from_micros(500);
+pub const TOTAL_BURST: u32 = 2_000;
+/// Members whose pace is kept; those that have rested make room.
+pub const ASKERS_MAX: usize = 4_096;
+
+/// The pace of each member that asks, and of all.
+///
+/// Each is the instant at which the pings so far would have been made at the allowed rate: the
+/// generic cell rate algorithm of ITU-T I.371.
+#[derive(Clone, Debug)]
+pub struct RelayPace {
+    total: Instant,
+    askers: SortedMap<NameHash, Instant>,
+}
+
+impl RelayPace {
+    /// Nobody has asked.
+    #[must_use]
+    pub fn new() -> Self {
+        RelayPace {
+            total: Instant::ORIGIN,
+            askers: SortedMap::new(),
+        }
+    }
+
+    /// Whether one more ping may be made for `asker`; then it counts.
+    pub fn take(&mut self, now: Instant, asker: NameHash) -> bool {
+        if !self.askers.contains_key(&asker) && self.askers.len() >= ASKERS_MAX {
+            self.askers.retain(|_, reached| *reached > now);
+            if self.askers.len() >= ASKERS_MAX {
+                return false;
+            }
+        }
+        let own = self.askers.get(&asker).copied().unwrap_or(now);
+        let own = advance(own, now, (ASKER_PAUSE, ASKER_BURST));
+        let total = advance(self.total, now, (TOTAL_PAUSE, TOTAL_BURST));
+        let (Some(own), Some(total)) = (own, total) else {
+            return false;
+        };
+        self.total = total;
+        self.askers.insert(asker, own);
+        true
+    }
+}
+
+/// Where one more leads to; `None` when that is too far ahead.
+fn advance(reached: Instant, now: Instant, (pause, burst): (Duration, u32)) -> Option<Instant> {
+    let next = reached.max(now) + pause;
+    (next.since(now) <= pause.saturating_mul(burst)).then_some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Instant = Instant::from_nanos(60_000_000_000);
+
+    fn who(n: u64) -> NameHash {
+        NameHash::from_wire(n.to_be_bytes())
+    }
+
+    fn taken(pace: &mut RelayPace, now: Instant, asker: NameHash, asked: usize) -> usize {
+        (0..asked).filter(|_| pace.take(now, asker)).count()
+    }
+
+    #[test]
+    fn a_member_has_a_burst_and_then_a_rate() {
+        let mut pace = RelayPace::new();
+        assert_eq!(taken(&mut pace, NOW, who(1), 5_000), ASKER_BURST as usize);
+        assert!(pace.take(NOW, who(2)), "others are served");
+        let later = NOW + Duration::from_secs(1);
+        assert_eq!(taken(&mut pace, later, who(1), 5_000), 128);
+        let rested = later + Duration::from_secs(60);
+        assert_eq!(
+            taken(&mut pace, rested, who(1), 5_000),
+            ASKER_BURST as usize
+        );
+    }
+
+    /// However many names ask, the pings of all are bounded: forged names gain nothing.
+    #[test]
+    fn all_together_have_a_rate_too() {
+        let mut pace = RelayPace::new();
+        let served = (0..10_000).filter(|&n| pace.take(NOW, who(n))).count();
+        assert_eq!(served, TOTAL_BURST as usize);
+        let later = NOW + Duration::from_secs(1);
+        let served = (0..10_000).filter(|&n| pace.take(later, who(n))).count();
+        assert_eq!(served, 2_000);
+    }
+
+    #[test]
+    fn the_askers_that_are_kept_have_a_limit_and_those_that_rested_make_room() {
+        let mut pace = RelayPace::new();
+        let mut now = NOW;
+        for n in 0..4 * ASKERS_MAX as u64 {
+            now = now + Duration::from_millis(1);
+            assert!(pace.take(now, who(n)), "{n}");
+            assert!(pace.askers.len() <= ASKERS_MAX);
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Decides whom to probe and when, by the round-robin or the slotted schedule.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use super::Prober;
+use super::pending::Purpose;
+use super::slots::{PeriodStart, RINGS};
+use crate::member::{NameHash, Standing, Status};
+use crate::protocol::config::Schedule;
+use crate::protocol::context::{Contacts, Context, Life, Timer};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::table::Change;
+use crate::time::{Instant, nanos};
+use crate::wire::PeriodPhase;
+
+/// Members that look for the dead, in the whole cluster and per period: enough to heal a partition
+/// within a second, and no more.
+const CONTACTS_PER_PERIOD: f64 = 6.0;
+/// With slots, one further ping in so many periods goes to a random member: it finds what wrong
+/// rings would hide.
+const RANDOM_PING_PERIODS: u64 = 8;
+/// After a change of members the duties are worked out anew this soon, so that a burst of changes
+/// is one computation.
+const SETTLE: Duration = Duration::from_millis(20);
+/// For so many periods after a suspicion others do its member's turns too: for a round of them.
+const DOUBT_PERIODS: u32 = RINGS as u32;
+
+impl Prober {
+    /// Sends the probe of this period, if the schedule has one.
+    pub fn on_period(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        let chosen = match cx.config.schedule {
+            Schedule::RoundRobin => self
+                .round_robin
+                .next(cx.table.active(), &mut cx.rngs.schedule),
+            Schedule::Slots if cx.local.periods.is_multiple_of(RANDOM_PING_PERIODS) => {
+                cx.table.active().choose(&mut cx.rngs.schedule).copied()
+            }
+            Schedule::Slots => None,
+        };
+        if let Some(member) = chosen {
+            self.ping(cx, piggyback, member, Purpose::Scheduled);
+        }
+    }
+
+    /// Probes dead members at a small constant rate while they are listed, so that a healed
+    /// partition merges by itself (caio/foca#15, uber-node/ringpop-node#42).
+    pub fn probe_dead(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        if cx.table.dead().is_empty() {
+            return;
+        }
+        let share = CONTACTS_PER_PERIOD / cx.table.size() as f64;
+        if cx.rngs.contact.random::<f64>() < share {
+            let chosen = cx.table.dead().choose(&mut cx.rngs.contact);
+            if let Some(&member) = chosen {
+                self.ping(cx, piggyback, member, Purpose::Contact);
+            }
+        }
+    }
+
+    /// Whether the rate limit allows probing `member` out of turn. If so, the probe is counted.
+    pub fn allow_early_probe(&mut self, cx: &Context, member: NameHash) -> bool {
+        self.early_probes.admit(member, cx.now, &cx.config)
+    }
+
+    /// Adapts the schedule to a changed record.
+    pub fn on_member_change(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
+        let (after, new_life) = (change.after, change.is_new_instance());
+        let was_active = change
+            .before
+            .is_some_and(|before| before.status.is_active());
+        if new_life {
+            self.slots.heard(member, None);
+        }
+        if after.status.is_active() && (new_life || !was_active) {
+            self.round_robin.insert(member, &mut cx.rngs.schedule);
+        }
+        if was_active != after.status.is_active() {
+            self.invalidate_slots(cx);
+        }
+        self.distrust_suspect(cx, member, change);
+    }
+
+    /// Schedules a recomputation of the slots.
+    pub(super) fn invalidate_slots(&mut self, cx: &mut Context) {
+        if cx.config.schedule == Schedule::Slots {
+            self.slots.members_changed();
+            cx.timers.set(Timer::Slot, cx.now, SETTLE);
+        }
+    }
+
+    /// Stops relying on a current or recent suspect as an observer. Often only the refutation
+    /// arrives, recognisable by its higher incarnation.
+    fn distrust_suspect(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
+        let after = change.after;
+        let was_suspect = |before: Standing| {
+            let refuted = before.incarnation < after.incarnation;
+            before.instance() == after.instance() && (refuted || before.status == Status::Suspect)
+        };
+        let until = if after.status == Status::Suspect {
+            Instant::FAR_FUTURE
+        } else if change.before.is_some_and(was_suspect) {
+            cx.now + DOUBT_PERIODS * cx.config.probe_period
+        } else {
+            return;
+        };
+        if cx.config.schedule == Schedule::Slots && self.slots.doubt(member, until) {
+            cx.timers.set(Timer::Slot, cx.now, SETTLE);
+        }
+    }
+
+    /// Sends the slotted probes that are due.
+    pub fn on_slot(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
+        while let Some(member) = self.take_due_slot(cx) {
+            if cx.life == Life::Ready {
+                self.ping(cx, piggyback, member, Purpose::Scheduled);
+            }
+        }
+        self.arm_slot(cx);
+    }
+
+    fn take_due_slot(&mut self, cx: &Context) -> Option<NameHash> {
+        let start = period_start(&cx.contacts);
+        self.slots.take_due(cx.now, cx.table.active(), start)
+    }
+
+    fn arm_slot(&mut self, cx: &mut Context) {
+        let start = period_start(&cx.contacts);
+        if let Some(at) = self.slots.next_due(cx.table.active(), start) {
+            cx.timers.set(Timer::Slot, cx.now, at.since(cx.now));
+        }
+    }
+
+    /// Records the period phase that `member` reported `under_way` ago.
+    pub fn record_phase(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        place: PeriodPhase,
+        under_way: Duration,
+    ) {
+        let period = nanos(cx.config.probe_period);
+        let passed = ((period * u64::from(place.phase)) >> 16) + nanos(under_way);
+        let start = PeriodStart {
+            at: Instant::from_nanos(cx.now.as_nanos().saturating_sub(passed)),
+            number: place.period,
+        };
+        if let Some(contact) = cx.contact_mut(member) {
+            contact.period_start = Some(start);
+            self.slots.heard(member, Some(start));
+        }
+    }
+
+    /// Initialises the schedule of a preloaded table from the members' period starts.
+    pub fn preload_schedule(
+        &mut self,
+        cx: &mut Context,
+        start: impl Fn(NameHash) -> Option<PeriodStart>,
+    ) {
+        self.invalidate_slots(cx);
+        for member in self.slots.observed(cx.table.active(), &start) {
+            let period_start = start(member);
+            if let Some(contact) = cx.contact_mut(member) {
+                contact.period_start = period_start;
+            }
+        }
+    }
+}
+
+/// When a member was heard to begin a period.
+fn period_start(contacts: &Contacts) -> impl Fn(NameHash) -> Option<PeriodStart> + '_ {
+    |member| contacts.get(member)?.period_start
+}

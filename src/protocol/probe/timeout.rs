@@ -1,0 +1,141 @@
+//! Probe timeouts.
+
+use std::time::Duration;
+
+use super::Prober;
+use super::indirect::send_nack;
+use super::pending::{Probe, Purpose};
+use crate::member::NameHash;
+use crate::protocol::context::{Context, Punctuality, Timer};
+use crate::protocol::gossip::Piggyback;
+use crate::protocol::stats::ProbeOutcome;
+use crate::wire::ProbeSeq;
+
+/// For how many periods a measured round trip counts. Whoever observes a member asks it once in
+/// eight; others may have measured it once, when all started together.
+const MEASURED_PERIODS: u32 = 32;
+
+impl Prober {
+    /// Handles a probe's timer. Returns the probe if it has just become missed or void.
+    #[must_use]
+    pub fn on_timeout(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        seq: ProbeSeq,
+        punctuality: Punctuality,
+    ) -> Option<(Probe, ProbeOutcome)> {
+        let probe = *self.pending.get(seq)?;
+        match punctuality {
+            Punctuality::Late => self
+                .void_probe(cx, seq, &probe)
+                .then_some((probe, ProbeOutcome::Void)),
+            Punctuality::OnTime if probe.excused => {
+                self.repeat_probe(cx, piggyback, seq, &probe);
+                None
+            }
+            Punctuality::OnTime => {
+                self.fail_probe(cx, piggyback, seq, &probe);
+                Some((probe, ProbeOutcome::Missed))
+            }
+        }
+    }
+
+    /// Handles a timeout that fired while this node was late. The probe stays pending, because on
+    /// slow hosts every ack is late and an immediate retry adds load. Returns whether the probe has
+    /// just become void.
+    fn void_probe(&mut self, cx: &mut Context, seq: ProbeSeq, probe: &Probe) -> bool {
+        let timeout = ack_timeout(cx, probe.target.member);
+        let Some(kept) = self.pending.get_mut(seq) else {
+            return false;
+        };
+        match &mut kept.purpose {
+            Purpose::Relay { prolonged, .. } if !*prolonged => {
+                *prolonged = true;
+                cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+                return false;
+            }
+            Purpose::Scheduled | Purpose::Case => {
+                cx.timers.set(Timer::Probe(seq), cx.now, timeout);
+            }
+            _ => kept.timed_out = true,
+        }
+        !std::mem::replace(&mut kept.excused, true)
+    }
+
+    /// Repeats a void probe, unless the member has answered since.
+    fn repeat_probe(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        seq: ProbeSeq,
+        probe: &Probe,
+    ) {
+        if let Some(kept) = self.pending.get_mut(seq) {
+            kept.timed_out = true;
+        }
+        let member = probe.target.member;
+        let answered = cx.answered_at(member) >= Some(probe.sent_at);
+        if !answered && cx.target(member) == Some(probe.target) {
+            self.ping(cx, piggyback, member, probe.purpose);
+        }
+    }
+
+    fn fail_probe(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        seq: ProbeSeq,
+        probe: &Probe,
+    ) {
+        if let Some(kept) = self.pending.get_mut(seq) {
+            kept.timed_out = true;
+        }
+        self.record_path_miss(cx, piggyback, probe);
+        // A relay that was itself late sends no nack.
+        if let Purpose::Relay {
+            requester,
+            asker,
+            seq: requested,
+            prolonged: false,
+        } = probe.purpose
+        {
+            send_nack(cx, requester, requested, probe.target.member);
+            self.redirect_late_ack(cx, seq, asker);
+        }
+    }
+
+    /// Redirects a late ack to the requester's advertised address. Nack and ack together are larger
+    /// than the request, whose source may be forged.
+    fn redirect_late_ack(&mut self, cx: &Context, seq: ProbeSeq, asker: NameHash) {
+        let home = cx.address_of(asker);
+        let kept = self.pending.get_mut(seq).map(|kept| &mut kept.purpose);
+        if let (Some(home), Some(Purpose::Relay { requester, .. })) = (home, kept) {
+            *requester = home;
+        }
+    }
+}
+
+/// The time to wait for an ack from `member`.
+pub fn ack_timeout(cx: &Context, member: NameHash) -> Duration {
+    let floor = scale_by_health(cx, cx.config.ack_timeout);
+    let ceiling = cx.config.probe_period / 2;
+    let measured = cx.contact(member).filter(|contact| {
+        let age = |at| cx.now.since(at);
+        let period = cx.config.probe_period;
+        contact.answered_at.map(age) <= Some(MEASURED_PERIODS * period)
+    });
+    measured.map_or(floor, |contact| contact.round_trip.timeout(floor, ceiling))
+}
+
+/// The time to wait for a relay before asking more relays.
+pub fn relay_timeout(cx: &Context) -> Duration {
+    scale_by_health(cx, cx.config.relay_timeout)
+}
+
+/// Extends a timeout by the local health score (Dadgar, Phillips and Currey, "Lifeguard", DSN
+/// 2018, section IV-A). Otherwise retries would keep an overloaded host overloaded.
+fn scale_by_health(cx: &Context, timeout: Duration) -> Duration {
+    let slowed = timeout * (1 + cx.health.score());
+    slowed.min(cx.config.probe_period / 2).max(timeout)
+}

@@ -1,0 +1,198 @@
+//! Anti-entropy: repairs the table differences that gossip leaves behind.
+//!
+//! Every ack carries the sender's table fingerprint. If it differs although both tables are quiet,
+//! or keeps differing, the [`initiator`] sends a salted [`digest`]. The [`responder`] answers with
+//! the difference, and a delta completes the sync. Small syncs use UDP and fall back to TCP.
+//!
+//! A node initiates one sync at a time. The responder keeps no state between requests, and sends an
+//! unverified address no more bytes than it received.
+
+mod batch_check;
+mod digest;
+mod initiator;
+mod parts;
+mod responder;
+mod session;
+#[cfg(test)]
+mod tests;
+
+use rand::seq::IndexedRandom;
+use rand::{Rng, RngExt};
+
+use super::common::{ByteBucket, Comparison, Repair};
+use super::config::Spreading;
+use super::context::{Context, Life, Timer};
+use super::gossip::Piggyback;
+use super::outbox::StreamId;
+use super::probe::{Probe, Prober, Purpose};
+use crate::member::NameHash;
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+use crate::wire::{Gossip, Sender};
+use batch_check::Settle;
+use digest::Told;
+use session::{Path, Running};
+
+pub use initiator::AnsweredBy;
+pub use parts::table_frames;
+pub use responder::HASHED_PER_SECOND;
+
+// For the test of the table in `limits`.
+#[cfg(test)]
+pub use {responder::ADOPTING_MAX, responder::TABLES_SERVED_MAX};
+
+/// Initiates and serves table synchronisations.
+#[derive(Clone, Debug)]
+pub struct AntiEntropy {
+    trigger: Repair,
+    session: Option<Running>,
+    batch_check: Settle,
+    /// The streams being served, with their start times.
+    serving: SortedMap<StreamId, Instant>,
+    /// For each incomplete multi-frame delta, the number of its records that changed the table.
+    partial_deltas: SortedMap<StreamId, usize>,
+    hash_budget: ByteBucket,
+    cookie_secret: u64,
+}
+
+impl AntiEntropy {
+    /// Creates an idle instance with a random cookie secret.
+    pub fn new(cx: &mut Context) -> Self {
+        AntiEntropy {
+            trigger: Repair::new(cx.config.mismatch_timeout),
+            session: None,
+            batch_check: Settle::default(),
+            serving: SortedMap::new(),
+            partial_deltas: SortedMap::new(),
+            hash_budget: ByteBucket::new(HASHED_PER_SECOND, HASHED_PER_SECOND, cx.now),
+            cookie_secret: cx.rngs.exchange.next_u64(),
+        }
+    }
+
+    /// Abandons the running sync.
+    pub fn reset(&mut self, cx: &Context) {
+        self.session = None;
+        self.trigger = Repair::new(cx.config.mismatch_timeout);
+    }
+
+    /// Compares fingerprints after an ack was merged. `quiet` is whether the table was quiet before
+    /// the ack, and `learnt` is the number of changes it brought.
+    pub fn on_ack(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+        gossip: &Gossip,
+        (quiet, learnt): (bool, usize),
+    ) {
+        if cx.config.spreading == Spreading::Infection {
+            return;
+        }
+        let fingerprint = gossip.fingerprint.0;
+        let equal =
+            fingerprint == cx.table.fingerprint() || cx.table.differs_by_age(cx.now, fingerprint);
+        let comparison = if equal {
+            Comparison::Equal
+        } else if quiet && gossip.flags.quiet {
+            Comparison::Missed
+        } else {
+            Comparison::Unsettled
+        };
+        if comparison == Comparison::Equal {
+            self.on_equal_tables(cx);
+        } else if learnt == 0 {
+            piggyback.send_recent(cx, member);
+        }
+        if self.trigger.compared(cx.now, comparison) {
+            self.start(cx, prober, member, Path::Datagrams);
+        }
+    }
+
+    /// Syncs with an unknown process that answered `probe`. Its short reply rarely has room for its
+    /// record and it may know nobody, so the last survivor of a cluster would otherwise never find
+    /// the restarted members.
+    pub fn on_wrong_target(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        probe: &Probe,
+        sender: &Sender,
+    ) {
+        let asked = matches!(
+            probe.purpose,
+            Purpose::Scheduled | Purpose::Case | Purpose::Prompted | Purpose::Contact
+        );
+        let known = cx
+            .target(sender.member)
+            .is_some_and(|target| target.generation >= sender.generation);
+        if asked && !known && self.trigger.compared(cx.now, Comparison::Missed) {
+            self.start(cx, prober, probe.target.member, Path::Streams);
+        }
+    }
+
+    /// Compares with a random member while a difference persists.
+    pub fn on_period(&self, cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober) {
+        // Fixed observers make a difference known to few: one more look, at anybody.
+        if self.trigger.differs() {
+            check_random_member(cx, piggyback, prober);
+        }
+    }
+
+    /// Schedules a check that a batch of changes has spread.
+    pub fn arm_batch_check(&mut self, cx: &mut Context) {
+        if cx.config.spreading == Spreading::Infection {
+            return;
+        }
+        let (revision, changed_at) = (cx.table.revision(), cx.table.changed_at());
+        if self.batch_check.count(revision) && cx.timers.deadline(Timer::Settle).is_none() {
+            let due = changed_at + cx.config.quiet;
+            cx.timers.set(Timer::Settle, cx.now, due.since(cx.now));
+        }
+    }
+
+    /// Compares with a random member once the batch has ended.
+    pub fn on_batch_timer(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+    ) {
+        let quiet = cx.config.quiet;
+        let over = cx.table.changed_at() + quiet;
+        if cx.now < over {
+            cx.timers.set(Timer::Settle, cx.now, over.since(cx.now));
+            return;
+        }
+        if cx.life == Life::Ready {
+            check_random_member(cx, piggyback, prober);
+        }
+        if self.batch_check.checked() {
+            let pause = quiet.mul_f64(cx.rngs.exchange.random_range(0.5..0.8));
+            cx.timers.set(Timer::Settle, cx.now, pause);
+        }
+    }
+
+    /// Tables were seen to be equal.
+    fn on_equal_tables(&mut self, cx: &mut Context) {
+        if self.batch_check.is_over() {
+            cx.timers.cancel(Timer::Settle);
+        }
+    }
+}
+
+/// Pings a random member to compare fingerprints.
+fn check_random_member(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober) {
+    let chosen = cx.table.active().choose(&mut cx.rngs.exchange).copied();
+    if let Some(member) = chosen {
+        prober.ping(cx, piggyback, member, Purpose::Check);
+    }
+}
+
+/// The hashes of the records that the fingerprint covers.
+fn record_hashes(cx: &Context) -> Vec<Told> {
+    let entries = cx.table.iter().filter(|(_, entry)| entry.listed);
+    entries
+        .map(|(member, entry)| (member, entry.listed_hash()))
+        .collect()
+}

@@ -1,0 +1,304 @@
+//! The initiating side of a sync.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::Rng;
+
+use super::parts::{DATAGRAMS_MAX, Part, Parts};
+use super::session::{Path, Running};
+use super::{AntiEntropy, digest, record_hashes};
+use crate::member::NameHash;
+use crate::protocol::context::{Context, Exchange, TABLE_TIMEOUT, Timer};
+use crate::protocol::outbox::ExchangeId;
+use crate::protocol::probe::Prober;
+use crate::wire::{Advice, Ask, Delta, Difference, Digest, List, Message, Salt, ShortId};
+
+/// Records moved from which on the same two exchange again, because more may have come meanwhile.
+const BULK: usize = 16;
+/// How often they do, at most, and how soon.
+const FOLLOW_UPS_MAX: u8 = 6;
+const FOLLOW_UP: Duration = Duration::from_millis(100);
+/// Records asked for by datagram: their answer should fit a few.
+const WANTED_BY_DATAGRAM_MAX: usize = 64;
+
+/// What an answer came by.
+#[derive(Clone, Copy, Debug)]
+pub enum AnsweredBy {
+    /// A datagram from here.
+    Datagram(SocketAddr),
+    /// This stream.
+    Stream(ExchangeId),
+}
+
+impl AntiEntropy {
+    /// Starts a sync with `member` that the trigger has allowed.
+    pub(super) fn start(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        member: NameHash,
+        path: Path,
+    ) {
+        self.open_session(cx, prober, member, path, FOLLOW_UPS_MAX);
+    }
+
+    fn open_session(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        member: NameHash,
+        path: Path,
+        follow_ups: u8,
+    ) {
+        cx.stats.exchanges += 1;
+        let salt = Salt(cx.rngs.exchange.next_u64());
+        self.session = Some(Running::new(member, salt, path, follow_ups));
+        self.send_digest(cx, prober);
+    }
+
+    /// Sends the digest over the session's current transport.
+    fn send_digest(&mut self, cx: &mut Context, prober: &mut Prober) {
+        let Some(running) = &self.session else {
+            return;
+        };
+        let digest = Digest {
+            sender: cx.sender(),
+            ask: Ask(cx.rngs.exchange.next_u32()),
+            cookie: running.cookie,
+            salt: running.salt,
+            summary: digest::summary(running.salt, &record_hashes(cx)),
+            extensions: List::default(),
+        };
+        let path = running.path();
+        self.send_request(cx, prober, digest.ask, path, &[Message::Digest(digest)]);
+    }
+
+    /// Sends a request, or abandons the sync if that is impossible.
+    fn send_request(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        ask: Ask,
+        path: Path,
+        messages: &[Message],
+    ) {
+        let Some(member) = self.session.as_ref().map(|running| running.member) else {
+            return;
+        };
+        let Some(to) = cx.address_of(member) else {
+            return self.abandon(cx, prober);
+        };
+        let stream = (path == Path::Streams).then(|| cx.new_exchange_id());
+        let granted = self.session.as_mut().is_some_and(|it| it.ask(ask, stream));
+        if !granted {
+            return self.abandon(cx, prober);
+        }
+        match stream {
+            Some(stream) => {
+                let purpose = Exchange::Tables;
+                cx.open_exchange(stream, purpose, to, messages, TABLE_TIMEOUT);
+            }
+            None => messages.iter().for_each(|it| cx.send(to, it)),
+        }
+        self.arm_timeout(cx);
+    }
+
+    fn arm_timeout(&self, cx: &mut Context) {
+        let Some(running) = &self.session else {
+            return;
+        };
+        let contact = cx.contact(running.member);
+        let round_trip = contact.and_then(|contact| contact.round_trip.mean());
+        let patience = running.patience(round_trip);
+        cx.timers.set(Timer::Exchange, cx.now, patience);
+    }
+
+    /// Retries or abandons a sync whose peer has not answered.
+    pub fn on_timeout(&mut self, cx: &mut Context, prober: &mut Prober) {
+        match self.session.as_mut().map(Running::try_again) {
+            Some(true) => self.send_digest(cx, prober),
+            Some(false) => self.abandon(cx, prober),
+            None => {}
+        }
+    }
+
+    /// Treats the end of an unanswered stream as a timeout.
+    pub fn on_stream_ended(&mut self, cx: &mut Context, prober: &mut Prober, stream: ExchangeId) {
+        if self.session.as_ref().is_some_and(|it| it.awaits(stream)) {
+            self.on_timeout(cx, prober);
+        }
+    }
+
+    /// Abandons the sync with an overloaded peer. The difference will show again with another.
+    pub fn on_busy(&mut self, cx: &mut Context, prober: &mut Prober, stream: ExchangeId) {
+        if self.session.as_ref().is_some_and(|it| it.awaits(stream)) {
+            self.abandon(cx, prober);
+        }
+    }
+
+    /// Ends the sync as failed.
+    fn abandon(&mut self, cx: &mut Context, prober: &mut Prober) {
+        cx.timers.cancel(Timer::Exchange);
+        if let Some(running) = self.session.take() {
+            cx.stats.exchanges_failed += 1;
+            prober.on_sync_failed(cx, running.member);
+            self.trigger.ended(cx.now, running.moved);
+        }
+    }
+
+    /// Ends the sync as complete.
+    fn finish(&mut self, cx: &mut Context) {
+        cx.timers.cancel(Timer::Exchange);
+        let Some(running) = self.session.take() else {
+            return;
+        };
+        self.trigger.ended(cx.now, running.moved);
+        cx.stats.exchanged_records += running.moved as u64;
+        if running.moved == 0 {
+            cx.stats.exchanges_needless += 1;
+        }
+        if running.moved >= BULK && running.follow_ups > 0 {
+            self.trigger.follow_up = Some((running.member, running.follow_ups - 1));
+            cx.timers.set(Timer::FollowUp, cx.now, FOLLOW_UP);
+        }
+    }
+
+    /// Repeats a sync that moved many records, unless another is running.
+    pub fn on_follow_up(&mut self, cx: &mut Context, prober: &mut Prober) {
+        if let Some((member, left)) = self.trigger.follow_up.take()
+            && self.trigger.begin()
+        {
+            self.open_session(cx, prober, member, Path::Datagrams, left);
+        }
+    }
+
+    /// Whether `answer` belongs to the running sync. If so, merge its records and call
+    /// [`Self::after_difference`].
+    pub fn accept_difference(&mut self, cx: &Context, by: AnsweredBy, answer: &Difference) -> bool {
+        let Some(member) = self.session.as_ref().map(|running| running.member) else {
+            return false;
+        };
+        let address = cx.address_of(member);
+        let Some(running) = &mut self.session else {
+            return false;
+        };
+        let from_partner = match by {
+            AnsweredBy::Datagram(from) => member == answer.sender.member && address == Some(from),
+            // At a recorded address another member may listen by now: then it is the partner.
+            AnsweredBy::Stream(stream) => running.awaits(stream),
+        };
+        from_partner && running.answered(answer.ask, answer.place)
+    }
+
+    /// Continues the sync after `adopted` records of `answer` changed the table.
+    pub fn after_difference(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        answer: &Difference,
+        adopted: usize,
+    ) {
+        let Some(running) = &mut self.session else {
+            return;
+        };
+        let had_cookie = running.cookie.replace(answer.cookie).is_some();
+        let adopted_there = (answer.adopted as usize).min(running.told);
+        running.told -= adopted_there;
+        running.moved += adopted + adopted_there;
+        match answer.advice {
+            Advice::GoOn => self.reconcile(cx, prober, answer),
+            Advice::ProveAddress if !had_cookie && running.path() == Path::Datagrams => {
+                running.start_over();
+                self.send_digest(cx, prober);
+            }
+            Advice::ProveAddress | Advice::UseStream => {
+                if running.use_streams() {
+                    self.send_digest(cx, prober);
+                } else {
+                    self.abandon(cx, prober);
+                }
+            }
+        }
+    }
+
+    fn reconcile(&mut self, cx: &mut Context, prober: &mut Prober, answer: &Difference) {
+        let Some(salt) = self.session.as_ref().map(|running| running.salt) else {
+            return;
+        };
+        if !answer.wanted.is_empty() || !answer.buckets.is_empty() {
+            let table = record_hashes(cx);
+            let mut lacking = digest::compare_buckets(salt, &table, &answer.buckets);
+            lacking
+                .there
+                .extend(digest::find(salt, &table, &answer.wanted));
+            if !lacking.there.is_empty() || !lacking.here.is_empty() {
+                self.send_delta(cx, prober, salt, &lacking.there, lacking.here);
+            }
+        }
+        match &self.session {
+            Some(running) if running.is_done() => self.finish(cx),
+            Some(_) => self.arm_timeout(cx),
+            None => {}
+        }
+    }
+
+    /// Sends the records of `members` and requests `wanted`, over UDP if they are few.
+    fn send_delta(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        salt: Salt,
+        members: &[NameHash],
+        wanted: Vec<ShortId>,
+    ) {
+        let Some(running) = &mut self.session else {
+            return;
+        };
+        running.told += members.len();
+        let path = running.path();
+        if path == Path::Datagrams && wanted.len() <= WANTED_BY_DATAGRAM_MAX {
+            let parts = Parts::for_datagrams(cx.datagram_budget());
+            let parts = fill_parts(cx, parts, members, wanted.clone());
+            if let Some(parts) = parts.few(DATAGRAMS_MAX) {
+                for part in parts {
+                    let ask = Ask(cx.rngs.exchange.next_u32());
+                    let delta = self.delta(cx, salt, ask, part, true);
+                    self.send_request(cx, prober, ask, Path::Datagrams, &[delta]);
+                }
+                return;
+            }
+        }
+        let ask = Ask(cx.rngs.exchange.next_u32());
+        let parts = fill_parts(cx, Parts::for_frames(), members, wanted).all();
+        let last = parts.len() - 1;
+        let frames: Vec<Message> = parts
+            .into_iter()
+            .enumerate()
+            .map(|(number, part)| self.delta(cx, salt, ask, part, number == last))
+            .collect();
+        self.send_request(cx, prober, ask, Path::Streams, &frames);
+    }
+
+    fn delta(&self, cx: &Context, salt: Salt, ask: Ask, part: Part, last: bool) -> Message {
+        Message::Delta(Delta {
+            sender: cx.sender(),
+            ask,
+            cookie: self.session.as_ref().and_then(|running| running.cookie),
+            salt,
+            wanted: part.wanted.into(),
+            records: part.records.into(),
+            last,
+            extensions: List::default(),
+        })
+    }
+}
+
+/// Adds the records and then the requested ids, which must be in the last part.
+fn fill_parts(cx: &Context, mut parts: Parts, members: &[NameHash], wanted: Vec<ShortId>) -> Parts {
+    for entry in members.iter().filter_map(|&member| cx.table.get(member)) {
+        parts.put_record(cx.record_update(entry));
+    }
+    parts.put_wanted(wanted);
+    parts
+}

@@ -1,0 +1,116 @@
+//! Splits records, ids and buckets over datagrams or stream frames.
+
+use crate::protocol::context::Context;
+use crate::wire::{self, Bucket, List, RecordUpdate, ShortId, Table};
+
+/// Largest answer in datagrams.
+pub(super) const DATAGRAMS_MAX: usize = 4;
+/// Upper bound of a message's bytes without its buckets, ids and records.
+const FIXED_BYTES_MAX: usize = 96;
+/// Upper bound of the bytes of a bucket without its ids.
+const BUCKET_BYTES_MAX: usize = 6;
+/// Bytes of one id.
+const ID_BYTES: usize = 4;
+/// Bytes of records in one frame.
+const FRAME_RECORD_BYTES: usize = 192 * 1024;
+
+/// A part of what is told: as much as fits one message.
+#[derive(Debug, Default)]
+pub(super) struct Part {
+    pub(super) buckets: Vec<Bucket>,
+    pub(super) wanted: Vec<ShortId>,
+    pub(super) records: Vec<RecordUpdate>,
+    bytes: usize,
+}
+
+/// Puts things into as few parts of at most `room` bytes as come out in order. A record larger
+/// than that gets a part of its own, which is then larger.
+#[derive(Debug)]
+pub(super) struct Parts {
+    room: usize,
+    parts: Vec<Part>,
+}
+
+impl Parts {
+    /// Parts for datagrams of at most `payload` bytes.
+    pub(super) fn for_datagrams(payload: usize) -> Self {
+        Parts::of(payload.saturating_sub(FIXED_BYTES_MAX))
+    }
+
+    /// Parts for the frames of a stream.
+    pub(super) fn for_frames() -> Self {
+        Parts::of(FRAME_RECORD_BYTES)
+    }
+
+    fn of(room: usize) -> Self {
+        Parts {
+            room,
+            parts: vec![Part::default()],
+        }
+    }
+
+    fn part_for(&mut self, bytes: usize) -> &mut Part {
+        let full = |part: &Part| {
+            let filled = part.bytes > 0 && part.bytes + bytes > self.room;
+            filled || part.records.len() >= List::<(), 4096>::MAX
+        };
+        if self.parts.last().is_none_or(full) {
+            self.parts.push(Part::default());
+        }
+        let last = self.parts.len() - 1;
+        let part = &mut self.parts[last];
+        part.bytes += bytes;
+        part
+    }
+
+    pub(super) fn put_bucket(&mut self, bucket: Bucket) {
+        let bytes = BUCKET_BYTES_MAX + ID_BYTES * bucket.ids.len();
+        self.part_for(bytes).buckets.push(bucket);
+    }
+
+    pub(super) fn put_wanted(&mut self, wanted: Vec<ShortId>) {
+        if !wanted.is_empty() {
+            let bytes = ID_BYTES * wanted.len();
+            self.part_for(bytes).wanted = wanted;
+        }
+    }
+
+    pub(super) fn put_record(&mut self, record: RecordUpdate) {
+        let update = wire::Update::Record(record);
+        let bytes = wire::update_bytes(&update);
+        if let wire::Update::Record(record) = update {
+            self.part_for(bytes).records.push(record);
+        }
+    }
+
+    /// The parts, if there are at most `max` and none is too large.
+    pub(super) fn few(self, max: usize) -> Option<Vec<Part>> {
+        let fits = self.parts.iter().all(|part| part.bytes <= self.room);
+        (fits && self.parts.len() <= max).then_some(self.parts)
+    }
+
+    /// All parts.
+    pub(super) fn all(self) -> Vec<Part> {
+        self.parts
+    }
+}
+
+/// All listed records, split into frames for a joiner.
+pub fn table_frames(cx: &Context) -> Vec<Table> {
+    let mut parts = Parts::for_frames();
+    for (_, entry) in cx.table.iter().filter(|(_, entry)| entry.listed) {
+        parts.put_record(cx.record_update(entry));
+    }
+    let sender = cx.sender();
+    let parts = parts.all();
+    let count = parts.len();
+    parts
+        .into_iter()
+        .enumerate()
+        .map(|(n, part)| Table {
+            sender,
+            records: part.records.into(),
+            last: n + 1 == count,
+        })
+        .collect()
+}

@@ -1,0 +1,246 @@
+//! The responding side of a sync, and its rate limits.
+
+use std::net::SocketAddr;
+
+use super::parts::{DATAGRAMS_MAX, Part, Parts};
+use super::{AntiEntropy, digest, record_hashes};
+use crate::member::{NameHash, keyed_hash};
+use crate::protocol::context::{Asked, Context, TABLE_TIMEOUT};
+use crate::protocol::outbox::StreamId;
+use crate::protocol::stats::Queue;
+use crate::time::nanos;
+use crate::wire::{
+    self, Advice, Ask, Bucket, Cookie, Delta, Difference, Digest, List, Message, Place, Sender,
+    ShortId, Summary,
+};
+
+/// Streams with tables, or parts of them, that are served at a time.
+pub const TABLES_SERVED_MAX: usize = 8;
+/// Requests of several frames under way whose changes are counted.
+pub const ADOPTING_MAX: usize = 256;
+/// Records that are hashed for others in a second: what a flood of digests may cost.
+pub const HASHED_PER_SECOND: u32 = 2_000_000;
+
+/// What a question is answered with.
+#[derive(Debug, Default)]
+struct Answer {
+    adopted: u32,
+    buckets: Vec<Bucket>,
+    wanted: Vec<ShortId>,
+    records: Vec<NameHash>,
+}
+
+impl AntiEntropy {
+    /// Answers a digest with the difference between the tables.
+    pub fn on_digest(&mut self, cx: &mut Context, asked: Asked, digest: &Digest) {
+        if !self.may_answer(cx, asked, true) {
+            return;
+        }
+        cx.observe_sender(&digest.sender);
+        let table = record_hashes(cx);
+        let answer = match &digest.summary {
+            Summary::Records(ids) => {
+                let lacking = digest::compare(digest.salt, &table, ids);
+                Answer {
+                    wanted: lacking.here,
+                    records: lacking.there,
+                    ..Answer::default()
+                }
+            }
+            Summary::Buckets(sums) => Answer {
+                buckets: digest::differing(digest.salt, &table, sums),
+                ..Answer::default()
+            },
+        };
+        let question = (digest.sender, digest.ask, digest.cookie);
+        self.send_difference(cx, asked, question, answer);
+    }
+
+    /// Whether `delta` is within the limits. If so, merge its records and call
+    /// [`Self::answer_delta`].
+    pub fn accept_delta(&mut self, cx: &mut Context, asked: Asked, delta: &Delta) -> bool {
+        let partial = matches!(asked, Asked::Stream(_)) && !delta.last;
+        partial || self.may_answer(cx, asked, !delta.wanted.is_empty())
+    }
+
+    /// Sends the records that a complete delta requests. `adopted` of this frame's records changed
+    /// the table.
+    pub fn answer_delta(
+        &mut self,
+        cx: &mut Context,
+        asked: Asked,
+        delta: &Delta,
+        mut adopted: usize,
+    ) {
+        if let Asked::Stream(stream) = asked {
+            adopted += self.partial_deltas.remove(&stream).unwrap_or_default();
+            if !delta.last {
+                if self.partial_deltas.len() < ADOPTING_MAX {
+                    self.partial_deltas.insert(stream, adopted);
+                } else {
+                    cx.count_dropped(Queue::Adopting);
+                }
+                return;
+            }
+        }
+        let records = if delta.wanted.is_empty() {
+            Vec::new()
+        } else {
+            digest::find(delta.salt, &record_hashes(cx), &delta.wanted)
+        };
+        let answer = Answer {
+            adopted: u32::try_from(adopted).unwrap_or(u32::MAX),
+            records,
+            ..Answer::default()
+        };
+        let question = (delta.sender, delta.ask, delta.cookie);
+        self.send_difference(cx, asked, question, answer);
+    }
+
+    /// Applies the stream limit, and the hashing budget to UDP requests for which the table
+    /// `is_hashed`.
+    fn may_answer(&mut self, cx: &mut Context, asked: Asked, is_hashed: bool) -> bool {
+        match asked {
+            Asked::Stream(stream) => {
+                let serves = self.reserve_stream(cx, stream);
+                if !serves {
+                    cx.answer_busy(stream, Vec::new());
+                }
+                serves
+            }
+            Asked::Datagram { .. } if is_hashed => {
+                let spare = self.hash_budget.wait(cx.now).is_zero();
+                if spare {
+                    self.hash_budget.take(cx.now, cx.table.size());
+                } else {
+                    cx.drop_for_limit(Queue::Digests);
+                }
+                spare
+            }
+            Asked::Datagram { .. } => true,
+        }
+    }
+
+    fn send_difference(
+        &self,
+        cx: &mut Context,
+        asked: Asked,
+        (asker, ask, cookie): (Sender, Ask, Option<Cookie>),
+        answer: Answer,
+    ) {
+        let mut parts = match asked {
+            Asked::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget()),
+            Asked::Stream(_) => Parts::for_frames(),
+        };
+        parts.put_wanted(answer.wanted);
+        for bucket in answer.buckets {
+            parts.put_bucket(bucket);
+        }
+        let records = answer.records.iter();
+        for entry in records.filter_map(|&member| cx.table.get(member)) {
+            parts.put_record(cx.record_update(entry));
+        }
+        match asked {
+            Asked::Stream(stream) => {
+                let cookie = Cookie(0);
+                let parts = parts.all();
+                let messages =
+                    difference_messages(cx, parts, (ask, cookie, answer.adopted), Advice::GoOn);
+                cx.answer(stream, &messages);
+            }
+            Asked::Datagram { from, bytes } => {
+                let own_cookie = self.cookie(cx, from, 0);
+                let question = (ask, own_cookie, answer.adopted);
+                let parts = parts.few(DATAGRAMS_MAX);
+                let messages =
+                    self.fit_datagrams(cx, parts, question, (asker, from, bytes, cookie));
+                for message in messages {
+                    cx.send(from, &message);
+                }
+            }
+        }
+    }
+
+    /// The datagrams that answer a request of `bytes`: the parts, or advice to retry differently.
+    fn fit_datagrams(
+        &self,
+        cx: &Context,
+        parts: Option<Vec<Part>>,
+        question: (Ask, Cookie, u32),
+        (asker, from, bytes, cookie): (Sender, SocketAddr, usize, Option<Cookie>),
+    ) -> Vec<Message> {
+        let recorded = cx.address_of(asker.member) == Some(from);
+        let shown = cookie.is_some_and(|cookie| {
+            cookie == self.cookie(cx, from, 0) || cookie == self.cookie(cx, from, 1)
+        });
+        let proven = recorded && (shown || cx.answered_recently(asker.member));
+        let small = |messages: &[Message]| {
+            let encoded = |message| wire::encode(cx.cluster, message).len();
+            proven || messages.iter().map(encoded).sum::<usize>() <= bytes
+        };
+        let can_prove = parts.is_some() && recorded && !shown;
+        let whole = parts.map(|parts| difference_messages(cx, parts, question, Advice::GoOn));
+        if let Some(whole) = whole.filter(|whole| small(whole)) {
+            return whole;
+        }
+        let advice = if can_prove {
+            Advice::ProveAddress
+        } else {
+            Advice::UseStream
+        };
+        let advice = difference_messages(cx, vec![Part::default()], question, advice);
+        if small(&advice) { advice } else { Vec::new() }
+    }
+
+    /// The cookie for `address` in the time window `spans` before the current one. Echoing it
+    /// proves the address for one to two windows.
+    fn cookie(&self, cx: &Context, address: SocketAddr, spans: u64) -> Cookie {
+        let length = nanos(cx.config.pause_tolerance).max(2) / 2;
+        let span = (cx.now.as_nanos() / length).wrapping_sub(spans);
+        let text = format!("{address} {span}");
+        Cookie(keyed_hash(self.cookie_secret, text.as_bytes()))
+    }
+
+    /// Reserves a serving slot for `stream`. Returns `false` if none is free.
+    pub fn reserve_stream(&mut self, cx: &Context, stream: StreamId) -> bool {
+        let now = cx.now;
+        // The driver says when a stream has ended; what it never says ends all the same.
+        self.serving
+            .retain(|_, since| now.since(*since) < TABLE_TIMEOUT);
+        let room = self.serving.len() < TABLES_SERVED_MAX;
+        if room {
+            self.serving.insert(stream, now);
+        }
+        room
+    }
+
+    /// Releases the state of an incoming stream.
+    pub fn on_stream_closed(&mut self, stream: StreamId) {
+        self.serving.remove(&stream);
+        self.partial_deltas.remove(&stream);
+    }
+}
+
+fn difference_messages(
+    cx: &Context,
+    parts: Vec<Part>,
+    (ask, cookie, adopted): (Ask, Cookie, u32),
+    advice: Advice,
+) -> Vec<Message> {
+    let of = u32::try_from(parts.len()).unwrap_or(u32::MAX);
+    let difference = |(part, number): (Part, u32)| {
+        Message::Difference(Difference {
+            sender: cx.sender(),
+            ask,
+            place: Place { part: number, of },
+            cookie,
+            advice,
+            adopted: if number == 0 { adopted } else { 0 },
+            buckets: part.buckets.into(),
+            wanted: part.wanted.into(),
+            records: part.records.into(),
+            extensions: List::default(),
+        })
+    };
+    parts.into_iter().zip(0..).map(difference).collect()
+}
