@@ -42,7 +42,7 @@ mod view;
 
 use crate::member::NameHash;
 use crate::time::Instant;
-use context::{Context, MissEstimate};
+use context::{Context, LossEstimate};
 use dispatch::Subsystems;
 use table::Entry;
 
@@ -174,7 +174,7 @@ impl Node {
     ) {
         let no_arrivals = ArrivalWindow::new(self.cx.config.probe_period);
         self.cx.table.enrol(self.cx.now, roster, no_arrivals);
-        self.cx.loss = MissEstimate::of(misses);
+        self.cx.loss = LossEstimate::of(misses);
         self.subsystems.prober.preload_schedule(&mut self.cx, start);
         lifecycle::become_ready(&mut self.cx, &mut self.subsystems.piggyback.events);
         self.subsystems.piggyback.gossip.track_table(&self.cx);

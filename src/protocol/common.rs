@@ -6,6 +6,6 @@ mod sync_trigger;
 mod token_bucket;
 
 pub use fanout::{ROUNDS_MAX, Round, rounds};
-pub use holders::{Agreement, Implausible};
-pub use sync_trigger::{Comparison, Repair};
-pub use token_bucket::ByteBucket;
+pub use holders::{HolderSet, Implausible};
+pub use sync_trigger::{Comparison, SyncTrigger};
+pub use token_bucket::TokenBucket;

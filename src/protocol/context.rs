@@ -36,7 +36,7 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::{Instant, nanos};
 use crate::wire::{ClusterTag, PeriodPhase};
-use announcements::Digests;
+use announcements::DigestCache;
 use health::Health;
 use leases::Leases;
 use local::Local;
@@ -44,14 +44,14 @@ use rngs::Rngs;
 use timers::Timers;
 use wall_clock::WallClock;
 
-pub use announcements::Pulls;
+pub use announcements::Announcements;
 pub use contacts::Contacts;
 pub use health::Punctuality;
 pub use life::Life;
-pub use loss::{MissEstimate, decades};
+pub use loss::{LossEstimate, decades};
 pub use records::restated;
 pub use timers::Timer;
-pub use transport::{Asked, Exchange, TABLE_TIMEOUT};
+pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT};
 pub use wall_clock::RELEASE_UNIX_SECONDS;
 
 // For the test of the table in `limits`.
@@ -71,17 +71,17 @@ pub struct Context {
     pub contacts: Contacts,
     /// Announced metadata that has not arrived. Until it does, the announcement provides the
     /// member's address and is gossiped in place of the record.
-    pub announced: Pulls,
+    pub announced: Announcements,
     pub timers: Timers,
     pub rngs: Rngs,
     pub wall: WallClock,
     pub health: Health,
-    pub loss: MissEstimate,
+    pub loss: LossEstimate,
     pub stats: Stats,
     /// The sender of the message being handled.
     pub current_sender: Option<NameHash>,
     leases: Leases,
-    digests: Digests,
+    digests: DigestCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
     next_exchange: u64,
     /// The caller's buffer while a command runs, and empty otherwise.
@@ -115,16 +115,16 @@ impl Context {
             now,
             table,
             contacts: Contacts::default(),
-            announced: Pulls::default(),
+            announced: Announcements::default(),
             timers: Timers::beginning_with(Timer::Period, now, first_period.since(now)),
             rngs,
             wall: WallClock::new(now),
             health: Health::new(config.late_threshold, config.probe_period),
-            loss: MissEstimate::default(),
+            loss: LossEstimate::default(),
             stats: Stats::default(),
             current_sender: None,
             leases: Leases::default(),
-            digests: Digests::default(),
+            digests: DigestCache::default(),
             exchanges: SortedMap::new(),
             next_exchange: 0,
             effects: Effects::new(),

@@ -20,7 +20,7 @@ mod telling;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::common::{ByteBucket, Repair};
+use super::common::{SyncTrigger, TokenBucket};
 use super::config::Config;
 use super::context::{Context, Life, Timer};
 use super::outbox::ExchangeId;
@@ -78,7 +78,7 @@ pub struct EventBacklog {
 
 /// What a node knows of user events.
 #[derive(Clone, Debug)]
-pub struct EventState {
+pub struct UserEvents {
     book: EventBook,
     keep: EventKeep,
     telling: EventTelling,
@@ -92,8 +92,8 @@ pub struct EventState {
     /// Announced events that have not come yet: who announced them, by how many links, and whether
     /// it is collected who has them.
     announced: SortedMap<EventRef, (NameHash, u8, bool)>,
-    budget: ByteBucket,
-    serve_budget: ByteBucket,
+    budget: TokenBucket,
+    serve_budget: TokenBucket,
     told_at: Instant,
     /// From when on members may be asked directly again.
     ask_at: Instant,
@@ -103,7 +103,7 @@ pub struct EventState {
     owing_revision: u64,
     /// How many have acknowledged what is being collected.
     collected: usize,
-    repair: Repair,
+    repair: SyncTrigger,
     /// With whom heads are being compared, and until when an answer is waited for.
     comparing: Option<(NameHash, Instant)>,
     /// The table and the heads of which the sum is known.
@@ -116,10 +116,10 @@ pub struct EventState {
     begun: bool,
 }
 
-impl EventState {
+impl UserEvents {
     /// No event was heard of.
     pub fn new(config: &Config, now: Instant) -> Self {
-        EventState {
+        UserEvents {
             book: EventBook::new(config.event_link * HOLD_LINKS),
             keep: EventKeep::new(config.event_retention),
             telling: EventTelling::default(),
@@ -128,14 +128,14 @@ impl EventState {
             collections: SortedMap::new(),
             questions: SortedMap::new(),
             announced: SortedMap::new(),
-            budget: ByteBucket::new(config.event_rate, config.event_burst, now),
-            serve_budget: ByteBucket::new(SERVE_RATE, SERVE_RATE, now),
+            budget: TokenBucket::new(config.event_rate, config.event_burst, now),
+            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_RATE, now),
             told_at: Instant::ORIGIN,
             ask_at: Instant::ORIGIN,
             reviewed: None,
             owing_revision: 0,
             collected: 0,
-            repair: Repair::new(config.mismatch_timeout),
+            repair: SyncTrigger::new(config.mismatch_timeout),
             comparing: None,
             sum: None,
             echo: false,
@@ -452,7 +452,7 @@ impl EventState {
         self.collections.clear();
         self.questions.clear();
         self.announced.clear();
-        self.repair = Repair::new(cx.config.mismatch_timeout);
+        self.repair = SyncTrigger::new(cx.config.mismatch_timeout);
         self.comparing = None;
         self.first_heads = None;
         self.begun = true;

@@ -17,11 +17,11 @@ mod reachability;
 #[cfg(test)]
 mod tests;
 
-use super::common::{Agreement, ByteBucket};
+use super::common::{HolderSet, TokenBucket};
 use super::context::Context;
 use crate::member::NameHash;
 use crate::time::Instant;
-use queue::Dissemination;
+use queue::UpdateQueue;
 use reach_reports::ReachReports;
 
 pub use convergence::{AgreementState, Laggard};
@@ -34,13 +34,13 @@ pub use reachability::{Reach, ReachCause, UnreachedPair};
 /// Spreads membership updates and tracks how far they have spread.
 #[derive(Clone, Debug)]
 pub struct Disseminator {
-    queue: Dissemination,
-    push_budget: ByteBucket,
+    queue: UpdateQueue,
+    push_budget: TokenBucket,
     pushed_at: Instant,
     /// The ring position at which the next message continues to pick heartbeats.
     heartbeat_cursor: NameHash,
     /// The members known to hold the same table as this node.
-    holders: Agreement,
+    holders: HolderSet,
     reports: ReachReports,
 }
 
@@ -48,11 +48,11 @@ impl Disseminator {
     /// Creates a disseminator with nothing to send.
     pub fn new(cx: &Context) -> Self {
         let mut gossip = Disseminator {
-            queue: Dissemination::new(cx.config.spreading),
-            push_budget: ByteBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
+            queue: UpdateQueue::new(cx.config.spreading),
+            push_budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
             pushed_at: Instant::ORIGIN,
             heartbeat_cursor: NameHash::MIN,
-            holders: Agreement::default(),
+            holders: HolderSet::default(),
             reports: ReachReports::default(),
         };
         gossip.track_table(cx);
@@ -61,7 +61,7 @@ impl Disseminator {
 
     /// Drops all queued updates.
     pub fn reset(&mut self, cx: &Context) {
-        self.queue = Dissemination::new(cx.config.spreading);
+        self.queue = UpdateQueue::new(cx.config.spreading);
     }
 
     /// Queues the current state of `member`, to be pushed after the configured delay.

@@ -44,7 +44,7 @@ struct Poll {
 
 /// The own ring, and a poll under way.
 #[derive(Clone, Debug)]
-pub struct KeyBook {
+pub struct KeyManager {
     ring: Option<Arc<Keyring>>,
     sum: u64,
     eager: u32,
@@ -53,9 +53,9 @@ pub struct KeyBook {
     poll: Option<Poll>,
 }
 
-impl Default for KeyBook {
+impl Default for KeyManager {
     fn default() -> Self {
-        KeyBook {
+        KeyManager {
             ring: None,
             sum: 0,
             eager: EAGER,
@@ -65,7 +65,7 @@ impl Default for KeyBook {
     }
 }
 
-impl KeyBook {
+impl KeyManager {
     /// The ring; none where nothing is sealed.
     #[must_use]
     fn ring(&self) -> Option<&Arc<Keyring>> {

@@ -21,7 +21,7 @@ mod seeds;
 #[cfg(test)]
 mod tests;
 
-use super::common::ByteBucket;
+use super::common::TokenBucket;
 use super::context::{Context, Life};
 use super::outbox::StreamId;
 use super::stats::Rejection;
@@ -33,8 +33,8 @@ use admission::Admission;
 use conflict::Conflict;
 use forget::Stage;
 use leave::Leaving;
-use peer_cache::MemoryBook;
-use seeds::JoinBook;
+use peer_cache::PeerCache;
+use seeds::Seeds;
 
 pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use conflict::Rival;
@@ -52,8 +52,8 @@ pub use {
 /// Joins, admits, leaves and forgets.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
-    seeds: JoinBook,
-    peer_cache: MemoryBook,
+    seeds: Seeds,
+    peer_cache: PeerCache,
     /// Whether a member has admitted this node.
     admitted: bool,
     /// Whether the generation has already been raised past an earlier one.
@@ -69,7 +69,7 @@ pub struct Lifecycle {
     /// Input before this time was queued during a suspension and is discarded.
     discard_until: Instant,
     admissions: SortedMap<StreamId, Admission>,
-    join_budget: ByteBucket,
+    join_budget: TokenBucket,
     conflict: Conflict,
     leaving: Option<Leaving>,
     removals: SortedMap<NameHash, Stage>,
@@ -79,8 +79,8 @@ impl Lifecycle {
     /// Creates the state of a node that has not contacted anybody.
     pub fn new(cx: &Context) -> Self {
         Lifecycle {
-            seeds: JoinBook::new(cx.config.join_retry),
-            peer_cache: MemoryBook::default(),
+            seeds: Seeds::new(cx.config.join_retry),
+            peer_cache: PeerCache::default(),
             admitted: false,
             raised: false,
             clock_ahead: false,
@@ -89,7 +89,7 @@ impl Lifecycle {
             self_join: false,
             discard_until: Instant::ORIGIN,
             admissions: SortedMap::new(),
-            join_budget: ByteBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND, cx.now),
+            join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND, cx.now),
             conflict: Conflict::default(),
             leaving: None,
             removals: SortedMap::new(),

@@ -34,12 +34,12 @@ use super::context::Context;
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use deferred::Hold;
-use flaps::Patience;
-use ledger::LedgerBook;
-use loss_test::{ClosedCase, Trial};
+use deferred::DeferredVerdicts;
+use flaps::FlapHistory;
+use ledger::Ledgers;
+use loss_test::{ClosedSuspicion, LossTest};
 use quarantine::Quarantine;
-use suspicion::Case;
+use suspicion::Suspicion;
 
 pub use updates::{Source, set_own_standing};
 
@@ -53,11 +53,11 @@ pub use {
 /// Decides the status of members from probe results and gossip.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    suspicions: SortedMap<NameHash, Case>,
+    suspicions: SortedMap<NameHash, Suspicion>,
     /// Suspicions closed a moment ago, whose late replies may still start a loss test.
-    recently_closed: SortedMap<NameHash, ClosedCase>,
-    loss_tests: SortedMap<NameHash, Trial>,
-    flaps: Patience,
+    recently_closed: SortedMap<NameHash, ClosedSuspicion>,
+    loss_tests: SortedMap<NameHash, LossTest>,
+    flaps: FlapHistory,
     /// Set while this node itself is evicted.
     quarantine: Option<Quarantine>,
     /// The time of the latest reply from any member.
@@ -65,11 +65,11 @@ pub struct Membership {
     isolated: bool,
     /// The time at which each member was declared dead during isolation.
     isolated_verdicts: SortedMap<NameHash, Instant>,
-    deferred: Hold,
+    deferred: DeferredVerdicts,
     /// Members whose death the current message dates later than this node does.
     misdated: Vec<NameHash>,
     tombstone_sent_at: Instant,
-    ledgers: LedgerBook,
+    ledgers: Ledgers,
 }
 
 impl Membership {
@@ -79,15 +79,15 @@ impl Membership {
             suspicions: SortedMap::new(),
             recently_closed: SortedMap::new(),
             loss_tests: SortedMap::new(),
-            flaps: Patience::default(),
+            flaps: FlapHistory::default(),
             quarantine: None,
             contact_at: Instant::ORIGIN,
             isolated: false,
             isolated_verdicts: SortedMap::new(),
-            deferred: Hold::new(cx.local.hash, cx.config.heal_hold),
+            deferred: DeferredVerdicts::new(cx.local.hash, cx.config.heal_hold),
             misdated: Vec::new(),
             tombstone_sent_at: Instant::ORIGIN,
-            ledgers: LedgerBook::default(),
+            ledgers: Ledgers::default(),
         }
     }
 
@@ -98,7 +98,7 @@ impl Membership {
         self.suspicions.clear();
         self.loss_tests.clear();
         self.recently_closed.clear();
-        self.deferred = Hold::new(cx.local.hash, cx.config.heal_hold);
+        self.deferred = DeferredVerdicts::new(cx.local.hash, cx.config.heal_hold);
     }
 
     /// Whether this node has lost contact with all members.

@@ -12,7 +12,7 @@ mod local;
 #[cfg(test)]
 mod tests;
 
-use super::common::ByteBucket;
+use super::common::TokenBucket;
 use super::context::Context;
 use super::outbox::StreamId;
 use super::stats::Queue;
@@ -32,14 +32,14 @@ const SERVE_BURST: u32 = 4 << 20;
 /// Serves large metadata to other members, within a rate limit.
 #[derive(Clone, Debug)]
 pub struct MetadataServer {
-    serve_budget: ByteBucket,
+    serve_budget: TokenBucket,
 }
 
 impl MetadataServer {
     /// Creates a server with a full budget.
     pub fn new(cx: &Context) -> Self {
         MetadataServer {
-            serve_budget: ByteBucket::new(SERVE_RATE, SERVE_BURST, cx.now),
+            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_BURST, cx.now),
         }
     }
 

@@ -35,15 +35,15 @@ use super::context::{Context, Timer};
 use super::outbox::Event;
 use super::stats::Queue;
 use crate::wire::{Extension, Ping, ProbeSeq, Target};
-use early::Prompts;
-use findings::Examination;
+use early::EarlyProbes;
+use findings::Diagnosis;
 use paths::Paths;
-use pending::ProbeBook;
-use relay_limiter::RelayPace;
+use pending::PendingProbes;
+use relay_limiter::RelayLimiter;
 use round_robin::RoundRobin;
 use skew::Skew;
 use slots::Slots;
-use tcp_check::StreamWatch;
+use tcp_check::TcpCheck;
 
 pub use diagnosis::confirm_call_back;
 pub use indirect::{forward_ack, may_relay, send_nack};
@@ -63,14 +63,14 @@ pub use {
 /// Sends probes and matches replies and timeouts to them.
 #[derive(Clone, Debug)]
 pub struct Prober {
-    pending: ProbeBook,
+    pending: PendingProbes,
     round_robin: RoundRobin,
     slots: Slots,
-    early_probes: Prompts,
-    relay_limiter: RelayPace,
+    early_probes: EarlyProbes,
+    relay_limiter: RelayLimiter,
     paths: Paths,
-    tcp_check: StreamWatch,
-    diagnosis: Examination,
+    tcp_check: TcpCheck,
+    diagnosis: Diagnosis,
     skew: Skew,
 }
 
@@ -78,14 +78,14 @@ impl Prober {
     /// Creates a prober with no pending probes.
     pub fn new(cx: &mut Context) -> Self {
         Prober {
-            pending: ProbeBook::new(cx.rngs.first_seq()),
+            pending: PendingProbes::new(cx.rngs.first_seq()),
             round_robin: RoundRobin::default(),
             slots: Slots::new(cx.local.hash, cx.config.probe_period, cx.now),
-            early_probes: Prompts::default(),
-            relay_limiter: RelayPace::new(),
+            early_probes: EarlyProbes::default(),
+            relay_limiter: RelayLimiter::new(),
             paths: Paths::default(),
-            tcp_check: StreamWatch::new(cx.local.hash, cx.now),
-            diagnosis: Examination::default(),
+            tcp_check: TcpCheck::new(cx.local.hash, cx.now),
+            diagnosis: Diagnosis::default(),
             skew: Skew::default(),
         }
     }
@@ -93,7 +93,7 @@ impl Prober {
     /// Drops all pending probes and the schedule, and ends a running diagnosis.
     pub fn reset(&mut self, cx: &mut Context) {
         self.abort_diagnosis(cx);
-        self.pending = ProbeBook::new(cx.rngs.first_seq());
+        self.pending = PendingProbes::new(cx.rngs.first_seq());
         self.round_robin = RoundRobin::default();
         self.slots = Slots::new(cx.local.hash, cx.config.probe_period, cx.now);
         self.invalidate_slots(cx);

@@ -19,7 +19,7 @@ mod tests;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 
-use super::common::{ByteBucket, Comparison, Repair};
+use super::common::{Comparison, SyncTrigger, TokenBucket};
 use super::config::Spreading;
 use super::context::{Context, Life, Timer};
 use super::gossip::Piggyback;
@@ -29,11 +29,11 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{Gossip, Sender};
-use batch_check::Settle;
+use batch_check::BatchCheck;
 use digest::Told;
 use session::{Path, Running};
 
-pub use initiator::AnsweredBy;
+pub use initiator::ReplySource;
 pub use parts::table_frames;
 pub use responder::HASHED_PER_SECOND;
 
@@ -44,14 +44,14 @@ pub use {responder::ADOPTING_MAX, responder::TABLES_SERVED_MAX};
 /// Initiates and serves table synchronisations.
 #[derive(Clone, Debug)]
 pub struct AntiEntropy {
-    trigger: Repair,
+    trigger: SyncTrigger,
     session: Option<Running>,
-    batch_check: Settle,
+    batch_check: BatchCheck,
     /// The streams being served, with their start times.
     serving: SortedMap<StreamId, Instant>,
     /// For each incomplete multi-frame delta, the number of its records that changed the table.
     partial_deltas: SortedMap<StreamId, usize>,
-    hash_budget: ByteBucket,
+    hash_budget: TokenBucket,
     cookie_secret: u64,
 }
 
@@ -59,12 +59,12 @@ impl AntiEntropy {
     /// Creates an idle instance with a random cookie secret.
     pub fn new(cx: &mut Context) -> Self {
         AntiEntropy {
-            trigger: Repair::new(cx.config.mismatch_timeout),
+            trigger: SyncTrigger::new(cx.config.mismatch_timeout),
             session: None,
-            batch_check: Settle::default(),
+            batch_check: BatchCheck::default(),
             serving: SortedMap::new(),
             partial_deltas: SortedMap::new(),
-            hash_budget: ByteBucket::new(HASHED_PER_SECOND, HASHED_PER_SECOND, cx.now),
+            hash_budget: TokenBucket::new(HASHED_PER_SECOND, HASHED_PER_SECOND, cx.now),
             cookie_secret: cx.rngs.exchange.next_u64(),
         }
     }
@@ -72,7 +72,7 @@ impl AntiEntropy {
     /// Abandons the running sync.
     pub fn reset(&mut self, cx: &Context) {
         self.session = None;
-        self.trigger = Repair::new(cx.config.mismatch_timeout);
+        self.trigger = SyncTrigger::new(cx.config.mismatch_timeout);
     }
 
     /// Compares fingerprints after an ack was merged. `quiet` is whether the table was quiet before
@@ -121,7 +121,7 @@ impl AntiEntropy {
     ) {
         let asked = matches!(
             probe.purpose,
-            Purpose::Scheduled | Purpose::Case | Purpose::Prompted | Purpose::Contact
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Prompted | Purpose::Contact
         );
         let known = cx
             .target(sender.member)
@@ -145,9 +145,9 @@ impl AntiEntropy {
             return;
         }
         let (revision, changed_at) = (cx.table.revision(), cx.table.changed_at());
-        if self.batch_check.count(revision) && cx.timers.deadline(Timer::Settle).is_none() {
+        if self.batch_check.count(revision) && cx.timers.deadline(Timer::BatchCheck).is_none() {
             let due = changed_at + cx.config.quiet;
-            cx.timers.set(Timer::Settle, cx.now, due.since(cx.now));
+            cx.timers.set(Timer::BatchCheck, cx.now, due.since(cx.now));
         }
     }
 
@@ -161,7 +161,7 @@ impl AntiEntropy {
         let quiet = cx.config.quiet;
         let over = cx.table.changed_at() + quiet;
         if cx.now < over {
-            cx.timers.set(Timer::Settle, cx.now, over.since(cx.now));
+            cx.timers.set(Timer::BatchCheck, cx.now, over.since(cx.now));
             return;
         }
         if cx.life == Life::Ready {
@@ -169,14 +169,14 @@ impl AntiEntropy {
         }
         if self.batch_check.checked() {
             let pause = quiet.mul_f64(cx.rngs.exchange.random_range(0.5..0.8));
-            cx.timers.set(Timer::Settle, cx.now, pause);
+            cx.timers.set(Timer::BatchCheck, cx.now, pause);
         }
     }
 
     /// Tables were seen to be equal.
     fn on_equal_tables(&mut self, cx: &mut Context) {
         if self.batch_check.is_over() {
-            cx.timers.cancel(Timer::Settle);
+            cx.timers.cancel(Timer::BatchCheck);
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct Implausible;
 
 /// The bits, and whether somebody waits until all are set.
 #[derive(Clone, Debug, Default)]
-pub struct Agreement {
+pub struct HolderSet {
     /// The fingerprint that they are about.
     table: u64,
     /// How many there are.
@@ -41,7 +41,7 @@ struct Wished {
     pause: Duration,
 }
 
-impl Agreement {
+impl HolderSet {
     /// Whether the bits are about the table with this fingerprint.
     #[must_use]
     pub fn is_about(&self, table: u64) -> bool {
@@ -267,8 +267,8 @@ mod tests {
     const NOW: Instant = Instant::from_nanos(1_000_000_000);
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn agreement(members: usize, held: impl IntoIterator<Item = usize>) -> Agreement {
-        let mut agreement = Agreement::default();
+    fn agreement(members: usize, held: impl IntoIterator<Item = usize>) -> HolderSet {
+        let mut agreement = HolderSet::default();
         agreement.begin(1, members, Some(0));
         held.into_iter().for_each(|place| agreement.note(place));
         agreement

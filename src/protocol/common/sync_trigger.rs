@@ -28,7 +28,7 @@ pub enum Comparison {
 /// Decides about exchanges. A difference counts at once when both sides had been quiet, and under
 /// steady change when it has lasted `mismatch_timeout`.
 #[derive(Clone, Debug)]
-pub struct Repair {
+pub struct SyncTrigger {
     /// With whom the next exchange follows at once, and how many more may.
     pub follow_up: Option<(NameHash, u8)>,
     mismatch_timeout: Duration,
@@ -39,11 +39,11 @@ pub struct Repair {
     fruitless: u32,
 }
 
-impl Repair {
+impl SyncTrigger {
     /// No difference seen yet.
     #[must_use]
     pub fn new(mismatch_timeout: Duration) -> Self {
-        Repair {
+        SyncTrigger {
             follow_up: None,
             mismatch_timeout,
             differing_since: None,
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_missed_update_is_exchanged_at_once_and_once() {
-        let mut repair = Repair::new(2000 * MS);
+        let mut repair = SyncTrigger::new(2000 * MS);
         let now = Instant::ORIGIN + 1000 * MS;
         assert!(!repair.compared(now, Comparison::Equal));
         assert!(repair.compared(now, Comparison::Missed));
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn under_steady_change_a_difference_must_last() {
-        let mut repair = Repair::new(2000 * MS);
+        let mut repair = SyncTrigger::new(2000 * MS);
         let now = Instant::ORIGIN + 1000 * MS;
         assert!(!repair.compared(now, Comparison::Unsettled));
         assert!(!repair.compared(now + 1999 * MS, Comparison::Unsettled));
@@ -129,7 +129,7 @@ mod tests {
     /// Two repairs race, and the loser must not back off while others are still missing.
     #[test]
     fn only_a_row_of_fruitless_exchanges_backs_off() {
-        let mut repair = Repair::new(2000 * MS);
+        let mut repair = SyncTrigger::new(2000 * MS);
         let mut now = Instant::ORIGIN + 1000 * MS;
         let mut waits = Vec::new();
         for _ in 0..9 {

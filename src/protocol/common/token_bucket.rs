@@ -7,19 +7,19 @@ use crate::time::Instant;
 /// A byte budget that refills steadily. It may be overdrawn by one datagram; then it must refill
 /// before the next.
 #[derive(Clone, Debug)]
-pub struct ByteBucket {
+pub struct TokenBucket {
     rate: f64,
     burst: f64,
     level: f64,
     filled_at: Instant,
 }
 
-impl ByteBucket {
+impl TokenBucket {
     /// A full bucket of `burst` bytes that refills at `rate` bytes per second.
     #[must_use]
     pub fn new(rate: u32, burst: u32, now: Instant) -> Self {
         let burst = f64::from(burst);
-        ByteBucket {
+        TokenBucket {
             rate: f64::from(rate),
             burst,
             level: burst,
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_bucket_bounds_bytes_per_second() {
-        let mut bucket = ByteBucket::new(1000, 2000, Instant::ORIGIN);
+        let mut bucket = TokenBucket::new(1000, 2000, Instant::ORIGIN);
         bucket.take(Instant::ORIGIN, 2500);
         assert_eq!(bucket.wait(Instant::ORIGIN), 500 * MS);
         assert_eq!(bucket.wait(Instant::ORIGIN + 600 * MS), Duration::ZERO);

@@ -49,11 +49,11 @@ impl Wanted {
 
 /// One entry for each member; each is pulled from one holder at a time.
 #[derive(Clone, Debug, Default)]
-pub struct Pulls {
+pub struct Announcements {
     wanted: BTreeMap<NameHash, Wanted>,
 }
 
-impl Pulls {
+impl Announcements {
     /// Members whose metadata is awaited, or to be asked for.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -181,11 +181,11 @@ impl Pulls {
 
 /// The digests of the large metadata that this node holds: taking one reads all of it.
 #[derive(Clone, Debug, Default)]
-pub struct Digests {
+pub struct DigestCache {
     digests: BTreeMap<NameHash, (Instance, MetadataDigest)>,
 }
 
-impl Digests {
+impl DigestCache {
     /// The digest of what `instance` said under `version`.
     #[must_use]
     pub fn get(
@@ -229,18 +229,18 @@ mod tests {
         }
     }
 
-    fn told(pulls: &mut Pulls, version: u32, source: u64) -> bool {
+    fn told(pulls: &mut Announcements, version: u32, source: u64) -> bool {
         let from = (([10, 0, 0, 1], 7480).into(), who(source));
         pulls.announced(who(1), life(1), digest(version), from)
     }
 
     #[test]
     fn one_holder_is_asked_at_a_time_and_the_next_when_it_fails() {
-        let mut pulls = Pulls::default();
+        let mut pulls = Announcements::default();
         assert!(told(&mut pulls, 3, 2));
         assert!(!told(&mut pulls, 3, 4), "known already");
         assert!(!told(&mut pulls, 2, 5), "older");
-        let asked = |pulls: &mut Pulls| pulls.next().map(|(_, source, ..)| source);
+        let asked = |pulls: &mut Announcements| pulls.next().map(|(_, source, ..)| source);
         assert_eq!(asked(&mut pulls), Some(who(2)));
         pulls.started(who(1), ExchangeId(7));
         assert_eq!(asked(&mut pulls), None, "one at a time");
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_newer_version_replaces_what_is_awaited() {
-        let mut pulls = Pulls::default();
+        let mut pulls = Announcements::default();
         told(&mut pulls, 3, 2);
         pulls.next();
         pulls.started(who(1), ExchangeId(7));
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn what_is_awaited_has_a_limit() {
-        let mut pulls = Pulls::default();
+        let mut pulls = Announcements::default();
         let from = (([10, 0, 0, 1], 7480).into(), who(1));
         for n in 0..2 * WANTED_MAX as u64 {
             pulls.announced(who(n), life(1), digest(1), from);
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_digest_belongs_to_one_version_of_one_life() {
-        let mut digests = Digests::default();
+        let mut digests = DigestCache::default();
         digests.keep(who(1), life(2), digest(3));
         assert_eq!(digests.get(who(1), life(2), 3), Some(digest(3)));
         assert_eq!(digests.get(who(1), life(2), 4), None);

@@ -10,21 +10,21 @@ const SHARE_MIN: f64 = 0.01;
 /// An exponential average of misses per probe, charged only with misses of members that later
 /// proved alive: a dead member must not teach the node that the network is bad.
 #[derive(Clone, Copy, Debug)]
-pub struct MissEstimate {
+pub struct LossEstimate {
     share: f64,
 }
 
-impl Default for MissEstimate {
+impl Default for LossEstimate {
     fn default() -> Self {
-        MissEstimate { share: PRIOR }
+        LossEstimate { share: PRIOR }
     }
 }
 
-impl MissEstimate {
+impl LossEstimate {
     /// The estimate of a node that has seen this `share` of answers go missing for long.
     #[must_use]
     pub fn of(share: f64) -> Self {
-        MissEstimate { share }
+        LossEstimate { share }
     }
 
     /// A probe was answered in time.
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_estimate_follows_the_network() {
-        let mut estimate = MissEstimate::default();
+        let mut estimate = LossEstimate::default();
         for _ in 0..300 {
             estimate.missed();
             estimate.answered();

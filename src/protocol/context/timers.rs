@@ -14,9 +14,9 @@ pub enum Timer {
     /// A ping or ping-req has waited long enough.
     Probe(ProbeSeq),
     /// The next step of a case.
-    Case(NameHash),
+    Suspicion(NameHash),
     /// The next round of a trial.
-    Trial(NameHash),
+    LossTest(NameHash),
     /// A suspicion raised by others has stood too long.
     ForeignSuspicion(NameHash),
     /// The next question to the instance whose name somebody else wants.
@@ -28,13 +28,13 @@ pub enum Timer {
     /// Something about user events is due.
     Events,
     /// Somebody waits for agreement, and is to be told how far it is.
-    Agreement,
+    Convergence,
     /// A join address is due to be tried.
     Join,
     /// The next round of asking who knows that this node leaves.
     Leave,
     /// The accused are due to be asked, or a verdict kept aside to be adopted.
-    Hold,
+    DeferredVerdicts,
     /// The next duty of the slotted schedule.
     Slot,
     /// The partner of an exchange has been silent for long enough.
@@ -44,9 +44,9 @@ pub enum Timer {
     /// The next round of asking who holds which key.
     Keys,
     /// The next round of asking members by every way.
-    Examination,
+    Diagnosis,
     /// A look whether a batch of changes has reached everybody.
-    Settle,
+    BatchCheck,
     /// The own probe period.
     Period,
 }
@@ -71,16 +71,16 @@ impl Timer {
     const SINGLE: [Timer; SINGLES] = [
         Timer::Push,
         Timer::Events,
-        Timer::Agreement,
+        Timer::Convergence,
         Timer::Join,
         Timer::Leave,
-        Timer::Hold,
+        Timer::DeferredVerdicts,
         Timer::Slot,
         Timer::Exchange,
         Timer::FollowUp,
         Timer::Keys,
-        Timer::Examination,
-        Timer::Settle,
+        Timer::Diagnosis,
+        Timer::BatchCheck,
         Timer::Period,
     ];
 
@@ -89,16 +89,16 @@ impl Timer {
         match self {
             Timer::Push => Some(0),
             Timer::Events => Some(1),
-            Timer::Agreement => Some(2),
+            Timer::Convergence => Some(2),
             Timer::Join => Some(3),
             Timer::Leave => Some(4),
-            Timer::Hold => Some(5),
+            Timer::DeferredVerdicts => Some(5),
             Timer::Slot => Some(6),
             Timer::Exchange => Some(7),
             Timer::FollowUp => Some(8),
             Timer::Keys => Some(9),
-            Timer::Examination => Some(10),
-            Timer::Settle => Some(11),
+            Timer::Diagnosis => Some(10),
+            Timer::BatchCheck => Some(11),
             Timer::Period => Some(12),
             _ => None,
         }
@@ -239,7 +239,7 @@ mod tests {
         match n {
             0..11 => Timer::SINGLE[usize::from(n)],
             11..13 => Timer::Probe(ProbeSeq(n.into())),
-            13..16 => Timer::Case(member),
+            13..16 => Timer::Suspicion(member),
             16..19 => Timer::ForeignSuspicion(member),
             _ => Timer::Admission(StreamId(n.into())),
         }

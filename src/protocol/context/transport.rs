@@ -18,7 +18,7 @@ pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a question came.
 #[derive(Clone, Copy, Debug)]
-pub enum Asked {
+pub enum RequestSource {
     /// As a datagram of so many bytes.
     Datagram {
         /// From where.

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use super::Subsystems;
-use crate::protocol::context::{Asked, Context};
+use crate::protocol::context::{Context, RequestSource};
 use crate::protocol::stats::{Rejection, Transport};
-use crate::protocol::sync::AnsweredBy;
+use crate::protocol::sync::ReplySource;
 use crate::wire::{self, Carrier, DecodeError, Message, News};
 
 impl From<DecodeError> for Rejection {
@@ -51,18 +51,22 @@ impl Subsystems {
             Message::News(news) => self.on_news(cx, news),
             Message::Digest(digest) => {
                 self.sync
-                    .on_digest(cx, Asked::Datagram { from, bytes }, digest)
+                    .on_digest(cx, RequestSource::Datagram { from, bytes }, digest)
             }
-            Message::Delta(delta) => self.on_delta(cx, Asked::Datagram { from, bytes }, delta),
+            Message::Delta(delta) => {
+                self.on_delta(cx, RequestSource::Datagram { from, bytes }, delta)
+            }
             Message::Difference(answer) => {
-                self.on_difference(cx, AnsweredBy::Datagram(from), answer);
+                self.on_difference(cx, ReplySource::Datagram(from), answer);
             }
             Message::Events(events) => self.piggyback.events.on_events(cx, events),
             Message::EventAcks(acks) => self.piggyback.events.on_event_acks(cx, acks),
             Message::EventHeads(heads) => {
-                self.piggyback
-                    .events
-                    .on_event_heads(cx, Asked::Datagram { from, bytes }, heads);
+                self.piggyback.events.on_event_heads(
+                    cx,
+                    RequestSource::Datagram { from, bytes },
+                    heads,
+                );
             }
             Message::KeyringTold(told) => self.piggyback.keys.on_keyring(cx, told),
             Message::KeyringHeld(held) => self.piggyback.keys.on_key_ids(cx, held),

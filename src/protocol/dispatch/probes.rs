@@ -221,7 +221,7 @@ impl Subsystems {
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
         self.merge_updates(cx, answer.updates.iter());
         match probe.purpose {
-            Purpose::Scheduled | Purpose::Case | Purpose::Prompted => {
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Prompted => {
                 self.membership
                     .on_miss(cx, &mut self.piggyback, &mut self.prober, &probe)
             }

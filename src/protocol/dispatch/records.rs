@@ -6,12 +6,12 @@
 
 use super::Subsystems;
 use crate::member::{NameHash, Standing, Version};
-use crate::protocol::context::{Asked, Context, Life};
+use crate::protocol::context::{Context, Life, RequestSource};
 use crate::protocol::membership::Source;
 use crate::protocol::metadata;
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::Rejection;
-use crate::protocol::sync::AnsweredBy;
+use crate::protocol::sync::ReplySource;
 use crate::wire::{
     Announcement, Delta, Difference, Gossip, RecordUpdate, StatusUpdate, Update, Values,
 };
@@ -164,7 +164,7 @@ impl Subsystems {
     }
 
     /// Merges and answers an anti-entropy delta.
-    pub(super) fn on_delta(&mut self, cx: &mut Context, asked: Asked, delta: &Delta) {
+    pub(super) fn on_delta(&mut self, cx: &mut Context, asked: RequestSource, delta: &Delta) {
         if !self.sync.accept_delta(cx, asked, delta) {
             return;
         }
@@ -174,7 +174,7 @@ impl Subsystems {
     }
 
     /// Merges the answer to an anti-entropy request.
-    pub(super) fn on_difference(&mut self, cx: &mut Context, by: AnsweredBy, answer: &Difference) {
+    pub(super) fn on_difference(&mut self, cx: &mut Context, by: ReplySource, answer: &Difference) {
         if !self.sync.accept_difference(cx, by, answer) {
             return cx.reject(Rejection::Unsolicited);
         }

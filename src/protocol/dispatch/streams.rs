@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use super::Subsystems;
-use crate::protocol::context::{Asked, Context, Exchange, Life};
+use crate::protocol::context::{Context, Exchange, Life, RequestSource};
 use crate::protocol::membership::Source;
 use crate::protocol::outbox::{ExchangeId, RefusalReason, StreamId};
 use crate::protocol::stats::{Rejection, Transport};
-use crate::protocol::sync::{self, AnsweredBy};
+use crate::protocol::sync::{self, ReplySource};
 use crate::protocol::{lifecycle, metadata};
 use crate::wire::{self, Carrier, DecodeError, Message, RecordUpdate, RefusalCode, Table};
 
@@ -44,14 +44,17 @@ impl Subsystems {
                     self.admit(cx, stream, &joiner);
                 }
             }
-            Message::Digest(digest) => self.sync.on_digest(cx, Asked::Stream(stream), &digest),
-            Message::Delta(delta) => self.on_delta(cx, Asked::Stream(stream), &delta),
+            Message::Digest(digest) => {
+                self.sync
+                    .on_digest(cx, RequestSource::Stream(stream), &digest)
+            }
+            Message::Delta(delta) => self.on_delta(cx, RequestSource::Stream(stream), &delta),
             Message::Pull(pull) => self.metadata.on_pull(cx, stream, &pull),
             Message::EventPull(pull) => self.piggyback.events.on_event_pull(cx, stream, &pull),
             Message::EventHeads(heads) => {
                 self.piggyback
                     .events
-                    .on_event_heads(cx, Asked::Stream(stream), &heads);
+                    .on_event_heads(cx, RequestSource::Stream(stream), &heads);
             }
             _ => {
                 cx.reject(Rejection::WrongTransport);
@@ -121,7 +124,7 @@ impl Subsystems {
                     .on_superseded(cx, (address, asked), superseded.generation);
             }
             (Exchange::Tables, Message::Difference(answer)) => {
-                self.on_difference(cx, AnsweredBy::Stream(exchange), &answer);
+                self.on_difference(cx, ReplySource::Stream(exchange), &answer);
             }
             (Exchange::Announce, Message::Difference(_) | Message::Busy(_)) => {}
             (Exchange::Tables, Message::Busy(_)) => {

@@ -61,10 +61,10 @@ impl Subsystems {
                     membership.on_probe_timeout(cx, piggyback, prober, &probe, outcome);
                 }
             }
-            Timer::Case(member) => {
+            Timer::Suspicion(member) => {
                 membership.on_suspicion_timer(cx, piggyback, prober, member, punctuality)
             }
-            Timer::Trial(member) => {
+            Timer::LossTest(member) => {
                 membership.on_loss_test_timer(cx, piggyback, prober, member, punctuality)
             }
             Timer::ForeignSuspicion(member) => {
@@ -80,16 +80,18 @@ impl Subsystems {
             }
             Timer::Push => piggyback.gossip.on_push(cx),
             Timer::Events => piggyback.events.on_events_due(cx),
-            Timer::Agreement => piggyback.gossip.on_convergence_timer(cx),
+            Timer::Convergence => piggyback.gossip.on_convergence_timer(cx),
             Timer::Join => lifecycle.try_seeds(cx),
             Timer::Leave => lifecycle.on_leave_round(cx, piggyback, prober),
-            Timer::Hold => membership.on_deferred_timer(cx, &mut piggyback.gossip, prober),
+            Timer::DeferredVerdicts => {
+                membership.on_deferred_timer(cx, &mut piggyback.gossip, prober)
+            }
             Timer::Slot => prober.on_slot(cx, piggyback),
             Timer::Exchange => sync.on_timeout(cx, prober),
             Timer::FollowUp => sync.on_follow_up(cx, prober),
             Timer::Keys => piggyback.keys.on_timer(cx),
-            Timer::Examination => prober.on_diagnosis_timer(cx, piggyback),
-            Timer::Settle => sync.on_batch_timer(cx, piggyback, prober),
+            Timer::Diagnosis => prober.on_diagnosis_timer(cx, piggyback),
+            Timer::BatchCheck => sync.on_batch_timer(cx, piggyback, prober),
             Timer::Period => self.on_period(cx, deadline),
         }
     }

@@ -7,10 +7,10 @@
 //! members. Nothing rests on them: whoever is in none is asked directly, again and again, until it
 //! has acknowledged, is dead or has left. A dead one is asked when it returns.
 
-use super::EventState;
+use super::UserEvents;
 use super::book::Life as OriginLife;
 use crate::member::{Delivery, EventRef, Generation, NameHash};
-use crate::protocol::common::{Agreement, Implausible};
+use crate::protocol::common::{HolderSet, Implausible};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::sorted::SortedMap;
@@ -31,14 +31,14 @@ const COLLECTION_LINKS: u32 = 500;
 pub(super) struct Collection {
     upto: u64,
     /// One bit for each member that the own table calls alive.
-    bits: Agreement,
+    bits: HolderSet,
     /// Who told this node, and how many bits each was told.
     parents: Vec<(NameHash, usize)>,
     due: Option<Instant>,
     over: Instant,
 }
 
-impl EventState {
+impl UserEvents {
     /// Links between the two members that are farthest apart, and two more.
     pub(super) fn event_depth(&self, cx: &Context) -> u32 {
         let (mut reached, mut links) = (1, 0);
@@ -106,7 +106,7 @@ impl EventState {
             return false;
         }
         let links = self.event_depth(cx).saturating_sub(hop.into());
-        let mut bits = Agreement::default();
+        let mut bits = HolderSet::default();
         bits.begin(cx.table.fingerprint(), cx.table.alive(), None);
         let collection = Collection {
             upto: event.sequence,
@@ -316,8 +316,8 @@ impl EventState {
     }
 
     /// The members of a set as bits of the own table; `None` where they are places in another one.
-    fn read_set(&self, cx: &Context, who: &AckHolders) -> Result<Option<Agreement>, Implausible> {
-        let mut bits = Agreement::default();
+    fn read_set(&self, cx: &Context, who: &AckHolders) -> Result<Option<HolderSet>, Implausible> {
+        let mut bits = HolderSet::default();
         let own = cx.table.fingerprint();
         bits.begin(own, cx.table.alive(), None);
         match who {

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::pulls::Lack;
-use super::{EVENTS_FIXED_BYTES, EventState};
+use super::{EVENTS_FIXED_BYTES, UserEvents};
 use crate::member::{Delivery, EventRef, NameHash};
 use crate::protocol::common::Comparison;
-use crate::protocol::context::{Asked, Context, Exchange, Life};
+use crate::protocol::context::{Context, Exchange, Life, RequestSource};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::wire::{self, EVENT_HEADS_MAX, EventHead, EventHeads, Extension, Gossip, Message};
@@ -20,7 +20,7 @@ use crate::wire::{self, EVENT_HEADS_MAX, EventHead, EventHeads, Extension, Gossi
 /// How long an answer to a comparison is waited for.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl EventState {
+impl UserEvents {
     /// Up to where this node has events, for a message with `room`; none while nobody keeps any.
     pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> Option<Extension> {
         let echo = std::mem::take(&mut self.echo);
@@ -122,9 +122,9 @@ impl EventState {
 
     /// Somebody tells up to where it has events: what it has more is pulled, and where this node
     /// has more, the answer says so.
-    pub fn on_event_heads(&mut self, cx: &mut Context, asked: Asked, heads: &EventHeads) {
+    pub fn on_event_heads(&mut self, cx: &mut Context, asked: RequestSource, heads: &EventHeads) {
         if !self.hears_events_of(cx, &heads.sender) {
-            if let Asked::Stream(stream) = asked {
+            if let RequestSource::Stream(stream) = asked {
                 cx.answer(stream, &[]);
             }
             return;
@@ -146,11 +146,11 @@ impl EventState {
         let mut mine = self.listed_heads(cx);
         mine.retain(ahead);
         match asked {
-            Asked::Stream(stream) => {
+            RequestSource::Stream(stream) => {
                 let answer = self.heads_answer(cx, mine);
                 cx.answer(stream, &[answer]);
             }
-            Asked::Datagram { from, bytes } => {
+            RequestSource::Datagram { from, bytes } => {
                 // As many as the asker may be sent; the rest shows when sums are next compared.
                 let mut room = cx.reply_budget(&heads.sender, from, bytes);
                 room = room.saturating_sub(EVENTS_FIXED_BYTES);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::EventState;
+use super::UserEvents;
 use super::pulls::{Denials, Lack, Pulled};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Exchange};
@@ -33,7 +33,7 @@ const FRAME_EVENT_BYTES: usize = 160 * 1024;
 /// Members that are drawn to find one that was not asked yet.
 const DRAWS: usize = 8;
 
-impl EventState {
+impl UserEvents {
     fn event_pulls_under_way(&self, cx: &Context) -> usize {
         let pull = |purpose: &&Exchange| matches!(purpose, Exchange::EventPull { .. });
         cx.open_exchanges().filter(pull).count()

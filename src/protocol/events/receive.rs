@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::book::Taken;
 use super::pulls::Lack;
 use super::telling::Telling;
-use super::{EventState, HOP_LAST};
+use super::{HOP_LAST, UserEvents};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
@@ -17,7 +17,7 @@ pub const ANNOUNCED_MAX: usize = 256;
 /// How many times the delay of a link a gap is waited for before others are asked to fill it.
 const GAP_LINKS: u32 = 50;
 
-impl EventState {
+impl UserEvents {
     /// Whether a message about events comes from a member in its present life, to one that takes
     /// part: nothing else is believed.
     pub(super) fn hears_events_of(&self, cx: &mut Context, sender: &Sender) -> bool {

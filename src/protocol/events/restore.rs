@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::EventState;
+use super::UserEvents;
 use crate::member::{Delivery, EventRef, UserEvent};
 use crate::protocol::context::Context;
 use crate::protocol::input::EventMark;
 use crate::time::Instant;
 use crate::wire::EventHead;
 
-impl EventState {
+impl UserEvents {
     /// What an earlier run knew.
     pub fn on_restore_events(
         &mut self,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::owing::{Collecting, Owed};
 use super::pulls::Lack;
 use super::telling::Telling;
-use super::{DeliveryState, EventState, HOP_LAST};
+use super::{DeliveryState, HOP_LAST, UserEvents};
 use crate::member::{Delivery, EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
@@ -25,7 +25,7 @@ pub const QUESTIONS_MAX: usize = 1024;
 /// Events that come with a question, at most.
 const TOLD_WITH_QUESTION_MAX: u64 = 32;
 
-impl EventState {
+impl UserEvents {
     /// From the own events of a batch that is about to be told, the last is collected, if none is.
     pub(super) fn collect_from(&mut self, cx: &Context, batch: &mut [Telling], nobody: bool) {
         let newest = self.owing.newest();

@@ -107,14 +107,14 @@ impl Disseminator {
         self.track_table(cx);
         let wanted = self.holders.wanted(cx.now);
         let Some(pause) = wanted.filter(|_| cx.life == Life::Ready) else {
-            cx.timers.cancel(Timer::Agreement);
+            cx.timers.cancel(Timer::Convergence);
             return;
         };
         let quiet_at = cx.table.changed_at() + cx.config.quiet;
-        let armed = cx.timers.deadline(Timer::Agreement);
+        let armed = cx.timers.deadline(Timer::Convergence);
         if armed.is_none_or(|armed| armed < quiet_at) {
             let wait = quiet_at.since(cx.now).max(pause);
-            cx.timers.set(Timer::Agreement, cx.now, wait);
+            cx.timers.set(Timer::Convergence, cx.now, wait);
         }
     }
 

@@ -22,7 +22,7 @@ const FIXED_BYTES_MAX: usize = HEADER_BYTES + 76;
 const MISFITS_MAX: usize = 8;
 
 /// What rides on one message, and the room that is left for more.
-pub(super) struct Cargo {
+pub(super) struct Payload {
     pub(super) room: usize,
     pub(super) heartbeats: Heartbeats,
     pub(super) updates: Vec<Update>,
@@ -30,9 +30,9 @@ pub(super) struct Cargo {
     pub(super) extensions: List<Extension, 16>,
 }
 
-impl Cargo {
+impl Payload {
     pub(super) fn new(budget: usize) -> Self {
-        Cargo {
+        Payload {
             room: holders_room(budget),
             heartbeats: Heartbeats::default(),
             updates: Vec::new(),
@@ -59,7 +59,7 @@ impl Cargo {
 
 impl Disseminator {
     /// Adds queued updates, most urgent first.
-    pub(super) fn add_queued(&mut self, cx: &Context, cargo: &mut Cargo) {
+    pub(super) fn add_queued(&mut self, cx: &Context, cargo: &mut Payload) {
         if self.queue.len() == 0 {
             return;
         }
@@ -80,7 +80,7 @@ impl Disseminator {
     }
 
     /// Adds the most recently changed records.
-    pub(super) fn add_recent(&self, cx: &Context, cargo: &mut Cargo) {
+    pub(super) fn add_recent(&self, cx: &Context, cargo: &mut Payload) {
         for member in self.queue.recent() {
             if let Some(update) = update_for(cx, member, Form::Record)
                 && !cargo.put(member, update)
@@ -95,7 +95,7 @@ impl Disseminator {
         &mut self,
         cx: &Context,
         peer: Option<NameHash>,
-        cargo: &mut Cargo,
+        cargo: &mut Payload,
     ) {
         let wanted = cx
             .config
@@ -122,7 +122,7 @@ impl Disseminator {
 }
 
 /// Adds the status of `peer` unless it is alive.
-pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, cargo: &mut Cargo) {
+pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, cargo: &mut Payload) {
     let Some((member, entry)) = peer.and_then(|peer| Some((peer, cx.table.get(peer)?))) else {
         return;
     };

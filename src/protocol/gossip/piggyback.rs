@@ -1,11 +1,11 @@
 //! Combines the data that several subsystems attach to outgoing messages.
 
 use super::Disseminator;
-use super::payload::{Cargo, add_peer_status};
+use super::payload::{Payload, add_peer_status};
 use crate::member::NameHash;
 use crate::protocol::context::Context;
-use crate::protocol::events::EventState;
-use crate::protocol::keyring::KeyBook;
+use crate::protocol::events::UserEvents;
+use crate::protocol::keyring::KeyManager;
 use crate::wire::{Fingerprint, Flags, Gossip, Message, News};
 
 /// What a message is filled with.
@@ -23,8 +23,8 @@ pub enum Fill {
 /// The subsystems that piggyback data. Whoever sends a ping or an ack needs all three.
 #[derive(Clone, Debug)]
 pub struct Piggyback {
-    pub keys: KeyBook,
-    pub events: EventState,
+    pub keys: KeyManager,
+    pub events: UserEvents,
     pub gossip: Disseminator,
 }
 
@@ -32,8 +32,8 @@ impl Piggyback {
     /// Creates the three subsystems.
     pub fn new(cx: &Context) -> Self {
         Piggyback {
-            keys: KeyBook::default(),
-            events: EventState::new(&cx.config, cx.now),
+            keys: KeyManager::default(),
+            events: UserEvents::new(&cx.config, cx.now),
             gossip: Disseminator::new(cx),
         }
     }
@@ -50,7 +50,7 @@ impl Piggyback {
         fill: Fill,
     ) -> Gossip {
         // Who has fallen silent says nothing about anybody.
-        let mut cargo = Cargo::new(if cx.is_silent() { 0 } else { budget });
+        let mut cargo = Payload::new(if cx.is_silent() { 0 } else { budget });
         add_peer_status(cx, peer, &mut cargo);
         self.add_checksums(cx, &mut cargo);
         match fill {
@@ -81,7 +81,7 @@ impl Piggyback {
 
     /// Adds the keyring and event checksums. They precede updates, which could otherwise crowd them
     /// out of every short ack.
-    fn add_checksums(&mut self, cx: &mut Context, cargo: &mut Cargo) {
+    fn add_checksums(&mut self, cx: &mut Context, cargo: &mut Payload) {
         if let Some(keys) = self.keys.piggyback(cx, &mut cargo.room) {
             cargo.extensions.push(keys);
         }

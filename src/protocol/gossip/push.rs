@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Disseminator;
-use super::payload::{Cargo, bare_gossip, update_for};
+use super::payload::{Payload, bare_gossip, update_for};
 use super::queue::Form;
 use crate::member::NameHash;
 use crate::protocol::common::{self, Round};
@@ -53,7 +53,7 @@ impl Disseminator {
 
     fn push_batch(&mut self, cx: &mut Context, number: usize, batch: &[(NameHash, Form)]) {
         let rounds = cx.push_rounds();
-        let mut cargo = Cargo::new(cx.datagram_budget());
+        let mut cargo = Payload::new(cx.datagram_budget());
         let mut done = Vec::new();
         for &(member, form) in batch {
             let update = update_for(cx, member, form);

@@ -50,7 +50,7 @@ struct Item {
 /// News about members, one item each: the content is read from the table when it is told, so the
 /// newest is told and nothing piles up.
 #[derive(Clone, Debug)]
-pub struct Dissemination {
+pub struct UpdateQueue {
     spreading: Spreading,
     items: BTreeMap<NameHash, Item>,
     /// The items that are due, in order: the earliest is asked for after every message.
@@ -58,11 +58,11 @@ pub struct Dissemination {
     recent: VecDeque<NameHash>,
 }
 
-impl Dissemination {
+impl UpdateQueue {
     /// No news yet.
     #[must_use]
     pub fn new(spreading: Spreading) -> Self {
-        Dissemination {
+        UpdateQueue {
             spreading,
             items: BTreeMap::new(),
             due: BTreeSet::new(),
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn an_update_is_told_in_its_rounds_and_rides_twice() {
-        let mut news = Dissemination::new(Spreading::Prompt);
+        let mut news = UpdateQueue::new(Spreading::Prompt);
         let now = Instant::ORIGIN;
         news.publish(who(1), Form::Record, Urgency::Normal, now);
         for number in 0..3 {
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn refutations_go_before_deaths_before_the_rest() {
-        let mut news = Dissemination::new(Spreading::Prompt);
+        let mut news = UpdateQueue::new(Spreading::Prompt);
         let now = Instant::ORIGIN;
         news.publish(who(3), Form::Record, Urgency::Normal, now);
         news.publish(who(2), Form::Status, Urgency::Verdict, now + MS);
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn a_newer_change_starts_its_rounds_anew_and_keeps_the_fuller_form() {
-        let mut news = Dissemination::new(Spreading::Prompt);
+        let mut news = UpdateQueue::new(Spreading::Prompt);
         let now = Instant::ORIGIN;
         news.publish(who(1), Form::Record, Urgency::Normal, now);
         news.pushed(&[who(1)], now, 120 * MS, 3);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use rand::RngExt;
 
-use super::{KeyBook, SELDOM};
+use super::{KeyManager, SELDOM};
 use crate::member::{Keyring, KeyringChange, NameHash};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::Rejection;
 use crate::wire::{Extension, Gossip, KeyringHeld, KeyringTold, Message, Sender};
 
-impl KeyBook {
+impl KeyManager {
     /// The keyring of this node, or `None` if encryption is off.
     pub fn keyring(&self) -> Option<&Arc<Keyring>> {
         self.ring()

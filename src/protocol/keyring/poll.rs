@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::KeyBook;
+use super::KeyManager;
 use super::distribution::is_active_sender;
 use crate::member::{NameHash, NodeName};
 use crate::protocol::context::{Context, Timer};
@@ -13,7 +13,7 @@ use crate::wire::KeyringHeld;
 /// Pause between two rounds of a poll.
 const ROUND: Duration = Duration::from_millis(200);
 
-impl KeyBook {
+impl KeyManager {
     /// Starts a poll, which also sends the keyring to every active member. A request during a poll
     /// shares its result, so that frequent requests cannot starve each other.
     pub fn start_poll(&mut self, cx: &mut Context) {

@@ -6,8 +6,8 @@ use crate::protocol::Event;
 use crate::protocol::context::testing::{context, identity};
 use crate::wire::Message;
 
-fn node(index: u8) -> (Context, KeyBook) {
-    let mut keys = KeyBook::default();
+fn node(index: u8) -> (Context, KeyManager) {
+    let mut keys = KeyManager::default();
     keys.install(&Keyring::of_file(&[Key::from([1; 32])]).unwrap().into());
     (context(index, 2), keys)
 }

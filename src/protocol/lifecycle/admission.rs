@@ -8,7 +8,7 @@ use super::Lifecycle;
 use super::join::become_ready;
 use crate::member::{Generation, NameHash, Record};
 use crate::protocol::context::{Context, Life, Timer};
-use crate::protocol::events::EventState;
+use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::StreamId;
 use crate::protocol::probe::{self, Prober, Purpose};
@@ -150,7 +150,7 @@ impl Lifecycle {
     }
 
     /// Counts an admission against the rate limit and ends this node's own joining state.
-    pub fn on_admitted(&mut self, cx: &mut Context, events: &mut EventState) {
+    pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
         self.join_budget.take(cx.now, 1);
         // Serving a join is an exchange of tables too; but a life that is years ahead of all clocks
         // is listed by nobody, and must not take itself for a member.

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Lifecycle;
-use super::seeds::{JoinState, Manner, Origin};
+use super::seeds::{Concurrency, JoinState, Origin};
 use crate::member::{Generation, Metadata, NameHash, Standing, Version};
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT, Timer};
-use crate::protocol::events::EventState;
+use crate::protocol::events::UserEvents;
 use crate::protocol::gossip::{Form, Piggyback, Urgency};
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, JoinOutcome, RefusalReason};
@@ -153,7 +153,7 @@ impl Lifecycle {
     pub fn on_refused(
         &mut self,
         cx: &mut Context,
-        events: &mut EventState,
+        events: &mut UserEvents,
         prober: &mut Prober,
         membership: &mut Membership,
         (address, asked): (SocketAddr, SocketAddr),
@@ -171,7 +171,7 @@ impl Lifecycle {
     fn on_other_refusal(
         &mut self,
         cx: &mut Context,
-        events: &mut EventState,
+        events: &mut UserEvents,
         prober: &mut Prober,
         membership: &mut Membership,
         (address, asked): (SocketAddr, SocketAddr),
@@ -302,10 +302,10 @@ impl Lifecycle {
 }
 
 /// A joining node needs only one table, so it tries seeds in turn. Others try all at once.
-fn join_concurrency(cx: &Context) -> Manner {
+fn join_concurrency(cx: &Context) -> Concurrency {
     match cx.life {
-        Life::Joining => Manner::InTurn,
-        Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Manner::AtOnce,
+        Life::Joining => Concurrency::InTurn,
+        Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Concurrency::AtOnce,
     }
 }
 
@@ -341,7 +341,7 @@ pub(super) fn report_join(cx: &mut Context, address: SocketAddr, outcome: JoinOu
 }
 
 /// Ends the joining state.
-pub fn become_ready(cx: &mut Context, events: &mut EventState) {
+pub fn become_ready(cx: &mut Context, events: &mut UserEvents) {
     if cx.life == Life::Joining {
         events.on_ready();
         cx.life = Life::Ready;

@@ -29,12 +29,12 @@ struct Held {
 
 /// All of them, by the hash of their names.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryBook {
+pub struct PeerCache {
     held: BTreeMap<NameHash, Held>,
     revision: u64,
 }
 
-impl MemoryBook {
+impl PeerCache {
     /// Remembers `member` from `now` on.
     pub fn remember(&mut self, member: Remembered, now: Instant) {
         self.revision += u64::from(member.stored);
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_silent_address_is_asked_every_half_minute_after_ten_minutes() {
-        let mut book = MemoryBook::default();
+        let mut book = PeerCache::default();
         let start = Instant::ORIGIN;
         book.remember(member(1, HOUR, false), start);
         let hash = member(1, HOUR, false).name.hash();
@@ -182,13 +182,13 @@ mod tests {
 
     #[test]
     fn the_shown_ones_are_hidden_in_time_and_the_hidden_ones_are_bounded() {
-        let mut book = MemoryBook::default();
+        let mut book = PeerCache::default();
         let start = Instant::ORIGIN;
         for n in 0..300 {
             book.remember(member(n, HOUR * u32::from(n % 30), true), start);
         }
         let revision = book.revision();
-        let shown = |book: &MemoryBook, now| book.iter(now).filter(|(_, m)| m.stored).count();
+        let shown = |book: &PeerCache, now| book.iter(now).filter(|(_, m)| m.stored).count();
         book.tidy(start, 24 * HOUR, |_| false);
         assert_eq!((shown(&book, start), book.iter(start).count()), (240, 300));
         assert_eq!(book.revision(), revision + 60);
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn whom_the_table_lists_is_forgotten_here() {
-        let mut book = MemoryBook::default();
+        let mut book = PeerCache::default();
         book.remember(member(1, HOUR, true), Instant::ORIGIN);
         let hash = member(1, HOUR, true).name.hash();
         book.tidy(Instant::ORIGIN, 24 * HOUR, |member| member == hash);

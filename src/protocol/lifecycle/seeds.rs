@@ -26,7 +26,7 @@ const DETOURS_MAX: u8 = 16;
 
 /// How many addresses are asked at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Manner {
+pub enum Concurrency {
     /// One, and the next when that does not answer soon: one table is enough to join.
     InTurn,
     /// All that are due.
@@ -74,17 +74,17 @@ pub enum Origin {
 /// they appear. A name whose addresses change for ever would fill it; then the address that has
 /// been tried in vain for longest makes room.
 #[derive(Clone, Debug, Default)]
-pub struct JoinBook {
+pub struct Seeds {
     addresses: SortedMap<SocketAddr, JoinAddress>,
     first_pause: Duration,
 }
 
-impl JoinBook {
+impl Seeds {
     /// No addresses; an unanswered one is tried again after `first_pause`, then after twice that,
     /// and so on.
     #[must_use]
     pub fn new(first_pause: Duration) -> Self {
-        JoinBook {
+        Seeds {
             addresses: SortedMap::new(),
             first_pause,
         }
@@ -151,9 +151,9 @@ impl JoinBook {
     }
 
     /// Before when no further address is asked.
-    fn not_before(&self, manner: Manner) -> Option<Instant> {
+    fn not_before(&self, manner: Concurrency) -> Option<Instant> {
         let asked = self.addresses.values().filter_map(|held| match held.state {
-            JoinState::Asking(since) if manner == Manner::InTurn => Some(since),
+            JoinState::Asking(since) if manner == Concurrency::InTurn => Some(since),
             _ => None,
         });
         asked.max().map(|since| since + self.first_pause)
@@ -161,7 +161,7 @@ impl JoinBook {
 
     /// When the next address is due.
     #[must_use]
-    pub fn next_due(&self, manner: Manner) -> Option<Instant> {
+    pub fn next_due(&self, manner: Concurrency) -> Option<Instant> {
         let due = |address: &JoinAddress| match address.state {
             JoinState::Waiting(at) => Some(at),
             _ => None,
@@ -175,7 +175,7 @@ impl JoinBook {
     pub fn take_due(
         &mut self,
         now: Instant,
-        manner: Manner,
+        manner: Concurrency,
         rng: &mut Xoshiro256PlusPlus,
     ) -> Option<(SocketAddr, Origin)> {
         if self.not_before(manner).is_some_and(|at| now < at) {
@@ -286,7 +286,7 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-    use Manner::{AtOnce, InTurn};
+    use Concurrency::{AtOnce, InTurn};
 
     const MS: Duration = Duration::from_millis(1);
 
@@ -298,7 +298,7 @@ mod tests {
         ([127, 0, 0, 1], port).into()
     }
 
-    fn taken(book: &mut JoinBook, now: Instant, manner: Manner) -> Option<SocketAddr> {
+    fn taken(book: &mut Seeds, now: Instant, manner: Concurrency) -> Option<SocketAddr> {
         let due = book.take_due(now, manner, &mut rng());
         due.map(|(address, _)| address)
     }
@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn an_address_is_retried_for_ever_with_growing_pauses() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut book = JoinBook::new(Duration::from_millis(300));
+        let mut book = Seeds::new(Duration::from_millis(300));
         let address = "127.0.0.1:1".parse().expect("valid");
         let mut now = Instant::ORIGIN;
         book.wish(address, now, Origin::Wished);
@@ -327,7 +327,7 @@ mod tests {
     /// hashicorp/consul#2868, grafana/agent#4465: a join list that named only the node itself.
     #[test]
     fn a_list_of_oneself_is_being_alone() {
-        let mut book = JoinBook::new(Duration::from_millis(300));
+        let mut book = Seeds::new(Duration::from_millis(300));
         assert!(book.is_alone());
         let own = "127.0.0.1:1".parse().expect("valid");
         book.wish(own, Instant::ORIGIN, Origin::Wished);
@@ -340,7 +340,7 @@ mod tests {
     #[test]
     fn few_heard_addresses_are_tried_and_each_once() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut book = JoinBook::new(Duration::from_millis(300));
+        let mut book = Seeds::new(Duration::from_millis(300));
         let now = Instant::ORIGIN;
         let given = ([127, 0, 0, 1], 1).into();
         book.wish(given, now, Origin::Wished);
@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     fn the_number_of_addresses_is_bounded() {
-        let mut book = JoinBook::new(Duration::from_millis(300));
+        let mut book = Seeds::new(Duration::from_millis(300));
         for port in 1..=JOIN_ADDRESSES_MAX as u16 {
             assert!(book.wish(
                 ([127, 0, 0, 1], port).into(),
@@ -386,7 +386,7 @@ mod tests {
     #[test]
     fn what_was_given_while_it_was_asked_as_heard_is_tried_for_ever() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut book = JoinBook::new(Duration::from_millis(300));
+        let mut book = Seeds::new(Duration::from_millis(300));
         let (address, now) = (([127, 0, 0, 1], 1).into(), Instant::ORIGIN);
         assert!(book.hear(address, now));
         assert_eq!(taken(&mut book, now, AtOnce), Some(address));
@@ -398,7 +398,7 @@ mod tests {
     /// One table is enough to join; but an address that does not answer holds nobody up.
     #[test]
     fn in_turn_the_next_is_asked_when_one_does_not_answer_soon() {
-        let mut book = JoinBook::new(300 * MS);
+        let mut book = Seeds::new(300 * MS);
         let now = Instant::ORIGIN;
         for port in 1..=3 {
             book.wish(local(port), now, Origin::Listed);
@@ -413,7 +413,7 @@ mod tests {
 
     #[test]
     fn a_refused_address_makes_room_for_the_next_at_once() {
-        let mut book = JoinBook::new(300 * MS);
+        let mut book = Seeds::new(300 * MS);
         let now = Instant::ORIGIN;
         book.wish(local(1), now, Origin::Listed);
         book.wish(local(2), now, Origin::Listed);
@@ -425,7 +425,7 @@ mod tests {
     /// Who always names another must not be followed for ever.
     #[test]
     fn detours_end() {
-        let mut book = JoinBook::new(300 * MS);
+        let mut book = Seeds::new(300 * MS);
         let now = Instant::ORIGIN;
         book.wish(local(1), now, Origin::Listed);
         taken(&mut book, now, InTurn);

@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom;
 
 use super::Membership;
 use super::relay_choice::{self, Candidate};
-use super::suspicion::{Case, FEW, Phase, SMALL_CLUSTER};
+use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion};
 use crate::member::{NameHash, Status};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{self, Context, Punctuality, Timer};
@@ -72,7 +72,7 @@ impl Membership {
         if punctuality == Punctuality::Late {
             case.fall_back();
             cx.timers
-                .set(Timer::Case(member), cx.now, probe::relay_timeout(cx));
+                .set(Timer::Suspicion(member), cx.now, probe::relay_timeout(cx));
             return;
         }
         let phase = case.phase;
@@ -111,7 +111,7 @@ impl Membership {
         let stages = case.stages;
         let relays = (cx.config.relays * units / STAGE_UNIT).max(1);
         self.ask_relays(cx, piggyback, prober, member, relays);
-        prober.ping(cx, piggyback, member, Purpose::Case);
+        prober.ping(cx, piggyback, member, Purpose::Suspicion);
         let blocked = prober.is_udp_blocked(member);
         if stages == if blocked { 1 } else { STREAM_STAGE } {
             prober.ping_over_tcp(cx, piggyback, member);
@@ -124,7 +124,7 @@ impl Membership {
         } else {
             cx.config.probe_period
         };
-        cx.timers.set(Timer::Case(member), cx.now, gap);
+        cx.timers.set(Timer::Suspicion(member), cx.now, gap);
     }
 
     /// Runs a round within the pause tolerance: one ping, and two relays unless another member
@@ -142,7 +142,7 @@ impl Membership {
         };
         case.rounds += 1;
         let (rounds, seconded) = (case.rounds, case.seconds_others);
-        prober.ping(cx, piggyback, member, Purpose::Case);
+        prober.ping(cx, piggyback, member, Purpose::Suspicion);
         if !seconded {
             self.ask_relays(cx, piggyback, prober, member, ROUND_RELAYS);
         }
@@ -152,8 +152,11 @@ impl Membership {
         let left = self
             .final_at(cx, member, since)
             .since(cx.health.awake(cx.now));
-        cx.timers
-            .set(Timer::Case(member), cx.now, left.min(round_interval(cx)));
+        cx.timers.set(
+            Timer::Suspicion(member),
+            cx.now,
+            left.min(round_interval(cx)),
+        );
     }
 
     /// Pings occasionally while the member is in maintenance, during which it is never declared
@@ -168,10 +171,10 @@ impl Membership {
         if let Some(case) = self.suspicions.get_mut(&member) {
             case.fall_back();
         }
-        prober.ping(cx, piggyback, member, Purpose::Case);
+        prober.ping(cx, piggyback, member, Purpose::Suspicion);
         let left = cx.lease_left(member);
         cx.timers
-            .set(Timer::Case(member), cx.now, left.min(EXCUSED_ROUND));
+            .set(Timer::Suspicion(member), cx.now, left.min(EXCUSED_ROUND));
     }
 
     /// Runs a round after the pause tolerance, with as many relays as the verdict still needs.
@@ -202,14 +205,14 @@ impl Membership {
                 ..
             }
         );
-        prober.ping(cx, piggyback, member, Purpose::Case);
+        prober.ping(cx, piggyback, member, Purpose::Suspicion);
         self.ask_relays(cx, piggyback, prober, member, relays);
         let gap = if quick {
             probe::relay_timeout(cx)
         } else {
             round_interval(cx)
         };
-        cx.timers.set(Timer::Case(member), cx.now, gap);
+        cx.timers.set(Timer::Suspicion(member), cx.now, gap);
     }
 
     /// Probes `member` through the `wanted` most suitable relays.
@@ -295,7 +298,7 @@ impl Membership {
 
     /// Whether some members have not yet been asked to probe `member`.
     fn has_fresh_relays(&self, cx: &Context, member: NameHash) -> bool {
-        let asked = self.suspicions.get(&member).map_or(0, Case::asked);
+        let asked = self.suspicions.get(&member).map_or(0, Suspicion::asked);
         asked + 1 < cx.table.active().len()
     }
 

@@ -38,7 +38,7 @@ pub struct Kept {
 
 /// What is kept, and from whom verdicts are kept.
 #[derive(Clone, Debug)]
-pub struct Hold {
+pub struct DeferredVerdicts {
     local: NameHash,
     patience: Duration,
     kept: BTreeMap<NameHash, Kept>,
@@ -47,11 +47,11 @@ pub struct Hold {
     asked_at: Instant,
 }
 
-impl Hold {
+impl DeferredVerdicts {
     /// Nothing kept. The accused have `patience` to refute.
     #[must_use]
     pub fn new(local: NameHash, patience: Duration) -> Self {
-        Hold {
+        DeferredVerdicts {
             local,
             patience,
             kept: BTreeMap::new(),
@@ -188,8 +188,8 @@ mod tests {
         Standing::alive(Generation(1), NodeId(1)).with_status(Status::Dead)
     }
 
-    fn hold() -> Hold {
-        Hold::new(who(3), 1000 * MS)
+    fn hold() -> DeferredVerdicts {
+        DeferredVerdicts::new(who(3), 1000 * MS)
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::Membership;
 use super::confirmation::round_interval;
 use super::eviction::was_evicted;
-use super::loss_test::ClosedCase;
-use super::suspicion::{Case, Circumstances, Phase, Verdict};
+use super::loss_test::ClosedSuspicion;
+use super::suspicion::{Conditions, Phase, Suspicion, Verdict};
 use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
 use crate::protocol::context::{self, Context, Timer};
@@ -43,7 +43,7 @@ impl Membership {
     ) {
         match probe.purpose {
             _ if outcome == ProbeOutcome::Void => self.count_probe(cx, probe, outcome),
-            Purpose::Scheduled | Purpose::Case | Purpose::Prompted => {
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Prompted => {
                 self.count_probe(cx, probe, outcome);
                 self.on_miss(cx, piggyback, prober, probe);
             }
@@ -69,7 +69,7 @@ impl Membership {
             return;
         }
         let opened = !self.suspicions.contains_key(&member);
-        if opened && probe.purpose == Purpose::Case {
+        if opened && probe.purpose == Purpose::Suspicion {
             // The case it was sent for is closed. The member's next answer counts it as lost.
             return;
         }
@@ -113,7 +113,7 @@ impl Membership {
         }
         let awake = cx.health.awake(cx.now);
         self.suspicions
-            .insert(member, Case::new(probe.sent_at, awake));
+            .insert(member, Suspicion::new(probe.sent_at, awake));
         true
     }
 
@@ -134,7 +134,7 @@ impl Membership {
     }
 
     /// The thresholds and connectivity under which `member` is judged.
-    pub(super) fn circumstances(&self, cx: &Context, member: NameHash) -> Circumstances {
+    pub(super) fn circumstances(&self, cx: &Context, member: NameHash) -> Conditions {
         let cluster = cx.table.size();
         let recent = cx.config.pause_tolerance / 2 + cx.config.probe_period;
         let answering = cx.contacts.iter().filter(|&(other, contact)| {
@@ -150,7 +150,7 @@ impl Membership {
             .count();
         // Where only evicted members answer, this node is not cut off, and has nobody to ask.
         let is_left = reachable == 0 && answering.clone().any(|(other, _)| was_evicted(cx, other));
-        Circumstances {
+        Conditions {
             cluster: if is_left { 2 } else { cluster },
             reachable,
             phi_suspect: cx.config.phi_suspect,
@@ -334,7 +334,7 @@ impl Membership {
         }
         piggyback.send_status(cx, member);
         cx.timers.set(
-            Timer::Case(member),
+            Timer::Suspicion(member),
             cx.now,
             round_interval(cx).min(cx.config.pause_tolerance),
         );
@@ -430,7 +430,7 @@ impl Membership {
     fn clear_suspicion(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
         self.record_cleared(cx, member);
         if let Some(case) = self.suspicions.get(&member) {
-            let closed = ClosedCase::new(cx.now, case.nacks(), case.witness_misses());
+            let closed = ClosedSuspicion::new(cx.now, case.nacks(), case.witness_misses());
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
             self.record_closed(cx, prober, member, closed);
         }
@@ -456,7 +456,7 @@ impl Membership {
         member: NameHash,
         outcome: SuspicionOutcome,
     ) {
-        cx.timers.cancel(Timer::Case(member));
+        cx.timers.cancel(Timer::Suspicion(member));
         if self
             .suspicions
             .remove(&member)

@@ -2,7 +2,7 @@
 
 use rand::seq::IndexedRandom;
 
-use super::loss_test::{self, ClosedCase, Finding, RELAY_MISSES_MAX, Trial, WITNESSES};
+use super::loss_test::{self, ClosedSuspicion, Finding, LossTest, RELAY_MISSES_MAX, WITNESSES};
 use super::quarantine::{Quarantine, Step};
 use super::updates::set_own_standing;
 use super::{Membership, ledger};
@@ -26,7 +26,7 @@ impl Membership {
         cx: &mut Context,
         prober: &Prober,
         member: NameHash,
-        closed: ClosedCase,
+        closed: ClosedSuspicion,
     ) {
         let now = cx.now;
         self.recently_closed.retain(|_, it| !it.is_over(now));
@@ -36,13 +36,13 @@ impl Membership {
 
     fn test_if_anomalous(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
         let closed = self.recently_closed.get(&member);
-        if closed.is_some_and(ClosedCase::is_odd) {
+        if closed.is_some_and(ClosedSuspicion::is_odd) {
             self.start_loss_test(cx, prober, member);
         }
     }
 
     /// The recently closed suspicion of `member`, unless a new one is open.
-    fn closed_suspicion(&mut self, cx: &Context, member: NameHash) -> Option<&mut ClosedCase> {
+    fn closed_suspicion(&mut self, cx: &Context, member: NameHash) -> Option<&mut ClosedSuspicion> {
         let now = cx.now;
         let closed = self.recently_closed.get_mut(&member)?;
         (!closed.is_over(now) && !self.suspicions.contains_key(&member)).then_some(closed)
@@ -62,15 +62,16 @@ impl Membership {
         if proves_nothing || !cx.table.is_active(member) {
             return;
         }
-        self.loss_tests.insert(member, Trial::new(target, cx.now));
+        self.loss_tests
+            .insert(member, LossTest::new(target, cx.now));
         cx.timers
-            .set(Timer::Trial(member), cx.now, loss_test::ROUND);
+            .set(Timer::LossTest(member), cx.now, loss_test::ROUND);
     }
 
     /// Cancels the loss test of `member`.
     pub(super) fn drop_loss_test(&mut self, cx: &mut Context, member: NameHash) {
         if self.loss_tests.remove(&member).is_some() {
-            cx.timers.cancel(Timer::Trial(member));
+            cx.timers.cancel(Timer::LossTest(member));
         }
     }
 
@@ -137,7 +138,8 @@ impl Membership {
         match trial.judge(now, misses) {
             Finding::Open => {
                 self.ask_relays_in_zone(cx, piggyback, prober, member, relays);
-                cx.timers.set(Timer::Trial(member), now, loss_test::ROUND);
+                cx.timers
+                    .set(Timer::LossTest(member), now, loss_test::ROUND);
             }
             Finding::Cleared => self.drop_loss_test(cx, member),
             // Somebody announced that it may be absent, and is not judged meanwhile.

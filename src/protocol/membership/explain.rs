@@ -6,9 +6,10 @@ use std::time::Duration;
 use super::Membership;
 use super::eviction::RULE;
 use super::ledger::{
-    AccusationNote, Doubt, Ledger, PhiNote, ProbeNote, RefutationNote, VerdictNote, WitnessNote,
+    AccusationNote, Ledger, PhiNote, ProbeNote, RefutationNote, SuspicionHistory, VerdictNote,
+    WitnessNote,
 };
-use super::suspicion::{Case, Phase};
+use super::suspicion::{Phase, Suspicion};
 use crate::member::{NameHash, NodeName, Status};
 use crate::protocol::accrual::{ArrivalWindow, PHI_MAX};
 use crate::protocol::context::{self, Context};
@@ -65,7 +66,7 @@ impl Membership {
 
     /// The phi of this node's open suspicion of `name`, or `None` if there is none.
     pub fn case_phi(&self, name: &NodeName) -> Option<f64> {
-        self.suspicions.get(&name.hash()).map(Case::phi)
+        self.suspicions.get(&name.hash()).map(Suspicion::phi)
     }
 
     /// The phi shown for `member`: that of its suspicion, or else of its heartbeats.
@@ -137,7 +138,7 @@ impl Membership {
         ("told".into(), at, hearsay.and_then(|told| told.by))
     }
 
-    fn report(&self, cx: &Context, member: NameHash, case: &Case, now: Instant) -> CaseReport {
+    fn report(&self, cx: &Context, member: NameHash, case: &Suspicion, now: Instant) -> CaseReport {
         let ledger = self.ledgers.get(member);
         let (own_misses, witnessed) = phi_by_source(cx, member, case);
         let phi = case.phi().min(PHI_MAX);
@@ -219,7 +220,7 @@ impl Membership {
 }
 
 /// The phi from this node's own misses and the phi from nacks.
-pub(super) fn phi_by_source(cx: &Context, member: NameHash, case: &Case) -> (f64, f64) {
+pub(super) fn phi_by_source(cx: &Context, member: NameHash, case: &Suspicion) -> (f64, f64) {
     let (mut own, mut witnessed) = (0.0, 0.0);
     for (observer, decades) in case.tallies() {
         if observer == cx.local.hash {
@@ -234,7 +235,7 @@ pub(super) fn phi_by_source(cx: &Context, member: NameHash, case: &Case) -> (f64
 fn witnesses_of(
     cx: &Context,
     member: NameHash,
-    case: &Case,
+    case: &Suspicion,
     ledger: Option<&Ledger>,
     now: Instant,
 ) -> Vec<WitnessReport> {
@@ -259,7 +260,11 @@ fn witnesses_of(
     reports
 }
 
-fn refutation_reports(cx: &Context, doubt: &Doubt, now: Instant) -> Vec<RefutationReport> {
+fn refutation_reports(
+    cx: &Context,
+    doubt: &SuspicionHistory,
+    now: Instant,
+) -> Vec<RefutationReport> {
     let notes = doubt.refutations.iter();
     let report = |note: &RefutationNote| RefutationReport {
         how: note.how,
@@ -313,7 +318,7 @@ fn verdict(note: &VerdictNote, now: Instant) -> VerdictReport {
     }
 }
 
-fn samples(doubt: &Doubt, now: Instant) -> Vec<PhiSample> {
+fn samples(doubt: &SuspicionHistory, now: Instant) -> Vec<PhiSample> {
     let sample = |note: &PhiNote| PhiSample {
         ago: now.since(note.at),
         phi: note.phi.min(PHI_MAX),

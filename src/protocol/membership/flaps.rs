@@ -28,11 +28,11 @@ struct Survivor {
 
 /// All survivors of the last minutes.
 #[derive(Clone, Debug, Default)]
-pub struct Patience {
+pub struct FlapHistory {
     survivors: SortedMap<NameHash, Survivor>,
 }
 
-impl Patience {
+impl FlapHistory {
     /// `member` was dead and is back, in the life it had.
     pub fn survived(&mut self, member: NameHash, now: Instant) {
         self.survivors
@@ -88,8 +88,8 @@ mod tests {
 
     #[test]
     fn the_tolerance_doubles_with_every_survived_death_for_ten_minutes() {
-        let mut patience = Patience::default();
-        let factor = |patience: &Patience, now| patience.factor(who(1), now, 20);
+        let mut patience = FlapHistory::default();
+        let factor = |patience: &FlapHistory, now| patience.factor(who(1), now, 20);
         assert_eq!(factor(&patience, at(0)), 1);
         for (death, expected) in [(1, 2), (2, 4), (3, 8), (4, 16)] {
             patience.survived(who(1), at(100 * death));
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_healed_partition_teaches_nothing() {
-        let mut patience = Patience::default();
+        let mut patience = FlapHistory::default();
         for member in 0..10 {
             patience.survived(who(member), at(100));
         }
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let mut patience = Patience::default();
+        let mut patience = FlapHistory::default();
         for member in 0..5000 {
             patience.survived(who(member), at(member as u32 / 10));
         }

@@ -1,7 +1,7 @@
 //! Handles the loss of contact with all members.
 
 use super::Membership;
-use super::suspicion::Case;
+use super::suspicion::Suspicion;
 use crate::member::NameHash;
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::Context;
@@ -38,7 +38,9 @@ impl Membership {
             return;
         }
         self.isolated = false;
-        self.suspicions.values_mut().for_each(Case::reconnected);
+        self.suspicions
+            .values_mut()
+            .for_each(Suspicion::reconnected);
         let members: Vec<NameHash> = cx
             .table
             .iter()

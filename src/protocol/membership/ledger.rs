@@ -20,7 +20,7 @@ use crate::protocol::stats::ProbeOutcome;
 pub use notes::{AccusationNote, PhiNote, ProbeNote, RefutationNote, WitnessNote};
 pub use traffic::TrafficNote;
 
-use traffic::TrafficBook;
+use traffic::TrafficLog;
 
 /// Answers in time that are kept, of all members together: the latest.
 const ROUTINE_MAX: usize = 128;
@@ -94,7 +94,7 @@ pub struct VerdictNote {
 
 /// A status taken over from somebody.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Hearsay {
+pub struct RemoteVerdict {
     /// Whose.
     pub member: NameHash,
     /// Who told it.
@@ -110,7 +110,7 @@ pub struct Hearsay {
 
 /// What there is beyond questions for a member that is or was in doubt.
 #[derive(Clone, Debug, Default)]
-pub struct Doubt {
+pub struct SuspicionHistory {
     /// phi over the latest case.
     pub phi: Ring<PhiNote, PHI_SAMPLES_MAX>,
     /// Who accused it.
@@ -122,7 +122,7 @@ pub struct Doubt {
     witnesses: Vec<WitnessNote>,
 }
 
-impl Doubt {
+impl SuspicionHistory {
     /// The witnesses of the case that began at `began`.
     #[must_use]
     pub fn witnesses(&self, began: Instant) -> &[WitnessNote] {
@@ -140,7 +140,7 @@ pub struct Ledger {
     /// The latest questions, those beside the routine.
     probes: Ring<ProbeNote, PROBES_MAX>,
     /// The rest, for members that have been in doubt.
-    pub doubt: Option<Box<Doubt>>,
+    pub doubt: Option<Box<SuspicionHistory>>,
     revision: u64,
 }
 
@@ -154,19 +154,19 @@ struct Routine {
 
 /// All ledgers of a node.
 #[derive(Clone, Debug, Default)]
-pub struct LedgerBook {
+pub struct Ledgers {
     routine: Ring<Routine, ROUTINE_MAX>,
     members: SortedMap<NameHash, Ledger>,
     verdicts: VecDeque<VerdictNote>,
-    hearsay: VecDeque<Hearsay>,
+    hearsay: VecDeque<RemoteVerdict>,
     lateness: Ring<(Instant, Duration), LATENESSES_MAX>,
     /// What the program around this node saw.
-    traffic: TrafficBook,
+    traffic: TrafficLog,
     /// Counts the entries ever written; a ledger is stamped with the one of its latest.
     revision: u64,
 }
 
-impl LedgerBook {
+impl Ledgers {
     /// A question about `member` has ended, or, if `amended`, ended once more: with an answer after
     /// its time.
     pub fn note_probe(&mut self, member: NameHash, note: ProbeNote, amended: bool) {
@@ -292,7 +292,7 @@ impl LedgerBook {
         if self.hearsay.len() == HEARSAY_MAX {
             self.hearsay.pop_front();
         }
-        self.hearsay.push_back(Hearsay {
+        self.hearsay.push_back(RemoteVerdict {
             member,
             by,
             at: now,
@@ -383,7 +383,7 @@ impl LedgerBook {
 
     /// The latest that was taken over about `member`.
     #[must_use]
-    pub fn hearsay(&self, member: NameHash) -> Option<&Hearsay> {
+    pub fn hearsay(&self, member: NameHash) -> Option<&RemoteVerdict> {
         self.hearsay.iter().rev().find(|held| held.member == member)
     }
 
@@ -427,7 +427,7 @@ impl LedgerBook {
         ledger
     }
 
-    fn doubt(&mut self, member: NameHash) -> &mut Doubt {
+    fn doubt(&mut self, member: NameHash) -> &mut SuspicionHistory {
         self.ledger(member).doubt.get_or_insert_default()
     }
 

@@ -53,7 +53,7 @@ pub enum Finding {
 
 /// The trial of one member, in one life of it.
 #[derive(Clone, Debug)]
-pub struct Trial {
+pub struct LossTest {
     /// Whom, and which life.
     pub target: Target,
     began: Instant,
@@ -75,11 +75,11 @@ struct Outcome {
     failed: Option<NameHash>,
 }
 
-impl Trial {
+impl LossTest {
     /// A trial that begins now.
     #[must_use]
     pub fn new(target: Target, now: Instant) -> Self {
-        Trial {
+        LossTest {
             target,
             began: now,
             answers: 0,
@@ -210,7 +210,7 @@ impl Trial {
 /// What became of the questions of a case that an answer has closed. Relays that got none say so
 /// later than others pass an answer on, and mostly after it.
 #[derive(Clone, Copy, Debug)]
-pub struct ClosedCase {
+pub struct ClosedSuspicion {
     at: Instant,
     answers: usize,
     nacks: usize,
@@ -218,12 +218,12 @@ pub struct ClosedCase {
     misses: f64,
 }
 
-impl ClosedCase {
+impl ClosedSuspicion {
     /// A case that is closed now, after so many relays had got no answer, whose own questions go
     /// unanswered with probability `misses` in the mean.
     #[must_use]
     pub fn new(now: Instant, nacks: usize, misses: f64) -> Self {
-        ClosedCase {
+        ClosedSuspicion {
             at: now,
             answers: 1,
             nacks,
@@ -294,16 +294,16 @@ mod tests {
         Instant::ORIGIN + ms * MS
     }
 
-    fn trial() -> Trial {
+    fn trial() -> LossTest {
         let target = Target {
             member: who(9),
             generation: Generation(1),
         };
-        Trial::new(target, at(0))
+        LossTest::new(target, at(0))
     }
 
     /// Every 10 ms one result; every `answers`-th is an answer, until `end`.
-    fn run(trial: &mut Trial, answers: u32, end: u32) -> Option<(u32, Finding)> {
+    fn run(trial: &mut LossTest, answers: u32, end: u32) -> Option<(u32, Finding)> {
         for step in 0..end / 10 {
             let now = 10 * step;
             if step % answers == 0 {
@@ -380,13 +380,13 @@ mod tests {
     /// Four of five questions are lost on the way, or one of five.
     #[test]
     fn a_closed_case_tells_a_lossy_member_from_an_unlucky_one() {
-        let mut lossy = ClosedCase::new(at(0), 0, 0.0);
+        let mut lossy = ClosedSuspicion::new(at(0), 0, 0.0);
         assert!(!lossy.is_odd(), "one lost question is none");
         lossy.failed(0.05);
         assert!(!lossy.is_odd());
         lossy.failed(0.05);
         assert!(lossy.is_odd());
-        let mut unlucky = ClosedCase::new(at(0), 1, 0.2);
+        let mut unlucky = ClosedSuspicion::new(at(0), 1, 0.2);
         unlucky.failed(0.2);
         unlucky.answered();
         assert!(!unlucky.is_odd());

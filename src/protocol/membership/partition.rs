@@ -99,9 +99,11 @@ impl Membership {
     /// Sets the timer for deferred verdicts.
     pub fn arm_deferred(&self, cx: &mut Context) {
         match self.deferred.next_at() {
-            Some(at) if cx.timers.deadline(Timer::Hold) == Some(at) => {}
-            Some(at) => cx.timers.set(Timer::Hold, cx.now, at.since(cx.now)),
-            None => cx.timers.cancel(Timer::Hold),
+            Some(at) if cx.timers.deadline(Timer::DeferredVerdicts) == Some(at) => {}
+            Some(at) => cx
+                .timers
+                .set(Timer::DeferredVerdicts, cx.now, at.since(cx.now)),
+            None => cx.timers.cancel(Timer::DeferredVerdicts),
         }
     }
 

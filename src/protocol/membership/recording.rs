@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Membership;
 use super::explain::phi_by_source;
-use super::ledger::{AccusationNote, LedgerBook, PhiNote, ProbeNote, RefutationNote};
+use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
 use super::suspicion::Phase;
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::Context;
@@ -243,6 +243,6 @@ impl Membership {
 
     /// Discards all recorded evidence.
     pub fn clear_ledger(&mut self) {
-        self.ledgers = LedgerBook::default();
+        self.ledgers = Ledgers::default();
     }
 }

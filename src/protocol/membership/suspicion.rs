@@ -52,7 +52,7 @@ pub enum Phase {
 
 /// What the decider knows of its own standing when it judges.
 #[derive(Clone, Copy, Debug)]
-pub struct Circumstances {
+pub struct Conditions {
     /// Members of the cluster, the decider and the accused included.
     pub cluster: usize,
     /// Members with which the decider has had recent two-way contact; counting stops at three.
@@ -84,7 +84,7 @@ struct Tally {
 
 /// The evidence against one member, in one life of it: a new life ends the case.
 #[derive(Clone, Debug)]
-pub struct Case {
+pub struct Suspicion {
     /// When the first unanswered ping was sent: later proofs of life close the case.
     pub began: Instant,
     /// When the case was opened, on the awake clock.
@@ -112,11 +112,11 @@ pub struct Case {
     pending: Option<(Instant, f64)>,
 }
 
-impl Case {
+impl Suspicion {
     /// A case against a member whose ping sent at `began` went unanswered.
     #[must_use]
     pub fn new(began: Instant, awake: Instant) -> Self {
-        Case {
+        Suspicion {
             began,
             opened: awake,
             phase: Phase::Open,
@@ -188,7 +188,7 @@ impl Case {
     }
 
     /// A witness says that the member does not answer it.
-    pub fn witnessed(&mut self, witness: NameHash, decades: f64, now: Instant, c: &Circumstances) {
+    pub fn witnessed(&mut self, witness: NameHash, decades: f64, now: Instant, c: &Conditions) {
         self.witnesses.insert(witness);
         self.nacks += 1;
         self.count(witness, decades, now, c);
@@ -228,7 +228,7 @@ impl Case {
     /// and in a cluster of two, where nobody is left to be asked: those that were asked in vain
     /// while there were others would speak against every verdict for good.
     #[must_use]
-    pub fn unheard_share(&self, c: &Circumstances) -> f64 {
+    pub fn unheard_share(&self, c: &Conditions) -> f64 {
         let asked = self.nacks + self.unheard;
         let late = matches!(self.phase, Phase::Final { .. });
         if asked < RELAYS_FOR_SHARE || !late || c.cluster <= 2 {
@@ -252,7 +252,7 @@ impl Case {
         sent_at: Instant,
         decades: f64,
         (now, contact): (Instant, Instant),
-        c: &Circumstances,
+        c: &Conditions,
     ) {
         if contact > sent_at || c.cluster <= 2 {
             self.count(own, decades, now, c);
@@ -264,7 +264,7 @@ impl Case {
     /// Somebody answered this node: its latest miss is vouched for, if it is not old. One answer
     /// vouches for one miss: a node that was deaf has missed many, and the first answer it hears
     /// must not turn them all into evidence.
-    pub fn vouched(&mut self, own: NameHash, now: Instant, c: &Circumstances) {
+    pub fn vouched(&mut self, own: NameHash, now: Instant, c: &Conditions) {
         if let Some((sent_at, decades)) = self.pending.take()
             && now.since(sent_at) <= VOUCHED_WITHIN
         {
@@ -272,7 +272,7 @@ impl Case {
         }
     }
 
-    fn count(&mut self, observer: NameHash, decades: f64, now: Instant, c: &Circumstances) {
+    fn count(&mut self, observer: NameHash, decades: f64, now: Instant, c: &Conditions) {
         if matches!(self.phase, Phase::Final { .. }) {
             // Without cap: few observers have used theirs up by now.
             self.late_phi += decades;
@@ -294,7 +294,7 @@ impl Case {
 
     /// What the evidence amounts to now.
     #[must_use]
-    pub fn verdict(&self, c: &Circumstances) -> Verdict {
+    pub fn verdict(&self, c: &Conditions) -> Verdict {
         let pair = c.cluster <= 2;
         let enough_witnesses = |needed: usize| {
             pair || (c.reachable > 0 && self.witnesses() >= needed.min(c.reachable))
@@ -348,7 +348,7 @@ impl Case {
     /// How many relays the late window's next round needs when an answer is worth `decades` and
     /// goes missing with probability `miss`: enough for what is still lacking, 3 to `max`.
     #[must_use]
-    pub fn relays_needed(&self, c: &Circumstances, decades: f64, miss: f64, max: usize) -> usize {
+    pub fn relays_needed(&self, c: &Conditions, decades: f64, miss: f64, max: usize) -> usize {
         let lacking = (c.phi_dead - self.phi)
             .max(c.phi_late - self.late_phi)
             .max(0.0);
@@ -369,7 +369,7 @@ fn observer_gap(phase: Phase, cluster: usize) -> Duration {
 }
 
 /// How much one observer may contribute.
-fn observer_cap(c: &Circumstances) -> f64 {
+fn observer_cap(c: &Conditions) -> f64 {
     let others = c.cluster.saturating_sub(1).max(1) as f64;
     OBSERVER_DECADES_MIN.max(1.1 * c.phi_dead / others)
 }
@@ -384,8 +384,8 @@ mod tests {
         NameHash::from_wire(n.to_be_bytes())
     }
 
-    fn circumstances(cluster: usize, reachable: usize) -> Circumstances {
-        Circumstances {
+    fn circumstances(cluster: usize, reachable: usize) -> Conditions {
+        Conditions {
             cluster,
             reachable,
             phi_suspect: 4.0,
@@ -401,7 +401,7 @@ mod tests {
     #[test]
     fn silence_must_be_attested_at_both_ends() {
         let c = circumstances(20, 3);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         for witness in 1..=3 {
             case.witnessed(who(witness), 2.0, at(50), &c);
         }
@@ -424,7 +424,7 @@ mod tests {
     #[test]
     fn relays_that_are_gone_do_not_speak_for_the_accused() {
         let c = circumstances(3, 0);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         case.suspect(at(50), at(50));
         case.begin_final_round();
         (0..RELAYS_FOR_SHARE).for_each(|_| case.unheard());
@@ -439,7 +439,7 @@ mod tests {
     #[test]
     fn one_answer_does_not_vouch_for_a_time_of_deafness() {
         let c = circumstances(14, 3);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         for witness in 1..=5 {
             case.witnessed(who(witness), 2.0, at(50), &c);
         }
@@ -462,7 +462,7 @@ mod tests {
     #[test]
     fn an_own_miss_counts_once_somebody_answers() {
         let c = circumstances(3, 1);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         case.missed(who(0), at(0), 2.0, (at(20), Instant::ORIGIN), &c);
         assert_eq!(case.phi(), 0.0);
         case.vouched(who(0), at(21), &c);
@@ -475,7 +475,7 @@ mod tests {
     #[test]
     fn two_nodes_decide_without_witness() {
         let c = circumstances(2, 0);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         for round in 0..12 {
             case.missed(
                 who(0),
@@ -496,7 +496,7 @@ mod tests {
     #[test]
     fn without_contact_nothing_is_concluded() {
         let c = circumstances(4, 0);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         for round in 0..20 {
             case.missed(
                 who(0),
@@ -513,7 +513,7 @@ mod tests {
     #[test]
     fn requirements_shrink_with_what_can_be_reached() {
         let c = circumstances(4, 1);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         for round in 0..10 {
             case.witnessed(who(1), 2.0, at(100 * round), &c);
             case.missed(
@@ -535,7 +535,7 @@ mod tests {
     #[test]
     fn one_observer_counts_once_per_gap_and_up_to_its_cap() {
         let c = circumstances(20, 3);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         case.witnessed(who(1), 2.0, at(50), &c);
         case.witnessed(who(1), 2.0, at(60), &c);
         assert_eq!(case.phi(), 2.0);
@@ -548,7 +548,7 @@ mod tests {
     #[test]
     fn waking_late_voids_the_late_window() {
         let c = circumstances(20, 3);
-        let mut case = Case::new(at(0), at(20));
+        let mut case = Suspicion::new(at(0), at(20));
         case.suspect(at(50), at(50));
         case.begin_final_round();
         case.witnessed(who(1), 2.0, at(5100), &c);
@@ -560,7 +560,7 @@ mod tests {
     #[test]
     fn a_round_asks_for_what_is_lacking() {
         let c = circumstances(20, 3);
-        let case = Case::new(at(0), at(20));
+        let case = Suspicion::new(at(0), at(20));
         assert_eq!(case.relays_needed(&c, 2.0, 0.0, 32), 6);
         assert_eq!(case.relays_needed(&c, 0.1, 0.5, 32), 32);
     }

@@ -24,7 +24,7 @@ fn probe_until(
                     membership.on_probe_timeout(cx, piggyback, &mut prober, &probe, outcome);
                 }
             }
-            Timer::Case(member) => {
+            Timer::Suspicion(member) => {
                 membership.on_suspicion_timer(cx, piggyback, &mut prober, member, on_time)
             }
             _ => {}

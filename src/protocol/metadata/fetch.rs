@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::member::{Metadata, NameHash, Record, Tags, WireRange, is_advertisable};
-use crate::protocol::context::{Context, Exchange, Pulls};
+use crate::protocol::context::{Announcements, Context, Exchange};
 use crate::protocol::gossip::{Disseminator, Form, Urgency};
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{Queue, Rejection};
@@ -16,7 +16,7 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Abandons all pending fetches.
 pub fn reset(cx: &mut Context) {
-    cx.announced = Pulls::default();
+    cx.announced = Announcements::default();
 }
 
 /// Abandons fetches that have had no holder to ask for a whole period.

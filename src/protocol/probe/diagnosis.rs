@@ -21,7 +21,7 @@ impl Prober {
         }
         let begins = self.diagnosis.begin(cx.now, cx.table.active());
         let pause = begins.since(cx.now);
-        cx.timers.set(Timer::Examination, cx.now, pause);
+        cx.timers.set(Timer::Diagnosis, cx.now, pause);
     }
 
     /// Runs the next round of the diagnosis, or ends it.
@@ -31,7 +31,7 @@ impl Prober {
             self.send_inquiry(cx, piggyback, member, asked);
         }
         if !self.finish_diagnosis(cx) {
-            cx.timers.set(Timer::Examination, cx.now, ROUND);
+            cx.timers.set(Timer::Diagnosis, cx.now, ROUND);
         }
     }
 
@@ -181,7 +181,7 @@ impl Prober {
         let Some(found) = self.diagnosis.take_ended(cx.now) else {
             return !self.diagnosis.is_running();
         };
-        cx.timers.cancel(Timer::Examination);
+        cx.timers.cancel(Timer::Diagnosis);
         let others = cx.table.active().len();
         let found = found.into_iter();
         let mut paths: Vec<PathReport> = found

@@ -13,9 +13,9 @@ pub const PROMPTS_MAX: usize = 4;
 
 /// Who was probed out of turn within the last period.
 #[derive(Clone, Debug, Default)]
-pub struct Prompts(VecDeque<(NameHash, Instant)>);
+pub struct EarlyProbes(VecDeque<(NameHash, Instant)>);
 
-impl Prompts {
+impl EarlyProbes {
     /// Whether `member` may be probed out of turn now; counted as done if so.
     pub fn admit(&mut self, member: NameHash, now: Instant, config: &Config) -> bool {
         let recent = |&(_, at): &(NameHash, Instant)| now.since(at) < config.probe_period;
@@ -40,7 +40,7 @@ mod tests {
     fn a_member_is_probed_once_a_period_and_few_are() {
         let config = Config::lan();
         let member = |n: u8| NameHash::from_wire([n; 8]);
-        let mut prompts = Prompts::default();
+        let mut prompts = EarlyProbes::default();
         let mut now = Instant::ORIGIN + Duration::from_secs(1);
         assert!(prompts.admit(member(0), now, &config));
         assert!(!prompts.admit(member(0), now, &config), "within a period");

@@ -53,7 +53,7 @@ struct Running {
 
 /// The examination, and whose turn it is in the next one.
 #[derive(Clone, Debug, Default)]
-pub struct Examination {
+pub struct Diagnosis {
     running: Option<Running>,
     next_begins: Option<Instant>,
     last: Option<NameHash>,
@@ -94,7 +94,7 @@ impl Findings {
     }
 }
 
-impl Examination {
+impl Diagnosis {
     /// Whether one is under way or due.
     #[must_use]
     pub fn is_running(&self) -> bool {
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_large_cluster_is_asked_in_turns_and_not_too_often() {
         let active: Vec<NameHash> = (0..150).map(who).collect();
-        let mut examination = Examination::default();
+        let mut examination = Diagnosis::default();
         let mut asked = BTreeMap::<NameHash, u32>::new();
         for turn in 0..3 {
             let begins = examination.begin(NOW, &active);
@@ -192,9 +192,9 @@ mod tests {
 
     #[test]
     fn only_what_is_not_answered_is_asked_again_and_never_for_ever() {
-        let mut examination = Examination::default();
+        let mut examination = Diagnosis::default();
         examination.begin(NOW, &[who(1)]);
-        let questions = |examination: &mut Examination| -> Vec<Inquiry> {
+        let questions = |examination: &mut Diagnosis| -> Vec<Inquiry> {
             let round = examination.next_round(1400);
             round.into_iter().map(|(_, asked)| asked).collect()
         };
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn it_ends_when_all_have_answered_everything() {
-        let mut examination = Examination::default();
+        let mut examination = Diagnosis::default();
         examination.begin(NOW, &[who(1)]);
         assert!(examination.take_ended(NOW).is_none(), "not begun");
         examination.next_round(1400);

@@ -246,7 +246,7 @@ fn way_of(purpose: Purpose) -> Option<Way> {
         Purpose::Stream(_) => Some(Way::Streams),
         Purpose::Path { large: true } => Some(Way::LargeDatagrams),
         Purpose::Scheduled
-        | Purpose::Case
+        | Purpose::Suspicion
         | Purpose::Check
         | Purpose::Relay { .. }
         | Purpose::Path { large: false } => Some(Way::Datagrams),

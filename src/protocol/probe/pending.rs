@@ -19,7 +19,7 @@ pub enum Purpose {
     /// The period's probe.
     Scheduled,
     /// A further ping of an open case.
-    Case,
+    Suspicion,
     /// A ping-req of an open case, through this relay.
     Relayed {
         /// The relay.
@@ -88,7 +88,10 @@ impl Purpose {
     /// this node asks for others, or of the dead, does not: there only answers would count.
     #[must_use]
     pub const fn measures_loss(self) -> bool {
-        matches!(self, Purpose::Scheduled | Purpose::Case | Purpose::Check)
+        matches!(
+            self,
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Check
+        )
     }
 }
 
@@ -117,18 +120,18 @@ impl Probe {
 
 /// All open questions by sequence number.
 #[derive(Clone, Debug)]
-pub struct ProbeBook {
+pub struct PendingProbes {
     /// In the order of asking, which is that of their numbers, wrapping.
     open: VecDeque<(ProbeSeq, Probe)>,
     next: u32,
 }
 
-impl ProbeBook {
+impl PendingProbes {
     /// An empty book whose numbers start at `first`: a random one, so that answers to an earlier
     /// life are not taken for answers to this one.
     #[must_use]
     pub fn new(first: u32) -> Self {
-        ProbeBook {
+        PendingProbes {
             open: VecDeque::new(),
             next: first,
         }
@@ -256,7 +259,7 @@ mod tests {
 
     #[test]
     fn the_book_is_bounded_and_numbers_wrap() {
-        let mut book = ProbeBook::new(u32::MAX);
+        let mut book = PendingProbes::new(u32::MAX);
         let first = book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
         assert_eq!(first, ProbeSeq(u32::MAX));
         assert_eq!(
@@ -272,10 +275,10 @@ mod tests {
     #[test]
     fn only_earlier_unanswered_pings_are_losses() {
         let second = Duration::from_secs(1);
-        let mut book = ProbeBook::new(0);
+        let mut book = PendingProbes::new(0);
         let early = book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
-        let late = book.ask(target(1), Instant::ORIGIN + 2 * second, Purpose::Case);
-        let other = book.ask(target(2), Instant::ORIGIN, Purpose::Case);
+        let late = book.ask(target(1), Instant::ORIGIN + 2 * second, Purpose::Suspicion);
+        let other = book.ask(target(2), Instant::ORIGIN, Purpose::Suspicion);
         for seq in [early, late, other] {
             book.get_mut(seq).expect("open").timed_out = true;
         }
@@ -297,14 +300,14 @@ mod tests {
             steps in proptest::collection::vec((0..8u8, 0..60u32, 0..4u64), 1..120),
         ) {
             let first = before_wrap.wrapping_neg();
-            let (mut book, mut list) = (ProbeBook::new(first), Vec::<(ProbeSeq, Probe)>::new());
+            let (mut book, mut list) = (PendingProbes::new(first), Vec::<(ProbeSeq, Probe)>::new());
             let mut now = Instant::ORIGIN;
             for (what, n, seconds) in steps {
                 let seq = ProbeSeq(first.wrapping_add(n).wrapping_sub(3));
                 let length = Duration::from_secs(seconds);
                 match what {
                     0..4 => {
-                        let purpose = [Purpose::Case, Purpose::Contact][n as usize % 2];
+                        let purpose = [Purpose::Suspicion, Purpose::Contact][n as usize % 2];
                         let seq = book.ask(target(seconds), now, purpose);
                         list.push((seq, *book.get(seq).expect("open")));
                     }

@@ -24,16 +24,16 @@ pub const ASKERS_MAX: usize = 4_096;
 /// Each is the instant at which the pings so far would have been made at the allowed rate: the
 /// generic cell rate algorithm of ITU-T I.371.
 #[derive(Clone, Debug)]
-pub struct RelayPace {
+pub struct RelayLimiter {
     total: Instant,
     askers: SortedMap<NameHash, Instant>,
 }
 
-impl RelayPace {
+impl RelayLimiter {
     /// Nobody has asked.
     #[must_use]
     pub fn new() -> Self {
-        RelayPace {
+        RelayLimiter {
             total: Instant::ORIGIN,
             askers: SortedMap::new(),
         }
@@ -75,13 +75,13 @@ mod tests {
         NameHash::from_wire(n.to_be_bytes())
     }
 
-    fn taken(pace: &mut RelayPace, now: Instant, asker: NameHash, asked: usize) -> usize {
+    fn taken(pace: &mut RelayLimiter, now: Instant, asker: NameHash, asked: usize) -> usize {
         (0..asked).filter(|_| pace.take(now, asker)).count()
     }
 
     #[test]
     fn a_member_has_a_burst_and_then_a_rate() {
-        let mut pace = RelayPace::new();
+        let mut pace = RelayLimiter::new();
         assert_eq!(taken(&mut pace, NOW, who(1), 5_000), ASKER_BURST as usize);
         assert!(pace.take(NOW, who(2)), "others are served");
         let later = NOW + Duration::from_secs(1);
@@ -96,7 +96,7 @@ mod tests {
     /// However many names ask, the pings of all are bounded: forged names gain nothing.
     #[test]
     fn all_together_have_a_rate_too() {
-        let mut pace = RelayPace::new();
+        let mut pace = RelayLimiter::new();
         let served = (0..10_000).filter(|&n| pace.take(NOW, who(n))).count();
         assert_eq!(served, TOTAL_BURST as usize);
         let later = NOW + Duration::from_secs(1);
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_askers_that_are_kept_have_a_limit_and_those_that_rested_make_room() {
-        let mut pace = RelayPace::new();
+        let mut pace = RelayLimiter::new();
         let mut now = NOW;
         for n in 0..4 * ASKERS_MAX as u64 {
             now = now + Duration::from_millis(1);

@@ -13,7 +13,7 @@ const PERIOD: Duration = Duration::from_secs(60);
 
 /// Whose turn it is, and what became of the streams that this node opened.
 #[derive(Clone, Debug)]
-pub struct StreamWatch {
+pub struct TcpCheck {
     next: Instant,
     asked: NameHash,
     /// Streams still open on which an answer has come: no more than are open.
@@ -21,13 +21,13 @@ pub struct StreamWatch {
     answered_at: Option<Instant>,
 }
 
-impl StreamWatch {
+impl TcpCheck {
     /// The first question comes within a period of `now`, at a moment that follows from the node's
     /// own name: nodes that start together do not ask together.
     #[must_use]
     pub fn new(own: NameHash, now: Instant) -> Self {
         let share = u64::from_be_bytes(own.to_wire()) as f64 / u64::MAX as f64;
-        StreamWatch {
+        TcpCheck {
             next: now + PERIOD.mul_f64(share),
             asked: own,
             answered: SortedSet::new(),
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn all_members_have_their_turn_once_a_minute() {
-        let mut watch = StreamWatch::new(member(3), Instant::ORIGIN);
+        let mut watch = TcpCheck::new(member(3), Instant::ORIGIN);
         let active = [member(1), member(2), member(5), member(9)];
         let mut now = Instant::ORIGIN;
         let mut asked = Vec::new();
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn an_answer_is_told_from_an_end_without_one() {
-        let mut watch = StreamWatch::new(member(u64::MAX), Instant::ORIGIN);
+        let mut watch = TcpCheck::new(member(u64::MAX), Instant::ORIGIN);
         let now = Instant::ORIGIN + PERIOD;
         assert_eq!(watch.answered_at(), None);
         watch.heard(ExchangeId(1), now);

@@ -55,7 +55,7 @@ impl Prober {
                 cx.timers.set(Timer::Probe(seq), cx.now, timeout);
                 return false;
             }
-            Purpose::Scheduled | Purpose::Case => {
+            Purpose::Scheduled | Purpose::Suspicion => {
                 cx.timers.set(Timer::Probe(seq), cx.now, timeout);
             }
             _ => kept.timed_out = true,

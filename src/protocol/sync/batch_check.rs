@@ -7,13 +7,13 @@ const CHECKS_MAX: u8 = 5;
 
 /// Counts changes, and the looks after a batch of them.
 #[derive(Clone, Debug, Default)]
-pub struct Settle {
+pub struct BatchCheck {
     revision: u64,
     changes: u64,
     checks: u8,
 }
 
-impl Settle {
+impl BatchCheck {
     /// The table is at `revision`; whether there has been a batch whose spread is not confirmed.
     pub fn count(&mut self, revision: u64) -> bool {
         self.changes = self
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn only_a_batch_is_looked_after_and_not_for_ever() {
-        let mut settle = Settle::default();
+        let mut settle = BatchCheck::default();
         assert!(!settle.count(7));
         assert!(settle.count(8) && !settle.is_over(), "not begun");
         let looks = 1 + (0..100).take_while(|_| settle.checked()).count();
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn equal_tables_end_the_looks() {
-        let mut settle = Settle::default();
+        let mut settle = BatchCheck::default();
         settle.count(100);
         settle.checked();
         assert!(settle.is_over() && !settle.count(107) && settle.count(108));

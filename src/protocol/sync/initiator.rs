@@ -24,7 +24,7 @@ const WANTED_BY_DATAGRAM_MAX: usize = 64;
 
 /// What an answer came by.
 #[derive(Clone, Copy, Debug)]
-pub enum AnsweredBy {
+pub enum ReplySource {
     /// A datagram from here.
     Datagram(SocketAddr),
     /// This stream.
@@ -175,7 +175,12 @@ impl AntiEntropy {
 
     /// Whether `answer` belongs to the running sync. If so, merge its records and call
     /// [`Self::after_difference`].
-    pub fn accept_difference(&mut self, cx: &Context, by: AnsweredBy, answer: &Difference) -> bool {
+    pub fn accept_difference(
+        &mut self,
+        cx: &Context,
+        by: ReplySource,
+        answer: &Difference,
+    ) -> bool {
         let Some(member) = self.session.as_ref().map(|running| running.member) else {
             return false;
         };
@@ -184,9 +189,9 @@ impl AntiEntropy {
             return false;
         };
         let from_partner = match by {
-            AnsweredBy::Datagram(from) => member == answer.sender.member && address == Some(from),
+            ReplySource::Datagram(from) => member == answer.sender.member && address == Some(from),
             // At a recorded address another member may listen by now: then it is the partner.
-            AnsweredBy::Stream(stream) => running.awaits(stream),
+            ReplySource::Stream(stream) => running.awaits(stream),
         };
         from_partner && running.answered(answer.ask, answer.place)
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::parts::{DATAGRAMS_MAX, Part, Parts};
 use super::{AntiEntropy, digest, record_hashes};
 use crate::member::{NameHash, keyed_hash};
-use crate::protocol::context::{Asked, Context, TABLE_TIMEOUT};
+use crate::protocol::context::{Context, RequestSource, TABLE_TIMEOUT};
 use crate::protocol::outbox::StreamId;
 use crate::protocol::stats::Queue;
 use crate::time::nanos;
@@ -32,7 +32,7 @@ struct Answer {
 
 impl AntiEntropy {
     /// Answers a digest with the difference between the tables.
-    pub fn on_digest(&mut self, cx: &mut Context, asked: Asked, digest: &Digest) {
+    pub fn on_digest(&mut self, cx: &mut Context, asked: RequestSource, digest: &Digest) {
         if !self.may_answer(cx, asked, true) {
             return;
         }
@@ -58,8 +58,8 @@ impl AntiEntropy {
 
     /// Whether `delta` is within the limits. If so, merge its records and call
     /// [`Self::answer_delta`].
-    pub fn accept_delta(&mut self, cx: &mut Context, asked: Asked, delta: &Delta) -> bool {
-        let partial = matches!(asked, Asked::Stream(_)) && !delta.last;
+    pub fn accept_delta(&mut self, cx: &mut Context, asked: RequestSource, delta: &Delta) -> bool {
+        let partial = matches!(asked, RequestSource::Stream(_)) && !delta.last;
         partial || self.may_answer(cx, asked, !delta.wanted.is_empty())
     }
 
@@ -68,11 +68,11 @@ impl AntiEntropy {
     pub fn answer_delta(
         &mut self,
         cx: &mut Context,
-        asked: Asked,
+        asked: RequestSource,
         delta: &Delta,
         mut adopted: usize,
     ) {
-        if let Asked::Stream(stream) = asked {
+        if let RequestSource::Stream(stream) = asked {
             adopted += self.partial_deltas.remove(&stream).unwrap_or_default();
             if !delta.last {
                 if self.partial_deltas.len() < ADOPTING_MAX {
@@ -99,16 +99,16 @@ impl AntiEntropy {
 
     /// Applies the stream limit, and the hashing budget to UDP requests for which the table
     /// `is_hashed`.
-    fn may_answer(&mut self, cx: &mut Context, asked: Asked, is_hashed: bool) -> bool {
+    fn may_answer(&mut self, cx: &mut Context, asked: RequestSource, is_hashed: bool) -> bool {
         match asked {
-            Asked::Stream(stream) => {
+            RequestSource::Stream(stream) => {
                 let serves = self.reserve_stream(cx, stream);
                 if !serves {
                     cx.answer_busy(stream, Vec::new());
                 }
                 serves
             }
-            Asked::Datagram { .. } if is_hashed => {
+            RequestSource::Datagram { .. } if is_hashed => {
                 let spare = self.hash_budget.wait(cx.now).is_zero();
                 if spare {
                     self.hash_budget.take(cx.now, cx.table.size());
@@ -117,20 +117,20 @@ impl AntiEntropy {
                 }
                 spare
             }
-            Asked::Datagram { .. } => true,
+            RequestSource::Datagram { .. } => true,
         }
     }
 
     fn send_difference(
         &self,
         cx: &mut Context,
-        asked: Asked,
+        asked: RequestSource,
         (asker, ask, cookie): (Sender, Ask, Option<Cookie>),
         answer: Answer,
     ) {
         let mut parts = match asked {
-            Asked::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget()),
-            Asked::Stream(_) => Parts::for_frames(),
+            RequestSource::Datagram { .. } => Parts::for_datagrams(cx.datagram_budget()),
+            RequestSource::Stream(_) => Parts::for_frames(),
         };
         parts.put_wanted(answer.wanted);
         for bucket in answer.buckets {
@@ -141,14 +141,14 @@ impl AntiEntropy {
             parts.put_record(cx.record_update(entry));
         }
         match asked {
-            Asked::Stream(stream) => {
+            RequestSource::Stream(stream) => {
                 let cookie = Cookie(0);
                 let parts = parts.all();
                 let messages =
                     difference_messages(cx, parts, (ask, cookie, answer.adopted), Advice::GoOn);
                 cx.answer(stream, &messages);
             }
-            Asked::Datagram { from, bytes } => {
+            RequestSource::Datagram { from, bytes } => {
                 let own_cookie = self.cookie(cx, from, 0);
                 let question = (ask, own_cookie, answer.adopted);
                 let parts = parts.few(DATAGRAMS_MAX);

@@ -1,7 +1,7 @@
 //! Both sides of a sync.
 
 use super::*;
-use crate::protocol::context::Asked;
+use crate::protocol::context::RequestSource;
 use crate::protocol::context::testing::{context, identity, member};
 use crate::wire::{Advice, Difference, Message};
 
@@ -15,7 +15,7 @@ fn reply(cx: &mut Context) -> Difference {
         identity(0).address,
         crate::wire::encode(cx.cluster, message).len(),
     );
-    AntiEntropy::new(peer).on_digest(peer, Asked::Datagram { from, bytes }, digest);
+    AntiEntropy::new(peer).on_digest(peer, RequestSource::Datagram { from, bytes }, digest);
     let Some(Message::Difference(reply)) = peer.take_messages().pop() else {
         panic!("expected a difference")
     };
@@ -30,7 +30,7 @@ fn missing_records_are_sent_once_the_address_is_proven() {
     for expected in [(Advice::ProveAddress, 0), (Advice::GoOn, 4)] {
         let reply = reply(cx);
         assert_eq!((reply.advice, reply.records.len()), expected);
-        assert!(sync.accept_difference(cx, AnsweredBy::Datagram(identity(1).address), &reply));
+        assert!(sync.accept_difference(cx, ReplySource::Datagram(identity(1).address), &reply));
         sync.after_difference(cx, &mut prober, &reply, reply.records.len());
     }
     assert_eq!((cx.stats.exchanged_records, cx.next_timer()), (4, None));
@@ -43,5 +43,5 @@ fn a_reply_from_before_a_reset_is_ignored() {
     sync.start(cx, &mut prober, member(1), Path::Datagrams);
     let reply = reply(cx);
     sync.reset(cx);
-    assert!(!sync.accept_difference(cx, AnsweredBy::Datagram(identity(1).address), &reply));
+    assert!(!sync.accept_difference(cx, ReplySource::Datagram(identity(1).address), &reply));
 }

@@ -37,9 +37,9 @@ fn accusation(by: u64, incarnation: u32, ms: u32) -> AccusationNote {
 }
 
 /// What a book holds on the heap, about.
-fn bytes(book: &LedgerBook) -> usize {
-    let doubt = |doubt: &Doubt| {
-        size_of::<Doubt>()
+fn bytes(book: &Ledgers) -> usize {
+    let doubt = |doubt: &SuspicionHistory| {
+        size_of::<SuspicionHistory>()
             + doubt.phi.0.capacity() * size_of::<PhiNote>()
             + doubt.accusations.0.capacity() * size_of::<AccusationNote>()
             + doubt.refutations.0.capacity() * size_of::<RefutationNote>()
@@ -52,14 +52,14 @@ fn bytes(book: &LedgerBook) -> usize {
     };
     book.members.values().map(ledger).sum::<usize>()
         + book.routine.0.capacity() * size_of::<Routine>()
-        + book.hearsay.capacity() * size_of::<Hearsay>()
+        + book.hearsay.capacity() * size_of::<RemoteVerdict>()
         + book.verdicts.capacity() * size_of::<VerdictNote>()
 }
 
 /// A table of 16,384 members all of which were in doubt, told of, and asked many times.
 #[test]
 fn a_book_is_bounded_whatever_happens() {
-    let mut book = LedgerBook::default();
+    let mut book = Ledgers::default();
     for member in 0..16_384 {
         for n in 0..40 {
             let outcome = [ProbeOutcome::Acked, ProbeOutcome::Missed][n as usize % 2];
@@ -106,7 +106,7 @@ fn a_book_is_bounded_whatever_happens() {
 #[test]
 fn a_late_answer_replaces_the_miss_and_routine_is_shown_with_the_rest() {
     use ProbeOutcome::{Acked, Late, Missed};
-    let mut book = LedgerBook::default();
+    let mut book = Ledgers::default();
     let member = who(1);
     for n in 0..3 {
         book.note_probe(member, probe(n, Acked), false);
@@ -137,7 +137,7 @@ fn a_late_answer_replaces_the_miss_and_routine_is_shown_with_the_rest() {
 
 #[test]
 fn many_tellers_of_one_accusation_leave_room_for_the_next() {
-    let mut book = LedgerBook::default();
+    let mut book = Ledgers::default();
     let member = who(1);
     book.note_accusation(member, accusation(2, 0, 1));
     assert!(book.get(member).is_none(), "hearsay alone opens no ledger");
@@ -166,10 +166,10 @@ fn many_tellers_of_one_accusation_leave_room_for_the_next() {
 
 #[test]
 fn changes_are_told_once_and_witnesses_belong_to_one_case() {
-    let mut book = LedgerBook::default();
+    let mut book = Ledgers::default();
     book.note_probe(who(1), probe(0, ProbeOutcome::Acked), false);
     book.note_hearsay(who(2), None, (standing(Status::Left), false), at(0));
-    let changed = |book: &LedgerBook, since| {
+    let changed = |book: &Ledgers, since| {
         let mut members: Vec<_> = book.changed_since(since).collect();
         members.sort();
         members
@@ -195,7 +195,7 @@ fn changes_are_told_once_and_witnesses_belong_to_one_case() {
 
 #[test]
 fn latenesses_of_one_second_are_one() {
-    let mut book = LedgerBook::default();
+    let mut book = Ledgers::default();
     for ms in [0, 300, 900, 1000, 2500] {
         book.note_lateness(at(ms), 30 * MS);
     }

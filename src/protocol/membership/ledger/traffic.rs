@@ -24,9 +24,9 @@ pub struct TrafficNote {
 
 /// The reports of a node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TrafficBook(SortedMap<NameHash, TrafficNote>);
+pub(super) struct TrafficLog(SortedMap<NameHash, TrafficNote>);
 
-impl TrafficBook {
+impl TrafficLog {
     pub(super) fn note(
         &mut self,
         member: NameHash,
@@ -69,7 +69,7 @@ mod tests {
     fn reports_add_up_and_the_oldest_make_room() {
         let member = |n: usize| NameHash::from_wire((n as u64).to_be_bytes());
         let at = Instant::ORIGIN;
-        let mut book = TrafficBook::default();
+        let mut book = TrafficLog::default();
         for revision in 0..3 {
             book.note(member(0), (2, 0), (at, revision));
         }
