@@ -62,9 +62,6 @@ impl DeferredVerdicts {
 
     /// `member` was held dead, by this node or this node by it, and is not any more.
     pub fn note_return(&mut self, member: NameHash, now: Instant) {
-        if self.returned.len() >= RETURNED_MAX {
-            self.returned.retain(|_, at| now.since(*at) < RETURNING);
-        }
         if self.returned.len() < RETURNED_MAX || self.returned.contains_key(&member) {
             self.returned.insert(member, now);
         }
