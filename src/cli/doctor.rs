@@ -2,6 +2,7 @@
 //!
 //! [`facts`] asks the daemon, the other modules judge: they are functions of what it says.
 
+mod address;
 mod facts;
 mod node;
 mod paths;
@@ -16,8 +17,7 @@ use super::progress::Progress;
 use super::{EXIT_FAILED, Failure, print};
 
 const EXAMPLES: &str = "\
-Exit code 0 says that all is well, 1 that something is wrong, 69 that the daemon does not answer. \
-A check that only tells something is called a note, and changes no exit code.
+Exits with 1 if a check fails and with 69 if the agent is unreachable. Notes are not failures.
 
 Example: rumord doctor --http http://10.0.0.7:7481";
 
@@ -43,7 +43,7 @@ enum Format {
 /// Checks everything, and fails if something is wrong.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
-    let facts = Facts::gather(&client, &Progress::begin("asking the members"))?;
+    let facts = Facts::gather(&client, &Progress::begin("probing members"))?;
     let report = Report {
         node: facts.own.name.clone(),
         checks: checks(&facts),
@@ -56,7 +56,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         0 => Ok(()),
         failed => {
             let all = report.checks.len();
-            let message = format!("{failed} of {all} checks failed; what to do is said with each");
+            let message = format!("{failed} of {all} checks failed; each FAIL line suggests a fix");
             Err(Failure::new(EXIT_FAILED, message))
         }
     }
@@ -65,6 +65,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// All checks, those of this node first.
 fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = node::checks(facts);
+    all.extend(address::checks(facts));
     all.extend(paths::checks(facts));
     all
 }

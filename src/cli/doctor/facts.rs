@@ -126,7 +126,7 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     let mut all: BTreeMap<String, Path> = BTreeMap::new();
     let mut examined = 0;
     loop {
-        progress.say(format!("asking the members: {} have been", all.len()));
+        progress.say(format!("probing members: {} done", all.len()));
         let mut paths: Paths = client.get_blocking("/v1/paths", &[], EXAMINATION_WAIT)?;
         examined += 1;
         let asked = std::mem::take(&mut paths.paths);

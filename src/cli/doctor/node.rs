@@ -1,7 +1,5 @@
 //! Checks of the daemon's own node: its state, clock, version, keys and address.
 
-use std::net::SocketAddr;
-
 use super::super::api::Stranger;
 use super::facts::{Facts, Path, Ring};
 use super::report::Check;
@@ -18,7 +16,6 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     all.extend(clocks(facts));
     all.extend(versions(facts));
     all.extend(keys(facts));
-    all.push(address(facts));
     all
 }
 
@@ -26,15 +23,15 @@ fn daemon(facts: &Facts) -> Check {
     let own = &facts.own;
     let (name, cluster, version) = (&own.name, &own.cluster, &own.version);
     let detail = format!(
-        "{name} of cluster {cluster} answers at {}, version {version}",
+        "{name} in cluster {cluster} responds at {}, version {version}",
         facts.url
     );
     match env!("CARGO_PKG_VERSION") {
         this if this == version => Check::ok("daemon", detail),
         this => Check::note(
             "daemon",
-            format!("{detail}, and this program is {this}"),
-            "use the same version of both, or expect fields that one of them does not know",
+            format!("{detail}, but this client is version {this}"),
+            "use matching versions, or some fields may be missing",
         ),
     }
 }
@@ -65,10 +62,11 @@ fn conditions(facts: &Facts) -> Vec<Check> {
     }
     let failed = wrong.iter().any(|check| check.check == "state");
     if !failed {
-        let detail = format!(
-            "{}, health {} of 8, the store is written",
-            facts.own.readiness, facts.own.local_health
-        );
+        let health = match facts.own.local_health {
+            0 => "good".to_owned(),
+            score => format!("degraded ({score}/8)"),
+        };
+        let detail = format!("{}, local health: {health}, store ok", facts.own.readiness);
         wrong.insert(0, Check::ok("state", detail));
     }
     wrong
@@ -76,7 +74,7 @@ fn conditions(facts: &Facts) -> Vec<Check> {
 
 /// The own clock against the others', and theirs against the own where that is right.
 fn clocks(facts: &Facts) -> Vec<Check> {
-    const REMEDY: &str = "set it, and keep it right by NTP (chrony, systemd-timesyncd)";
+    const REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
     let known: Vec<(&Path, i64)> = facts
         .paths
         .paths
@@ -87,21 +85,25 @@ fn clocks(facts: &Facts) -> Vec<Check> {
     let wrong: Vec<&(&Path, i64)> = known.iter().filter(off).collect();
     let skew = facts.own.clock_skew_s;
     match (&known[..], &wrong[..]) {
-        ([], _) => vec![Check::note("clock", "no member has told its clock yet", "")],
+        ([], _) => vec![Check::note(
+            "clock",
+            "no member has reported its time yet",
+            "",
+        )],
         (_, []) => {
             let detail = format!("within 10 s of {}", counted(known.len()));
             vec![Check::ok("clock", detail)]
         }
         // Of two nobody can say which is right.
         ([(peer, ahead)], [_]) => {
-            let detail = format!("it is {} that of this node", differs(*ahead));
-            let remedy = format!("see which of the two is wrong, {REMEDY}");
+            let detail = format!("its clock is {} this node's", differs(*ahead));
+            let remedy = format!("check which of the two is wrong and {REMEDY}");
             vec![Check::fail("clock", "clock", detail, remedy).about(&peer.member)]
         }
         _ if skew.unsigned_abs() >= CLOCK_OFF_FROM => {
             let names: Vec<&str> = wrong.iter().map(|(path, _)| path.member.as_str()).collect();
             let detail = format!(
-                "this node's is {} those of {}",
+                "this node's clock is {} those of {}",
                 differs(skew),
                 named(&names)
             );
@@ -110,7 +112,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
         _ => wrong
             .into_iter()
             .map(|(path, ahead)| {
-                let detail = format!("its clock is {} that of this node", differs(*ahead));
+                let detail = format!("its clock is {} this node's", differs(*ahead));
                 Check::fail("clock", "clock", detail, REMEDY).about(&path.member)
             })
             .collect(),
@@ -131,7 +133,8 @@ fn counted(members: usize) -> String {
     }
 }
 
-fn named(names: &[&str]) -> String {
+/// Lists the first few names and counts the rest.
+pub(super) fn named(names: &[&str]) -> String {
     let shown = names[..names.len().min(NAMED_MAX)].join(", ");
     match names.len().saturating_sub(NAMED_MAX) {
         0 => shown,
@@ -149,19 +152,19 @@ fn versions(facts: &Facts) -> Vec<Check> {
     });
     for member in older {
         let (has, newest) = (member.wire_version.unwrap_or(0), newest.unwrap_or(0));
-        let detail = format!("it reads messages of version {has}, others of version {newest}");
-        let remedy = "finish the upgrade; until then it is spoken to in its version";
+        let detail = format!("supports wire version {has}, while others support version {newest}");
+        let remedy = "finish the upgrade; until then peers use the older format with this member";
         all.push(Check::note("version", detail, remedy).about(&member.name));
     }
     for (reason, what, remedy) in [
         (
             "version",
-            "messages of another version of the protocol",
-            "look for a node of another release that has this one in its join list",
+            "messages with an unsupported wire version",
+            "look for a node running another release that has this one in its join list",
         ),
         (
             "cluster",
-            "messages of another cluster",
+            "messages from another cluster",
             "look for a node with another --cluster that has this one in its join list",
         ),
     ] {
@@ -176,18 +179,22 @@ fn versions(facts: &Facts) -> Vec<Check> {
         match (total, new) {
             (0, _) => {}
             (total, 0) => {
-                let detail = format!("{total} {what} were dropped since the start, none just now");
+                let detail =
+                    format!("{total} {what} were dropped since startup, none during this check");
                 all.push(Check::note("version", detail, remedy));
             }
             (total, _) => {
-                let detail = format!("{total} {what} were dropped since the start, and more come");
+                let detail =
+                    format!("{total} {what} were dropped since startup, and more are arriving");
                 all.push(Check::fail("version", "version", detail, remedy));
             }
         }
     }
     if all.is_empty() {
-        let version = newest.map_or("the same".to_owned(), |it| format!("{it}"));
-        let detail = format!("all members read messages of version {version}");
+        let version = newest.map_or("the same wire version".to_owned(), |it| {
+            format!("wire version {it}")
+        });
+        let detail = format!("all members support {version}");
         all.push(Check::ok("version", detail));
     }
     all
@@ -199,20 +206,23 @@ fn keys(facts: &Facts) -> Vec<Check> {
     let mut all: Vec<Check> = sealing.strangers.iter().map(stranger).collect();
     match &facts.keys {
         None if all.is_empty() => {
-            let detail = "nothing is sealed: this node has no keys";
-            let remedy = "where others can reach the network, use --key-file";
+            let detail = "gossip is not encrypted";
+            let remedy = "use --key-file unless the network is trusted";
             all.push(Check::note("key", detail, remedy));
         }
         None => {}
         Some(Err(why)) => {
-            let detail = format!("the members cannot be asked for their keys ({why})");
+            let detail = format!("cannot list the members' keys ({why})");
             all.push(Check::note("key", detail, "see `rumord keys list`"));
         }
         Some(Ok(ring)) => all.extend(lacking(ring)),
     }
     if all.is_empty() {
         let primary = sealing.primary.as_deref().unwrap_or("-");
-        let detail = format!("sealing {}, all members hold key {primary}", sealing.mode);
+        let detail = format!(
+            "encryption mode {}, all members have key {primary}",
+            sealing.mode
+        );
         all.push(Check::ok("key", detail));
     }
     all
@@ -222,19 +232,19 @@ fn stranger(stranger: &Stranger) -> Check {
     let address = &stranger.address;
     let (detail, remedy) = match stranger.reason.as_str() {
         "key" => (
-            "is sealed with a key that this node does not have",
-            "compare the key files; `rumord keys install` gives a key to all members",
+            "is encrypted with a key that this node does not have",
+            "compare the key files; `rumord keys install` distributes a key to all members",
         ),
         "plain" => (
-            "is not sealed, and this node requires it",
-            "start it with --key-file, or this node with --sealing accept while it has none",
+            "is not encrypted, but this node requires encryption",
+            "start that node with --key-file, or run this one with --sealing accept until then",
         ),
         _ => (
-            "is sealed, and this node has no key",
+            "is encrypted, but this node has no key",
             "start this node with --key-file",
         ),
     };
-    let detail = format!("what {address} sends {detail}");
+    let detail = format!("gossip from {address} {detail}");
     let check = Check::fail("key", "key", detail, remedy);
     check.about(stranger.member.as_deref().unwrap_or(address))
 }
@@ -244,7 +254,7 @@ fn lacking(ring: &Ring) -> Vec<Check> {
     for key in &ring.keys {
         for member in &key.missing_at {
             let id = &key.id;
-            let detail = format!("it does not hold key {id}");
+            let detail = format!("does not have key {id}");
             let remedy = format!("install {id} again: `rumord keys install -`");
             let check = match key.primary {
                 true => Check::fail("key", "key", detail, remedy),
@@ -254,37 +264,8 @@ fn lacking(ring: &Ring) -> Vec<Check> {
         }
     }
     for member in &ring.silent {
-        let detail = "it did not say which keys it holds";
-        all.push(Check::note("key", detail, "see its path below").about(member));
+        let detail = "did not report its keys";
+        all.push(Check::note("key", detail, "see its path check below").about(member));
     }
     all
-}
-
-/// Where this node is bound, and what it tells others.
-fn address(facts: &Facts) -> Check {
-    let bound = &facts.own.bound;
-    let Some(advertised) = &facts.paths.advertised else {
-        let remedy = "give --advertise ADDR:PORT";
-        return Check::fail("address", "advertise", "this node advertises none", remedy);
-    };
-    let detail = format!("bound to {bound}, others are told {advertised}");
-    let is_loopback = |text: &str| {
-        let address: Option<SocketAddr> = text.parse().ok();
-        address.is_some_and(|address| address.ip().is_loopback())
-    };
-    let elsewhere = facts.paths.paths.iter();
-    let elsewhere = elsewhere.filter(|path| !is_loopback(&path.address));
-    if let (true, Some(peer)) = (is_loopback(advertised), elsewhere.into_iter().next()) {
-        let detail = format!("{detail}, which {} cannot reach", peer.member);
-        let remedy = "give --advertise, or --bind, with an address of this host's network";
-        return Check::fail("address", "advertise", detail, remedy).about(&peer.member);
-    }
-    match facts.paths.advertised_here {
-        Some(false) => Check::note(
-            "address",
-            format!("{detail}, which no interface of this host has"),
-            "this is right only where the address is forwarded to this host",
-        ),
-        _ => Check::ok("address", detail),
-    }
 }

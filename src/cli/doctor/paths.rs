@@ -22,8 +22,8 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     }
     let unasked = facts.paths.others.saturating_sub(facts.paths.paths.len());
     if unasked > 0 {
-        let detail = format!("{unasked} members could not be asked");
-        all.push(Check::note("path", detail, "run it again"));
+        let detail = format!("{unasked} members were not probed");
+        all.push(Check::note("path", detail, "run `rumord doctor` again"));
     }
     all.extend(told(facts, &all));
     all
@@ -32,23 +32,23 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
 /// What is wrong with a member that is not alive; nothing with one that left.
 fn life(member: &Member) -> Option<Check> {
     let (name, since) = (&member.name, &member.since);
-    let why = format!("`rumord explain {name}` says why");
+    let why = format!("`rumord explain {name}` shows the evidence");
     let check = match (member.status.as_str(), &member.maintenance) {
         ("suspect" | "dead", Some(lease)) => {
-            let detail = format!("it is away as announced, until {}", lease.until);
+            let detail = format!("in maintenance until {}", lease.until);
             Check::note("member", detail, "")
         }
         ("suspect", None) => {
-            let detail = format!("it is suspect since {since}");
+            let detail = format!("suspect since {since}");
             Check::fail("member", "suspect", detail, why)
         }
         ("dead", None) if member.isolated_verdict => {
-            let detail = format!("it is not reached since {since}, and neither is anybody else");
-            Check::note("member", detail, "see what is wrong with this node first")
+            let detail = format!("unreachable since {since}, while this node is isolated");
+            Check::note("member", detail, "check this node's network first")
         }
         ("dead", None) => {
-            let detail = format!("it is dead since {since}");
-            let remedy = format!("{why}; start it again, or `rumord forget {name}`");
+            let detail = format!("dead since {since}");
+            let remedy = format!("{why}; restart it, or run `rumord forget {name}`");
             Check::fail("member", "dead", detail, remedy)
         }
         _ => return None,
@@ -77,10 +77,10 @@ fn all_well(path: &Path, facts: &Facts) -> Check {
     let bytes = facts.paths.datagram_bytes;
     let there = match path.back_by_stream {
         Some(_) => "both ways",
-        None => "both ways, streams from there not tried: its version is older",
+        None => "both ways (its older version cannot test inbound TCP)",
     };
     let detail = format!(
-        "{}: {:.1} ms by datagram, {:.1} ms by stream, {there}, {bytes} bytes pass",
+        "{}: UDP {:.1} ms, TCP {:.1} ms, {there}, {bytes} bytes pass",
         path.address,
         datagram.unwrap_or_default(),
         stream.unwrap_or_default(),
@@ -101,26 +101,26 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
     let (address, port) = (&path.address, port(&path.address));
     let mut members = facts.table.members.iter();
     if members.any(|member| member.name == path.member && member.maintenance.is_some()) {
-        let detail = format!("nothing is answered at {address}, as announced");
+        let detail = format!("no response from {address}, which is in maintenance");
         return Check::note("path", detail, "");
     }
     let mut strangers = facts.own.sealing.strangers.iter();
     if strangers.any(|stranger| stranger.address == *address) {
-        let detail = format!("{address} does not take what this node sends: its key is another");
-        let remedy = "compare the key files of both";
+        let detail = format!("{address} uses a different encryption key");
+        let remedy = "compare the key files of both nodes";
         return Check::fail("path", "key", detail, remedy);
     }
     let heard = match path.heard {
-        true => ", though its own datagrams arrive here",
+        true => ", although its UDP packets arrive here",
         false => "",
     };
     Check::fail(
         "path",
         "no-path",
-        format!("neither datagrams nor streams are answered at {address}{heard}"),
+        format!("no UDP or TCP response from {address}{heard}"),
         format!(
-            "see whether it runs, whether it is reached under that address, and whether a filter \
-             or a missing route stops UDP and TCP port {port}"
+            "check that it is running at that address, and that routes and firewalls allow UDP \
+             and TCP port {port}"
         ),
     )
 }
@@ -139,16 +139,14 @@ fn no_datagrams(path: &Path, facts: &Facts) -> Check {
         true => Check::fail(
             "udp",
             "one-way",
-            format!(
-                "datagrams from {own} to {peer} are lost, those from {peer} arrive, streams pass"
-            ),
-            format!("look for a filter on UDP port {port} at {address}, or on the way there"),
+            format!("UDP from {own} to {peer} is lost, but the reverse direction and TCP work"),
+            format!("allow UDP port {port} in the firewalls on the path to {address}"),
         ),
         false => Check::fail(
             "udp",
             "udp-blocked",
-            format!("UDP is blocked between {own} and {peer}: streams to {address} pass"),
-            format!("look for a filter on UDP port {port}, on both hosts and between them"),
+            format!("UDP is blocked between {own} and {peer}, but TCP to {address} works"),
+            format!("allow UDP port {port} on both hosts and between them"),
         ),
     }
 }
@@ -158,8 +156,8 @@ fn no_streams(path: &Path) -> Check {
     Check::fail(
         "tcp",
         "tcp-blocked",
-        format!("streams to {address} fail, datagrams pass"),
-        format!("allow TCP port {port} there, as UDP is"),
+        format!("TCP connections to {address} fail, but UDP works"),
+        format!("allow TCP port {port} on that host"),
     )
 }
 
@@ -171,8 +169,8 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
     } else if path.back_by_stream == Some(false) {
         let (peer, own) = (&path.member, &facts.own.name);
         let port = port(facts.paths.advertised.as_deref().unwrap_or_default());
-        let detail = format!("streams from {peer} to {own} fail, datagrams pass");
-        let remedy = format!("allow TCP port {port} on this host, as UDP is");
+        let detail = format!("TCP connections from {peer} to {own} fail, but UDP works");
+        let remedy = format!("allow TCP port {port} on this host");
         all.push(Check::fail("tcp", "tcp-blocked", detail, remedy));
     }
     if !path.largest_answered {
@@ -186,29 +184,28 @@ fn not_reached_back(path: &Path, facts: &Facts) -> Check {
     let (peer, bound) = (&path.member, &facts.own.bound);
     let advertised = facts.paths.advertised.as_deref().unwrap_or("none");
     let detail = format!(
-        "{peer} answers, but does not reach this node at {advertised}, the address that it \
-         advertises"
+        "{peer} responds, but cannot reach this node at {advertised}, the advertised address"
     );
     let fail = |cause, detail, remedy: String| Check::fail("advertise", cause, detail, remedy);
     if facts.paths.advertised_here == Some(false) {
-        let detail = format!("{detail} and that no interface of this host has");
-        let remedy = "correct --advertise, or have that address forwarded to this host";
+        let detail = format!("{detail}, which no interface of this host has");
+        let remedy = "correct --advertise, or forward that address to this host";
         return fail("advertise", detail, remedy.to_owned());
     }
     if is_ipv6(advertised) != is_ipv6(bound) {
-        let detail = format!("{detail}; it listens on {bound}, another version of IP");
-        let remedy = "advertise an address of the version of --bind, or have it translated";
+        let detail = format!("{detail}; this node listens on {bound}, a different IP family");
+        let remedy = "use one family for --advertise and --bind, or --bind :PORT for both";
         return fail("advertise", detail, remedy.to_owned());
     }
     if port(advertised) != port(bound) {
-        let detail = format!("{detail}; it listens on {bound}");
-        let remedy = "correct the port of --advertise, or have it forwarded";
+        let detail = format!("{detail}; this node listens on {bound}");
+        let remedy = "correct the port of --advertise, or forward that port";
         return fail("advertise", detail, remedy.to_owned());
     }
     let port = port(advertised);
     let remedy = format!(
-        "allow incoming UDP port {port} on this host: a filter may let in answers alone; or \
-         correct --advertise"
+        "allow incoming UDP port {port} on this host (a stateful firewall may admit only \
+         replies), or correct --advertise"
     );
     fail("one-way", detail, remedy)
 }
@@ -217,16 +214,16 @@ fn small_datagrams(path: &Path, facts: &Facts) -> Check {
     let (largest, passing) = (facts.paths.datagram_bytes, path.largest_bytes);
     let peer = &path.member;
     let detail = match passing {
-        0 => format!("short datagrams to {peer} are answered, those of 512 bytes and more are not"),
+        0 => format!("small datagrams reach {peer}, those of 512 bytes or more do not"),
         passing if passing >= largest => format!(
-            "datagrams of {largest} bytes reach {peer}, but its answers of that size do not arrive"
+            "datagrams of {largest} bytes reach {peer}, but its replies of that size do not arrive"
         ),
         passing => {
             format!("datagrams of {passing} bytes reach {peer}, those of {largest} bytes do not")
         }
     };
-    let remedy = "look for a link with a smaller MTU (a tunnel, an overlay), or for a filter on \
-                  fragments";
+    let remedy = "look for a link with a smaller MTU (a tunnel or overlay), or a firewall that drops \
+         fragments";
     Check::fail("mtu", "mtu", detail, remedy)
 }
 
@@ -250,14 +247,14 @@ fn told(facts: &Facts, found: &[Check]) -> Vec<Check> {
             }
         };
         if !failed(peer) {
-            let detail = format!("{} was told: {}", pair.cause, pair.detail);
-            let remedy = "it is answered now; if it stays, see `rumord reachability`";
+            let detail = format!("{} was reported: {}", pair.cause, pair.detail);
+            let remedy = "the path works now; if this persists, see `rumord reachability`";
             all.push(Check::note("reachability", detail, remedy).about(peer));
         }
     }
     if others > 0 {
-        let detail = format!("{others} pairs of other members do not reach each other");
-        let remedy = "`rumord reachability` names them; run rumord doctor there";
+        let detail = format!("broken paths between other members: {others}");
+        let remedy = "`rumord reachability` lists them; run `rumord doctor` on those members";
         all.push(Check::note("reachability", detail, remedy));
     }
     all

@@ -112,7 +112,7 @@ fn where_all_is_well_every_check_says_so() {
     let (failed, text) = failures(&well());
     assert_eq!(failed, []);
     assert!(text.lines().all(|line| line.starts_with("ok ")), "{text}");
-    let path = "ok  path     n2  10.0.0.2:7480: 0.3 ms by datagram, 0.5 ms by stream, both ways, \
+    let path = "ok  path     n2  10.0.0.2:7480: UDP 0.3 ms, TCP 0.5 ms, both ways, \
                 1359 bytes pass";
     assert!(text.contains(path), "{text}");
 }
@@ -122,10 +122,7 @@ fn every_broken_path_has_its_cause() {
     path_fails(
         json!({"datagram_ms": null, "stream_ms": null, "back": false, "heard": false}),
         ("path", "no-path"),
-        &[
-            "neither datagrams nor streams are answered at 10.0.0.2:7480;",
-            "port 7480",
-        ],
+        &["no UDP or TCP response from 10.0.0.2:7480;", "port 7480"],
     );
     path_fails(
         json!({"datagram_ms": null, "back": false, "heard": false, "largest_answered": false}),
@@ -135,17 +132,17 @@ fn every_broken_path_has_its_cause() {
     path_fails(
         json!({"datagram_ms": null, "back": false, "largest_answered": false}),
         ("udp", "one-way"),
-        &["datagrams from n1 to n2 are lost, those from n2 arrive"],
+        &["UDP from n1 to n2 is lost, but the reverse direction"],
     );
     path_fails(
         json!({"stream_ms": null}),
         ("tcp", "tcp-blocked"),
-        &["allow TCP port 7480 there"],
+        &["allow TCP port 7480 on that host"],
     );
     path_fails(
         json!({"back_by_stream": false}),
         ("tcp", "tcp-blocked"),
-        &["streams from n2 to n1 fail", "on this host"],
+        &["TCP connections from n2 to n1 fail", "on this host"],
     );
     path_fails(
         json!({"largest_answered": false, "largest_bytes": 1024}),
@@ -158,13 +155,13 @@ fn every_broken_path_has_its_cause() {
     path_fails(
         json!({"largest_answered": false}),
         ("mtu", "mtu"),
-        &["its answers of that size do not arrive"],
+        &["its replies of that size do not arrive"],
     );
     path_fails(
         json!({"back": false, "back_by_stream": false}),
         ("advertise", "one-way"),
         &[
-            "does not reach this node at 10.0.0.1:7480",
+            "cannot reach this node at 10.0.0.1:7480",
             "allow incoming UDP port 7480",
         ],
     );
@@ -185,12 +182,12 @@ fn a_wrong_advertise_address_is_told_from_a_filter() {
     facts.paths.advertised = Some("10.0.0.1:1".into());
     facts.paths.advertised_here = Some(true);
     let words = [
-        "it listens on 0.0.0.0:7480",
+        "this node listens on 0.0.0.0:7480",
         "correct the port of --advertise",
     ];
     only_failure(&facts, ("advertise", "n2", "advertise"), &words);
     facts.paths.advertised = Some("[2001:db8::1]:7480".into());
-    let words = ["listens on 0.0.0.0:7480, another version of IP", "--bind"];
+    let words = ["listens on 0.0.0.0:7480, a different IP family", "--bind"];
     only_failure(&facts, ("advertise", "n2", "advertise"), &words);
     // Forwarded, as behind a load balancer: right, and said.
     let mut forwarded = well();
@@ -212,6 +209,30 @@ fn a_wrong_advertise_address_is_told_from_a_filter() {
 }
 
 #[test]
+fn an_address_that_is_shared_or_unconfirmed_is_never_ok() {
+    let outcomes = |facts: &Facts| -> Vec<_> {
+        address::checks(facts)
+            .iter()
+            .map(|check| check.outcome)
+            .collect()
+    };
+    let mut facts = well();
+    for (status, expected) in [
+        ("alive", Outcome::Fail),
+        ("dead", Outcome::Fail),
+        ("left", Outcome::Ok),
+    ] {
+        facts.table.members = vec![
+            member(json!({"name": "n1", "address": "10.0.0.1:7480"})),
+            member(json!({"status": status, "address": "10.0.0.1:7480"})),
+        ];
+        assert_eq!(outcomes(&facts), [expected], "{status}");
+    }
+    facts.paths.paths = vec![path(json!({"back": false}))];
+    assert_eq!(outcomes(&facts), [Outcome::Note]);
+}
+
+#[test]
 fn clocks_are_judged_by_the_majority() {
     let with = |skew: i64, others: &[i64]| {
         let mut facts = well();
@@ -223,17 +244,20 @@ fn clocks_are_judged_by_the_majority() {
             .collect();
         facts
     };
-    let words = ["its clock is 130 s ahead of that of this node", "NTP"];
+    let words = ["its clock is 130 s ahead of this node's", "NTP"];
     only_failure(&with(0, &[0, 130, 1]), ("clock", "n3", "clock"), &words);
-    let words = ["this node's is 130 s ahead of those of n2, n3"];
+    let words = ["this node's clock is 130 s ahead of those of n2, n3"];
     only_failure(&with(130, &[-130, -130]), ("clock", "-", "clock"), &words);
-    let words = ["it is 30 s behind that of this node", "which of the two"];
+    let words = ["its clock is 30 s behind this node's", "which of the two"];
     only_failure(&with(30, &[-30]), ("clock", "n2", "clock"), &words);
     let mut unknown = well();
     unknown.paths.paths = vec![path(json!({"clock_ahead_s": null}))];
     let (failed, text) = failures(&unknown);
     assert_eq!(failed, []);
-    assert!(text.contains("no member has told its clock yet"), "{text}");
+    assert!(
+        text.contains("no member has reported its time yet"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -241,7 +265,7 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
     let mut stranger = well();
     for (reason, word) in [
         ("key", "a key that this node does not have"),
-        ("plain", "is not sealed"),
+        ("plain", "is not encrypted"),
         ("no-key", "this node has no key"),
     ] {
         let it = json!({"address": "10.0.0.9:7480", "member": null, "reason": reason});
@@ -259,7 +283,7 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
     only_failure(
         &lacking,
         ("key", "n2", "key"),
-        &["does not hold key 0123456789abcdef"],
+        &["does not have key 0123456789abcdef"],
     );
     let mut older = well();
     older.table.members = vec![
@@ -268,16 +292,19 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
     ];
     let (failed, text) = failures(&older);
     assert_eq!(failed, []);
-    let line = "n4             it reads messages of version 1, others of version 2";
     assert!(
-        text.contains("note  version  n4") && text.contains("of version 2"),
-        "{line}\n{text}"
+        text.contains("note  version  n4") && text.contains("others support version 2"),
+        "{text}"
     );
     let mut foreign = well();
     foreign.own.counters.rejected.insert("version".into(), 9);
     assert_eq!(failures(&foreign).0, [], "long ago");
     foreign.newly_rejected.insert("version".into(), 2);
-    only_failure(&foreign, ("version", "-", "version"), &["and more come"]);
+    only_failure(
+        &foreign,
+        ("version", "-", "version"),
+        &["more are arriving"],
+    );
     let mut dead = well();
     dead.table.members = vec![
         member(json!({"status": "dead"})),
@@ -301,7 +328,10 @@ fn who_is_away_as_announced_need_not_answer() {
         facts.table.members = vec![member(away)];
         facts.paths.paths = vec![path(json!({"datagram_ms": null, "stream_ms": null}))];
         let (failed, text) = failures(&facts);
-        assert!(failed.is_empty() && text.contains("as announced"), "{text}");
+        assert!(
+            failed.is_empty() && text.contains("in maintenance"),
+            "{text}"
+        );
     }
 }
 
@@ -328,14 +358,14 @@ fn pairs_of_others_and_old_news_are_notes() {
     let (failed, text) = failures(&facts);
     assert_eq!(failed, []);
     assert!(
-        text.contains("n2  mtu was told: MTU: short ones pass"),
+        text.contains("n2  mtu was reported: MTU: short ones pass"),
         "{text}"
     );
-    assert!(text.contains("1 pairs of other members"), "{text}");
+    assert!(text.contains("between other members: 1"), "{text}");
     // What was found just now is not said twice.
     facts.paths.paths = vec![path(json!({"largest_answered": false}))];
     let (_, text) = failures(&facts);
-    assert!(!text.contains("was told"), "{text}");
+    assert!(!text.contains("was reported"), "{text}");
 }
 
 #[test]
@@ -359,8 +389,8 @@ fn json_has_the_same_in_a_stable_order() {
     assert_eq!(
         *failed,
         json!({"check": "tcp", "peer": "n2", "outcome": "fail", "cause": "tcp-blocked",
-               "detail": "streams to 10.0.0.2:7480 fail, datagrams pass",
-               "remedy": "allow TCP port 7480 there, as UDP is"})
+               "detail": "TCP connections to 10.0.0.2:7480 fail, but UDP works",
+               "remedy": "allow TCP port 7480 on that host"})
     );
     assert_eq!(report.json(), report.json());
 }

@@ -121,7 +121,8 @@ fn an_advertised_port_that_nobody_reaches_is_named() {
     let n2 = Agent::start("n2", &[&closed[..], &["--join", &n1.gossip]].concat());
     let said = await_found(&n2, ["advertise", "n1", "advertise"]);
     assert!(
-        said.contains("127.0.0.1:1,") && said.contains(&format!("it listens on {}", n2.gossip)),
+        said.contains("127.0.0.1:1,")
+            && said.contains(&format!("this node listens on {}", n2.gossip)),
         "{said}"
     );
 }
@@ -176,7 +177,7 @@ fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     await_alive(&[&n1, &n2, &n3]);
     for agent in [&n1, &n2] {
         let said = await_found(agent, ["clock", "n3", "clock"]);
-        assert!(said.contains(" s ahead of that of this node"), "{said}");
+        assert!(said.contains(" s ahead of this node's"), "{said}");
     }
     let said = await_found(&n3, ["clock", "-", "clock"]);
     assert!(said.contains("s ahead of those of n1, n2"), "{said}");
