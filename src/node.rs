@@ -26,13 +26,15 @@ pub use api::endpoints::{Endpoint, Endpoints};
 pub use api::handle::{Node, PublishError};
 pub use api::keys::KeysError;
 pub use api::start::start;
+#[cfg(feature = "daemon")]
+pub(crate) use api::start::{GossipAddresses, start_at};
 pub use api::subscription::{Notice, Subscription};
 pub use crypto::encryption::SealingView;
 pub use crypto::rejected_sources::{Strangeness, Stranger};
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;
 pub use driver::command::{DescribeError, Described, Expected, LeaveReport, MetadataVersion};
-pub use error::{Fault, StartError, Stopped};
+pub use error::{AddressError, Fault, StartError, Stopped};
 pub use events::backlog::{BACKLOG_BYTES_MAX, BACKLOG_EVENTS_MAX, Backlog, Place};
 pub use events::first_second::FirstSecond;
 pub use events::log::{
@@ -45,7 +47,7 @@ pub use events::store::{
     AcceptError, Accepted, Arrival, Draft, Durable, Kept, Offer, Restored, Store,
 };
 pub use net::accept_errors::Refusals;
-pub use net::address::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
+pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 pub use net::interfaces::is_of_this_host;
 pub use options::{Observer, Options};
 pub use snapshot::quality::{Mistake, Quality};

@@ -1,5 +1,6 @@
 //! The event loop: one task that owns the core and feeds it.
 
+mod address;
 pub(super) mod clock;
 pub(super) mod command;
 mod encryption;
@@ -30,6 +31,7 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::log::EventLog;
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Store};
+use crate::node::net::advertise::Advertised;
 use crate::node::net::checksums::Checksums;
 use crate::node::net::inbound;
 use crate::node::net::rate_limit::Sources;
@@ -76,6 +78,7 @@ pub(super) struct Parts {
     pub(super) core: Node,
     pub(super) clock: Clock,
     pub(super) sockets: Sockets,
+    pub(super) advertised: Advertised,
     pub(super) publisher: Publisher,
     pub(super) changed: watch::Sender<u64>,
     pub(super) events: EventLog,
@@ -91,6 +94,10 @@ pub(super) struct Driver {
     core: Node,
     clock: Clock,
     udp: Udp,
+    cluster: ClusterTag,
+    advertised: Advertised,
+    address_review_at: Instant,
+    probe_period: Duration,
     checksums: Checksums,
     /// Addresses already reported as advertised by several members.
     shared_addresses: HashSet<SocketAddr>,
@@ -140,6 +147,7 @@ impl Driver {
             mut core,
             clock,
             sockets,
+            advertised,
             publisher,
             changed,
             events,
@@ -151,16 +159,21 @@ impl Driver {
         } = parts;
         let (stream_sender, streams) = mpsc::channel(STREAM_INPUTS_MAX);
         let acceptor = tokio::spawn(inbound::serve(sockets.tcp, stream_sender.clone()));
-        let (joins, lookups) = Joins::new(options.join, Family::of(sockets.address));
+        let (joins, lookups) = Joins::new(options.join, Family::of(sockets.listening));
         let now = clock.now();
         let since_epoch = clock.since_epoch();
         let mut outbox = Outbox::new();
         core.handle(now, Input::WallClock { since_epoch }, &mut outbox);
+        let cluster = ClusterTag::of(&options.cluster);
         Driver {
             core,
             clock,
             udp: sockets.udp,
-            checksums: Checksums::new(ClusterTag::of(&options.cluster)),
+            cluster,
+            advertised,
+            address_review_at: now,
+            probe_period: options.config.probe_period,
+            checksums: Checksums::new(cluster),
             shared_addresses: HashSet::new(),
             sources: Sources::default(),
             streams,
@@ -235,6 +248,9 @@ impl Driver {
         let now = self.clock.now();
         if now >= self.wall_clock_at {
             self.look_at_wall_clock(now);
+        }
+        if now >= self.address_review_at {
+            self.review_address(now);
         }
         if self.look_up_at.is_some_and(|at| now >= at) {
             self.joins.look_up_list();
@@ -371,6 +387,9 @@ impl Driver {
 
     fn on_lookup(&mut self, lookup: Lookup) {
         let addresses = self.joins.take(lookup);
+        // The join request should already carry the right address.
+        self.advertised.add_targets(&addresses);
+        self.review_address(self.clock.now());
         let input = Input::Join {
             addresses: &addresses,
         };

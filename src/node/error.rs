@@ -13,6 +13,11 @@ use crate::protocol::ConfigError;
 #[error("the node has stopped")]
 pub struct Stopped;
 
+/// An address is malformed or cannot be resolved. The message has the cause and a remedy.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error("{0}")]
+pub struct AddressError(pub(super) String);
+
 /// Who can do something about an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -76,6 +81,14 @@ pub enum StartError {
     /// The suspend-aware clock cannot be read.
     #[error("cannot read the monotonic clock ({0})")]
     Clock(io::Error),
+    /// An interface, network or host name does not resolve to an address.
+    #[error("cannot resolve the {setting} address: {source}")]
+    Address {
+        /// `bind` or `advertise`.
+        setting: &'static str,
+        /// The cause.
+        source: AddressError,
+    },
 }
 
 impl StartError {
@@ -87,6 +100,7 @@ impl StartError {
                 whose: "host's", ..
             }
             | StartError::Bind { .. }
+            | StartError::Address { .. }
             | StartError::NoAddress
             | StartError::Interfaces(_)
             | StartError::Random(_)

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::handle::Node;
-use super::start::{random, start};
+use super::start::{GossipAddresses, random, start_at};
 use crate::member::{Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, Tags};
 use crate::node::error::StartError;
 use crate::node::events::store::Store;
+use crate::node::net::address::AddressSpec;
 use crate::node::options::{Observer, Options};
 use crate::protocol::Config;
 use crate::wire::SealingMode;
@@ -25,6 +26,7 @@ pub struct Builder {
     name: Option<String>,
     services: Vec<(String, u16, Tags)>,
     keys: Vec<Key>,
+    addresses: GossipAddresses,
     identity: Option<(Generation, NodeId)>,
     /// All else; its name, services, keys and identity are put in when it is spawned.
     options: Options,
@@ -33,12 +35,14 @@ pub struct Builder {
 impl Builder {
     pub(super) fn new() -> Self {
         let placeholder = NodeName::from_bytes(b"unnamed").expect("these are letters");
+        let options = Options::new(placeholder, Generation(0), NodeId(0));
         Builder {
             name: None,
             services: Vec::new(),
             keys: Vec::new(),
             identity: None,
-            options: Options::new(placeholder, Generation(0), NodeId(0)),
+            addresses: GossipAddresses::literal(options.bind, options.advertise),
+            options,
         }
     }
 
@@ -58,17 +62,30 @@ impl Builder {
         self
     }
 
-    /// Where to listen for gossip, UDP and TCP on one port; port 0 takes any free one. A free port
-    /// of 127.0.0.1 unless given, which only this host reaches; agents listen on port 7480.
-    pub fn bind(mut self, address: impl Into<SocketAddr>) -> Self {
-        self.options.bind = address.into();
+    /// Sets the address to listen on for gossip, UDP and TCP. Port 0 selects a free port. Defaults
+    /// to a free port on 127.0.0.1, which other hosts cannot reach; agents use port 7480.
+    pub fn bind(self, address: impl Into<SocketAddr>) -> Self {
+        self.bind_spec(AddressSpec::from(address.into()))
+    }
+
+    /// Like [`bind`](Self::bind), but also accepts an interface, network or host name.
+    /// [`AddressSpec::any`] listens on both IPv4 and IPv6, as agents do.
+    pub fn bind_spec(mut self, address: AddressSpec) -> Self {
+        self.addresses.bind = address;
         self
     }
 
-    /// What others are told instead of the address it is bound to, behind a translation of
-    /// addresses or where a host has several. Found out unless given.
-    pub fn advertise(mut self, address: impl Into<SocketAddr>) -> Self {
-        self.options.advertise = Some(address.into());
+    /// Sets the address that other members use to reach this node, for example behind NAT. Defaults
+    /// to the bound address. If that is a wildcard, the node detects its address from the routing
+    /// table and follows changes.
+    pub fn advertise(self, address: impl Into<SocketAddr>) -> Self {
+        self.advertise_spec(AddressSpec::from(address.into()))
+    }
+
+    /// Like [`advertise`](Self::advertise), but also accepts a host name, or an interface or network
+    /// whose address is then followed. The port defaults to the bound port.
+    pub fn advertise_spec(mut self, address: AddressSpec) -> Self {
+        self.addresses.advertise = Some(address);
         self
     }
 
@@ -162,7 +179,7 @@ impl Builder {
     /// What cannot be used, or what the host refused; [`StartError::fault`] tells the two apart.
     /// Nothing is left behind.
     pub async fn spawn(self) -> Result<Node, StartError> {
-        start(self.into_options()?).await
+        start_at(self.addresses.clone(), self.into_options()?).await
     }
 
     fn into_options(mut self) -> Result<Options, StartError> {
@@ -299,7 +316,7 @@ mod tests {
     #[test]
     fn without_choices_it_is_named_after_the_host_and_lives_since_now() {
         let options = Node::builder().into_options().expect("the host has a name");
-        assert!(options.bind.ip().is_loopback());
+        assert_eq!(Node::builder().addresses.bind.to_string(), "127.0.0.1:0");
         assert!(options.generation.0 > 1_700_000_000);
         let other = Node::builder().into_options().expect("again");
         assert_ne!(options.node_id, other.node_id);

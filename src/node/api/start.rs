@@ -18,7 +18,8 @@ use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{self, Kept, Restored};
-use crate::node::net::advertise;
+use crate::node::net::address::{AddressSpec, Host};
+use crate::node::net::advertise::Advertised;
 use crate::node::net::sockets::Sockets;
 use crate::node::options::Options;
 use crate::protocol::{self, Bootstrap, Identity, Input, NodeError, Outbox};
@@ -26,18 +27,46 @@ use crate::protocol::{self, Bootstrap, Identity, Input, NodeError, Outbox};
 /// Commands that may wait for the driver.
 const COMMANDS_MAX: usize = 64;
 
+/// The bind and advertise settings, including the forms that [`Options`] cannot express.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct GossipAddresses {
+    pub(crate) bind: AddressSpec,
+    pub(crate) advertise: Option<AddressSpec>,
+}
+
+impl GossipAddresses {
+    pub(crate) fn literal(bind: SocketAddr, advertise: Option<SocketAddr>) -> Self {
+        GossipAddresses {
+            bind: bind.into(),
+            advertise: advertise.map(Into::into),
+        }
+    }
+}
+
 /// Binds the sockets, starts the node on the current tokio runtime and returns once it serves.
 /// [`Node::builder`] is the way of programs; this one takes everything at once.
 ///
 /// # Errors
 /// Says which socket could not be had or which option is unusable.
 pub async fn start(options: Options) -> Result<Node, StartError> {
+    start_at(
+        GossipAddresses::literal(options.bind, options.advertise),
+        options,
+    )
+    .await
+}
+
+/// Like [`start`], but `addresses` replace those in `options`.
+pub(crate) async fn start_at(
+    addresses: GossipAddresses,
+    options: Options,
+) -> Result<Node, StartError> {
     // Sockets and tasks would panic without one.
     tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
     resolve::check(&options.join)?;
-    let sockets = Sockets::bind(options.bind)?;
-    let bound = sockets.address;
-    let address = advertised(options.advertise, bound)?;
+    let (sockets, advertised) = listen(addresses, &options.join).await?;
+    let address = advertised.address();
+    let bound = sockets.listening.reported(address);
     let clock = Clock::start()?;
     let identity = Identity {
         name: options.name.clone(),
@@ -88,6 +117,7 @@ pub async fn start(options: Options) -> Result<Node, StartError> {
         core,
         clock,
         sockets,
+        advertised,
         publisher,
         changed,
         events,
@@ -102,28 +132,30 @@ pub async fn start(options: Options) -> Result<Node, StartError> {
     Ok(node)
 }
 
-/// What others are told: the choice, else what is found out.
-fn advertised(choice: Option<SocketAddr>, bound: SocketAddr) -> Result<SocketAddr, StartError> {
-    let address = match choice {
-        Some(address) => address,
-        None => advertise::detect(bound)?,
+/// Binds the sockets and chooses the advertised address, off the runtime's threads if a name has
+/// to be looked up.
+async fn listen(
+    addresses: GossipAddresses,
+    join: &[String],
+) -> Result<(Sockets, Advertised), StartError> {
+    let GossipAddresses { bind, advertise } = addresses;
+    let may_block = advertise
+        .iter()
+        .chain([&bind])
+        .any(|spec| matches!(spec.host, Host::Name(_)));
+    let targets = resolve::literals(join);
+    let work = move || {
+        let sockets = Sockets::bind(&bind)?;
+        let advertised = Advertised::choose(advertise, sockets.listening, targets)?;
+        Ok((sockets, advertised))
     };
-    if bound.ip().is_unspecified() && address.ip().is_loopback() {
-        tracing::warn!(
-            %address,
-            "other hosts cannot reach the advertised address, and no better one was found for \
-             this version of IP; choose with --advertise or --bind"
-        );
+    if may_block {
+        tokio::task::spawn_blocking(work)
+            .await
+            .map_err(|_| StartError::NoRuntime)?
+    } else {
+        work()
     }
-    if bound.is_ipv4() != address.is_ipv4() {
-        tracing::warn!(
-            %address,
-            %bound,
-            "the advertised address is of another version of IP than the one listened on: right \
-             only where something translates between them; choose with --advertise or --bind"
-        );
-    }
-    Ok(address)
 }
 
 /// What seals with the keys given. Without any, an address that others reach is open to them.

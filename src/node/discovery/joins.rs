@@ -165,7 +165,8 @@ impl Joins {
 
     /// How long until the list is to be looked up again; `None` when it holds only IP addresses.
     pub(in crate::node) fn look_up_again(&self, joined: Joined) -> Option<Duration> {
-        let named = |text: &String| !matches!(JoinAddress::parse(text), JoinAddress::Literal(_));
+        let named =
+            |text: &String| !matches!(JoinAddress::parse(text), Ok(JoinAddress::Literal(_)));
         self.list.iter().any(named).then_some(match joined {
             Joined::NotYet => RESOLVE_SOON,
             Joined::Yes => RESOLVE_LATER,

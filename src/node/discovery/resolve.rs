@@ -1,6 +1,6 @@
 //! Turning join addresses into socket addresses.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use thiserror::Error;
@@ -11,11 +11,14 @@ use tokio::time::timeout;
 #[cfg(feature = "srv")]
 use super::{resolv_conf::ResolvConf, srv};
 use crate::node::error::StartError;
-use crate::node::net::address::DEFAULT_GOSSIP_PORT;
+use crate::node::net::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
+use crate::node::net::interfaces::route_source;
+use crate::node::net::sockets::Listening;
 
 /// How long a lookup may take. The system's resolver grants each name server 5 s: with two that are
 /// down, the third still answers.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
+const TIMED_OUT: &str = "no name server answered in time";
 /// Most addresses taken of one name.
 const ADDRESSES_MAX: usize = 64;
 
@@ -41,74 +44,85 @@ pub(in crate::node) enum JoinAddress {
 }
 
 impl JoinAddress {
-    /// Reads `host[:port]`; an IPv6 address with a port stands in brackets. A name that begins with
-    /// `_` is that of a service: no host's name does (RFC 952, RFC 2782).
-    pub(in crate::node) fn parse(text: &str) -> Self {
-        if let Ok(address) = text.parse::<SocketAddr>() {
-            return JoinAddress::Literal(address);
-        }
-        let bare = text.trim_start_matches('[').trim_end_matches(']');
-        if let Ok(ip) = bare.parse::<IpAddr>() {
-            return JoinAddress::Literal(SocketAddr::new(ip, DEFAULT_GOSSIP_PORT));
-        }
-        if text.starts_with('_') {
-            return JoinAddress::Service(text.to_owned());
-        }
-        match text
-            .rsplit_once(':')
-            .map(|(host, port)| (host, port.parse::<u16>()))
-        {
-            Some((host, Ok(port))) => JoinAddress::Hosts(host.to_owned(), port),
-            _ => JoinAddress::Hosts(text.to_owned(), DEFAULT_GOSSIP_PORT),
+    /// Parses the syntax of [`AddressSpec`]. A name that starts with `_` is an SRV name, because no
+    /// host name does (RFC 952, RFC 2782). A port alone means this host.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let spec = text
+            .parse::<AddressSpec>()
+            .map_err(|error| error.to_string())?;
+        let port = spec.port().unwrap_or(DEFAULT_GOSSIP_PORT);
+        match &spec.host {
+            Host::Name(name) if !name.starts_with('_') => {
+                Ok(JoinAddress::Hosts(name.clone(), port))
+            }
+            Host::Name(name) if spec.port().is_none() => Ok(JoinAddress::Service(name.clone())),
+            Host::Name(_) => Err("SRV records supply the port; omit the port".into()),
+            Host::Network(..) => Err("expected one host, not a network".into()),
+            Host::Any => Ok(JoinAddress::Literal((Ipv4Addr::LOCALHOST, port).into())),
+            Host::Ip(_) | Host::Scoped(..) => spec
+                .listen_address(port)
+                .map(JoinAddress::Literal)
+                .map_err(|error| error.to_string()),
         }
     }
 }
 
-/// The version of IP that a node speaks: its socket has one.
+/// The join addresses that need no lookup.
+pub(in crate::node) fn literals(join: &[String]) -> Vec<SocketAddr> {
+    let literal = |text: &String| match JoinAddress::parse(text) {
+        Ok(JoinAddress::Literal(address)) => Some(address),
+        _ => None,
+    };
+    join.iter().filter_map(literal).collect()
+}
+
+/// The IP families that a node's sockets support.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::node) enum Family {
     V4,
     V6,
+    Both,
 }
 
 impl Family {
-    /// That of an address.
-    pub(in crate::node) fn of(address: SocketAddr) -> Self {
-        match address {
+    pub(in crate::node) fn of(listening: Listening) -> Self {
+        match listening.address {
+            _ if listening.is_dual_stack => Family::Both,
             SocketAddr::V4(_) => Family::V4,
             SocketAddr::V6(_) => Family::V6,
         }
     }
 
-    /// Those of `found` that a node of this family can reach, sorted, each once.
-    fn reachable(self, found: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
-        let any = !found.is_empty();
-        let mut ours = found;
-        ours.retain(|&address| Family::of(address) == self);
-        ours.sort();
-        ours.dedup();
-        ours.truncate(ADDRESSES_MAX);
-        match (any, ours.is_empty()) {
-            (_, false) => Ok(ours),
-            (false, true) => Err("the name has no address".into()),
-            (true, true) => Err(match self {
-                Family::V4 => {
-                    "it has IPv6 addresses only, and this node gossips over IPv4; \
-                               use --bind with an IPv6 address"
-                }
-                Family::V6 => {
-                    "it has IPv4 addresses only, and this node gossips over IPv6; \
-                               use --bind with an IPv4 address"
-                }
-            }
-            .into()),
+    /// The addresses in `found` that the node can use, IPv4 first and without duplicates.
+    fn reachable(self, mut found: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
+        if found.is_empty() {
+            return Err("the name has no address".into());
         }
+        let has_route = |address: &SocketAddr| route_source(*address).is_some();
+        match self {
+            Family::V4 => found.retain(SocketAddr::is_ipv4),
+            Family::V6 => found.retain(SocketAddr::is_ipv6),
+            Family::Both if found.iter().any(has_route) => found.retain(has_route),
+            // The network may not be up yet; the core keeps retrying.
+            Family::Both => {}
+        }
+        if found.is_empty() {
+            let family = if self == Family::V4 { "IPv4" } else { "IPv6" };
+            return Err(format!(
+                "it has no {family} address, and this node listens only on {family}; use \
+                 --bind :PORT to listen on both families"
+            ));
+        }
+        found.sort();
+        found.dedup();
+        found.truncate(ADDRESSES_MAX);
+        Ok(found)
     }
 }
 
 /// Refuses what this program can never look up: the node would wait for it for ever, alone.
 pub(in crate::node) fn check(join: &[String]) -> Result<(), StartError> {
-    let service = |text: &&String| matches!(JoinAddress::parse(text), JoinAddress::Service(_));
+    let service = |text: &&String| matches!(JoinAddress::parse(text), Ok(JoinAddress::Service(_)));
     match join.iter().find(service) {
         Some(text) if !cfg!(feature = "srv") => Err(StartError::Service(text.clone())),
         _ => Ok(()),
@@ -120,11 +134,8 @@ pub(in crate::node) async fn resolve(
     text: &str,
     family: Family,
 ) -> Result<Vec<SocketAddr>, ResolveError> {
-    let found = match timeout(RESOLVE_TIMEOUT, look_up(text)).await {
-        Ok(found) => found,
-        Err(_) => Err("no name server answered in time".into()),
-    };
-    found
+    look_up(text)
+        .await
         .and_then(|found| family.reachable(found))
         .map_err(|reason| ResolveError {
             address: text.to_owned(),
@@ -133,19 +144,17 @@ pub(in crate::node) async fn resolve(
 }
 
 async fn look_up(text: &str) -> Result<Vec<SocketAddr>, String> {
-    match JoinAddress::parse(text) {
+    match JoinAddress::parse(text)? {
         JoinAddress::Literal(address) => Ok(vec![address]),
         JoinAddress::Hosts(host, port) => look_up_host(&host, port).await,
-        JoinAddress::Service(name) if name.contains(':') => {
-            Err("SRV records name the ports; leave the port away".into())
-        }
         JoinAddress::Service(name) => look_up_service(&name).await,
     }
 }
 
 async fn look_up_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    let found = tokio::net::lookup_host((host, port)).await;
+    let found = timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, port))).await;
     found
+        .map_err(|_| TIMED_OUT)?
         .map(Iterator::collect)
         .map_err(|error| error.to_string())
 }
@@ -158,7 +167,11 @@ async fn look_up_service(_name: &str) -> Result<Vec<SocketAddr>, String> {
 /// A host without an address does not hide the others.
 #[cfg(feature = "srv")]
 async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
-    let targets = srv::look_up(name, &ResolvConf::read().await).await?;
+    let conf = ResolvConf::read().await;
+    // Allow for search domains that time out before the right one is tried.
+    let targets = timeout(RESOLVE_TIMEOUT * 3, srv::look_up(name, &conf))
+        .await
+        .map_err(|_| TIMED_OUT)??;
     let mut lookups = JoinSet::new();
     for target in targets {
         lookups.spawn(async move {
@@ -187,22 +200,22 @@ async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> JoinAddress {
+        JoinAddress::parse(text).expect("valid")
+    }
+
     #[test]
     fn addresses_are_read_with_and_without_port() {
         let literal = |text: &str| JoinAddress::Literal(text.parse().expect("valid"));
-        assert_eq!(JoinAddress::parse("10.0.0.1:99"), literal("10.0.0.1:99"));
-        assert_eq!(JoinAddress::parse("10.0.0.1"), literal("10.0.0.1:7480"));
-        assert_eq!(JoinAddress::parse("[fd00::1]:99"), literal("[fd00::1]:99"));
-        assert_eq!(JoinAddress::parse("fd00::1"), literal("[fd00::1]:7480"));
-        assert_eq!(JoinAddress::parse("[fd00::1]"), literal("[fd00::1]:7480"));
-        assert_eq!(
-            JoinAddress::parse("n1.lan:99"),
-            JoinAddress::Hosts("n1.lan".into(), 99)
-        );
-        assert_eq!(
-            JoinAddress::parse("n1.lan"),
-            JoinAddress::Hosts("n1.lan".into(), 7480)
-        );
+        assert_eq!(parse("10.0.0.1:99"), literal("10.0.0.1:99"));
+        assert_eq!(parse("10.0.0.1"), literal("10.0.0.1:7480"));
+        assert_eq!(parse("[fd00::1]:99"), literal("[fd00::1]:99"));
+        assert_eq!(parse("[10.0.0.1]:99"), literal("10.0.0.1:99"));
+        assert_eq!(parse(":99"), literal("127.0.0.1:99"));
+        assert_eq!(parse("fd00::1"), literal("[fd00::1]:7480"));
+        assert_eq!(parse("[fd00::1]"), literal("[fd00::1]:7480"));
+        assert_eq!(parse("n1.lan:99"), JoinAddress::Hosts("n1.lan".into(), 99));
+        assert_eq!(parse("n1.lan"), JoinAddress::Hosts("n1.lan".into(), 7480));
     }
 
     #[tokio::test]
@@ -218,21 +231,17 @@ mod tests {
         let error = resolve("_rumord._tcp.x:1", Family::V4)
             .await
             .expect_err("a port");
-        assert!(error.to_string().contains("leave the port"), "{error}");
+        assert!(error.to_string().contains("omit the port"), "{error}");
     }
 
     #[test]
     fn a_name_with_an_underscore_in_front_is_a_service() {
         let service = |text: &str| JoinAddress::Service(text.into());
         for text in ["_rumord._tcp.example.org", "_rumord._tcp.example.org."] {
-            assert_eq!(JoinAddress::parse(text), service(text));
+            assert_eq!(parse(text), service(text));
         }
         let host = JoinAddress::Hosts("web_1".into(), 7480);
-        assert_eq!(
-            JoinAddress::parse("web_1"),
-            host,
-            "containers have such names"
-        );
+        assert_eq!(parse("web_1"), host, "containers have such names");
     }
 
     /// grafana/dskit#185, hashicorp/consul#6531: the addresses of the other family timed out, each

@@ -10,11 +10,12 @@ use crate::member::{Keyring, KeyringChange, KeyringError};
 use crate::node::net::udp::Received;
 use crate::protocol::{Event, ExchangeId, Input, KeyringReport, StreamId};
 use crate::time::Instant;
+use crate::wire;
 
 impl Driver {
     /// Hands a datagram of so many bytes in the buffer to the core, if it can be opened.
     pub(super) fn on_datagram(&mut self, datagram: Received, now: Instant) {
-        let Received { bytes, from, .. } = datagram;
+        let Received { bytes, from, to } = datagram;
         let payload = &mut self.buffer[..bytes];
         if !self.checksums.admit(from, payload, now) {
             return;
@@ -23,6 +24,11 @@ impl Driver {
         let Some(payload) = self.seals.open_datagram((from, expected), payload) else {
             return;
         };
+        if let Some(to) = to
+            && wire::peek_kind(self.cluster, payload).is_some()
+        {
+            self.advertised.observe(from.ip(), to, expected, now);
+        }
         let input = Input::Datagram { from, payload };
         self.core.handle(now, input, &mut self.outbox);
     }

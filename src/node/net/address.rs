@@ -4,9 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
 use std::str::FromStr;
 
-use thiserror::Error;
-
 use super::interfaces::{self, Interface};
+use crate::node::error::AddressError;
 
 /// The gossip port of an address that has no port.
 pub const DEFAULT_GOSSIP_PORT: u16 = 7480;
@@ -50,11 +49,6 @@ pub(in crate::node) enum Host {
     /// An interface or host name.
     Name(String),
 }
-
-/// An address is malformed or cannot be resolved. The message has the cause and a remedy.
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
-#[error("{0}")]
-pub struct AddressError(String);
 
 impl AddressSpec {
     /// Any address of this host, at `port`. For gossip this means both IPv4 and IPv6.

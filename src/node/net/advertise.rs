@@ -1,38 +1,407 @@
-//! The address that others are told when the operator names none.
+//! Chooses the address that a node advertises, and keeps it current.
+//!
+//! An address that the operator gave never changes. An interface or network is followed. Otherwise
+//! the address is detected: the source of the route to the join targets, else of the default route,
+//! else the best interface address. A detected address follows the routes until a peer has used it.
+//! After that it changes only when the host loses it, or when peers reach the node exclusively at
+//! other addresses.
 
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
-use super::interfaces;
-use crate::node::error::StartError;
+use super::address::{AddressSpec, Host};
+use super::interfaces::{self, is_of_this_host, route_source};
+use super::sockets::Listening;
+use crate::node::error::{AddressError, StartError};
+use crate::time::Instant;
 
-/// The address under which others reach the socket bound to `bound`: itself, or for a wildcard the
-/// best address of this host's interfaces. Any kind will do, because hosts exist that have only a
-/// public, a carrier-grade or a unique local address (grafana/loki#8634, hashicorp/consul#725).
-pub(in crate::node) fn detect(bound: SocketAddr) -> Result<SocketAddr, StartError> {
-    if !bound.ip().is_unspecified() {
-        return Ok(bound);
+/// Documentation addresses (RFC 5737, RFC 3849), which normally match only a default route. They
+/// are looked up in the routing table and never contacted.
+const DEFAULT_ROUTE_TARGETS: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(203, 0, 113, 254)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 1)),
+];
+/// Maximum number of peers whose routes are looked up, and of alternative addresses counted.
+const CANDIDATES_MAX: usize = 16;
+/// Probe periods without traffic to an address that no peer has used, before it is replaced.
+const UNCONFIRMED_PERIODS: u32 = 2;
+/// The same for an address that has worked before.
+const CONFIRMED_PERIODS: u32 = 10;
+
+/// Why an address was chosen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::node) enum Reason {
+    Configured,
+    Bound,
+    RouteTo(IpAddr),
+    DefaultRoute,
+    BestInterface,
+    ReachedThere,
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Reason::Configured => "selected by --advertise",
+            Reason::Bound => "selected by --bind",
+            Reason::RouteTo(peer) => return write!(f, "source address of the route to {peer}"),
+            Reason::DefaultRoute => "source address of the default route",
+            Reason::BestInterface => "best interface address; there is no default route",
+            Reason::ReachedThere => "peers reach this address but not the previous one",
+        })
+    }
+}
+
+/// The advertised address and the policy that maintains it.
+#[derive(Debug)]
+pub(in crate::node) struct Advertised {
+    address: SocketAddr,
+    listening: Listening,
+    policy: Policy,
+    /// Whether the host had the address at the last check.
+    is_local: bool,
+    /// Whether the address was chosen without any route.
+    is_guess: bool,
+    /// Peers whose routes decide a detected address.
+    targets: Vec<SocketAddr>,
+    traffic: InboundTraffic,
+}
+
+#[derive(PartialEq, Debug)]
+enum Policy {
+    /// Never changes.
+    Fixed,
+    /// Never changes, and belongs to a NAT gateway or load balancer.
+    Forwarded,
+    /// Follows an interface or network.
+    Interface(AddressSpec),
+    Detect,
+}
+
+impl Advertised {
+    /// Chooses the first address and logs the reason. Blocks if `spec` is a host name.
+    pub(in crate::node) fn choose(
+        spec: Option<AddressSpec>,
+        listening: Listening,
+        mut targets: Vec<SocketAddr>,
+    ) -> Result<Self, StartError> {
+        targets.truncate(CANDIDATES_MAX);
+        let bound = listening.address;
+        let port = spec
+            .as_ref()
+            .and_then(AddressSpec::port)
+            .unwrap_or(bound.port());
+        let (mut address, reason, policy) = match spec.filter(|spec| spec.host != Host::Any) {
+            Some(spec) => {
+                let (address, policy) =
+                    configured(spec, listening).map_err(|source| StartError::Address {
+                        setting: "advertise",
+                        source,
+                    })?;
+                (address, Reason::Configured, policy)
+            }
+            None if bound.ip().is_unspecified() => {
+                let (ip, reason) = detect(listening, &targets)?;
+                (SocketAddr::new(ip, port), reason, Policy::Detect)
+            }
+            None => (bound, Reason::Bound, Policy::Fixed),
+        };
+        address.set_port(port);
+        tracing::info!(%address, reason = reason.to_string(), "advertising the gossip address");
+        warn_if_unreachable(address, listening);
+        Ok(Advertised {
+            address,
+            listening,
+            policy,
+            is_local: true,
+            is_guess: reason == Reason::BestInterface,
+            targets,
+            traffic: InboundTraffic::default(),
+        })
+    }
+
+    pub(in crate::node) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Adds resolved join addresses to the peers whose routes count.
+    pub(in crate::node) fn add_targets(&mut self, targets: &[SocketAddr]) {
+        for target in targets.iter().take(CANDIDATES_MAX) {
+            if !self.targets.contains(target) {
+                self.targets.push(*target);
+            }
+        }
+        self.targets
+            .drain(..self.targets.len().saturating_sub(CANDIDATES_MAX));
+    }
+
+    /// Notes that a datagram of this cluster arrived at the local address `to`.
+    pub(in crate::node) fn observe(
+        &mut self,
+        from: IpAddr,
+        to: IpAddr,
+        is_member: bool,
+        now: Instant,
+    ) {
+        // Traffic within this host says nothing about other hosts.
+        if from == to || !is_routable(to) {
+            return;
+        }
+        if to == self.address.ip() {
+            self.traffic = InboundTraffic::confirmed();
+        } else if is_member {
+            self.traffic.note_elsewhere(to, now);
+        }
+    }
+
+    /// Checks the address against the host's network, and proposes a better one if there is one.
+    /// `members` are the addresses of the other members, active ones first.
+    pub(in crate::node) fn review(
+        &mut self,
+        members: impl Iterator<Item = SocketAddr>,
+        probe_period: Duration,
+    ) -> Option<(SocketAddr, Reason)> {
+        if self.policy == Policy::Forwarded {
+            return None;
+        }
+        self.check_still_local();
+        let (ip, reason) = match &self.policy {
+            Policy::Detect => self.detect_again(members, probe_period)?,
+            Policy::Interface(spec) if !self.is_local => {
+                // The interface's other family would cut off peers that lack it.
+                let same_family = |ip: IpAddr| ip.is_ipv4() == self.address.is_ipv4();
+                (spec.interface_address(same_family)?, Reason::Configured)
+            }
+            Policy::Interface(_) | Policy::Fixed | Policy::Forwarded => return None,
+        };
+        (ip != self.address.ip()).then(|| (SocketAddr::new(ip, self.address.port()), reason))
+    }
+
+    /// Records that the node now advertises an address proposed by [`review`](Self::review).
+    pub(in crate::node) fn adopt(&mut self, address: SocketAddr, reason: Reason) {
+        let previous = std::mem::replace(&mut self.address, address);
+        tracing::info!(%address, %previous, reason = reason.to_string(), "advertised address changed");
+        self.is_local = true;
+        self.is_guess = reason == Reason::BestInterface;
+        self.traffic = match reason {
+            Reason::ReachedThere => InboundTraffic::confirmed(),
+            _ => InboundTraffic::default(),
+        };
+    }
+
+    fn check_still_local(&mut self) {
+        let address = self.address;
+        let is_local = is_of_this_host(address.ip()).unwrap_or(self.is_local);
+        match (std::mem::replace(&mut self.is_local, is_local), is_local) {
+            (true, false) if self.policy == Policy::Fixed => tracing::warn!(
+                %address,
+                "this host lost the configured gossip address; restore it, or restart with another \
+                 --advertise or --bind"
+            ),
+            (true, false) => tracing::warn!(%address, "this host lost the advertised address"),
+            (false, true) => tracing::info!(%address, "this host has the advertised address again"),
+            _ => {}
+        }
+    }
+
+    fn detect_again(
+        &mut self,
+        members: impl Iterator<Item = SocketAddr>,
+        probe_period: Duration,
+    ) -> Option<(IpAddr, Reason)> {
+        let alternative = self.traffic.alternative(probe_period);
+        if let Some(ip) = alternative.filter(|ip| is_of_this_host(*ip) == Some(true)) {
+            return Some((ip, Reason::ReachedThere));
+        }
+        if self.is_local && self.traffic.is_confirmed {
+            return None;
+        }
+        let remote =
+            members.filter(|member| member.ip() != self.address.ip() && is_routable(member.ip()));
+        let remote: Vec<_> = remote.take(CANDIDATES_MAX).collect();
+        if remote.is_empty() {
+            return detect(self.listening, &self.targets).ok();
+        }
+        if !self.is_local || self.is_guess {
+            self.targets = remote;
+        }
+        // While no route leads to the cluster, no other address would be better.
+        by_route(self.listening, &self.targets)
+    }
+}
+
+/// The local addresses at which peers have been reaching this node.
+#[derive(Debug, Default)]
+struct InboundTraffic {
+    /// Whether another host has ever used the advertised address.
+    is_confirmed: bool,
+    /// First and latest arrival at each other address since the advertised one was last used.
+    elsewhere: BTreeMap<IpAddr, (Instant, Instant)>,
+}
+
+impl InboundTraffic {
+    fn confirmed() -> Self {
+        InboundTraffic {
+            is_confirmed: true,
+            elsewhere: BTreeMap::new(),
+        }
+    }
+
+    fn note_elsewhere(&mut self, ip: IpAddr, now: Instant) {
+        if self.elsewhere.len() < CANDIDATES_MAX || self.elsewhere.contains_key(&ip) {
+            self.elsewhere.entry(ip).or_insert((now, now)).1 = now;
+        }
+    }
+
+    /// An address that kept receiving traffic while the advertised one received none. Every member
+    /// is probed about once per period, so that silence means that probes do not arrive.
+    fn alternative(&self, probe_period: Duration) -> Option<IpAddr> {
+        let periods = if self.is_confirmed {
+            CONFIRMED_PERIODS
+        } else {
+            UNCONFIRMED_PERIODS
+        };
+        self.elsewhere
+            .iter()
+            .filter(|(_, (first, latest))| latest.since(*first) >= probe_period * periods)
+            .max_by_key(|(_, (_, latest))| *latest)
+            .map(|(ip, _)| *ip)
+    }
+}
+
+fn configured(
+    spec: AddressSpec,
+    listening: Listening,
+) -> Result<(SocketAddr, Policy), AddressError> {
+    let address = spec.resolve(listening.address.port(), |ip| listening.supports(ip))?;
+    let policy = if spec.selects_interface() && listening.address.ip().is_unspecified() {
+        Policy::Interface(spec)
+    } else if is_of_this_host(address.ip()) == Some(true) {
+        Policy::Fixed
+    } else {
+        Policy::Forwarded
+    };
+    Ok((address, policy))
+}
+
+fn detect(listening: Listening, targets: &[SocketAddr]) -> Result<(IpAddr, Reason), StartError> {
+    let by_default_route = || {
+        let (ip, _) = by_route(
+            listening,
+            &DEFAULT_ROUTE_TARGETS.map(|ip| SocketAddr::new(ip, 1)),
+        )?;
+        Some((ip, Reason::DefaultRoute))
+    };
+    if let Some(choice) = by_route(listening, targets).or_else(by_default_route) {
+        return Ok(choice);
     }
     let all = interfaces::list().map_err(StartError::Interfaces)?;
-    interfaces::best(
+    let best = interfaces::best(
         all.iter()
-            .filter(|interface| interface.ip.is_ipv4() == bound.is_ipv4()),
-    )
-    .map(|ip| SocketAddr::new(ip, bound.port()))
-    .ok_or(StartError::NoAddress)
+            .filter(|interface| listening.supports(interface.ip)),
+    );
+    Ok((best.ok_or(StartError::NoAddress)?, Reason::BestInterface))
+}
+
+/// The source address of the routes to most of the `targets`. Ties go to the first. IPv4
+/// is preferred, because peers are more likely to listen on it.
+fn by_route(listening: Listening, targets: &[SocketAddr]) -> Option<(IpAddr, Reason)> {
+    let routes: Vec<_> = targets
+        .iter()
+        .filter(|target| listening.supports(target.ip()))
+        .filter_map(|target| Some((route_source(*target)?, Reason::RouteTo(target.ip()))))
+        .filter(|(source, _)| is_routable(*source))
+        .collect();
+    let votes = |ip: IpAddr| routes.iter().filter(|(source, _)| *source == ip).count();
+    routes
+        .iter()
+        .copied()
+        .rev()
+        .max_by_key(|(source, _)| (source.is_ipv4(), votes(*source)))
+}
+
+/// Whether another host could use `ip`. An IPv6 link-local address needs a zone, which differs
+/// from host to host.
+fn is_routable(ip: IpAddr) -> bool {
+    let needs_zone = matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local());
+    !(ip.is_loopback() || ip.is_unspecified() || needs_zone)
+}
+
+fn warn_if_unreachable(address: SocketAddr, listening: Listening) {
+    let bound = listening.address;
+    if bound.ip().is_unspecified() && !is_routable(address.ip()) {
+        tracing::warn!(
+            %address,
+            "other hosts cannot reach the advertised address; choose another with --advertise"
+        );
+    }
+    if !listening.supports(address.ip()) {
+        tracing::warn!(
+            %address,
+            %bound,
+            "the advertised and bound addresses are of different IP families; unless a gateway \
+             translates between them, use --bind :PORT to listen on both"
+        );
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// hashicorp/consul#9241, #15823: the wildcard itself was told to others.
+    const PERIOD: Duration = Duration::from_secs(1);
+
+    fn ip(host: u8) -> IpAddr {
+        [192, 0, 2, host].into()
+    }
+
+    fn at(periods: u32) -> Instant {
+        Instant::default() + PERIOD * periods
+    }
+
+    fn on_loopback(spec: Option<&str>) -> Advertised {
+        let listening = Listening {
+            address: ([127, 0, 0, 1], 7600).into(),
+            is_dual_stack: false,
+        };
+        let spec = spec.map(|text| text.parse().expect("valid"));
+        Advertised::choose(spec, listening, Vec::new()).expect("an address")
+    }
+
     #[test]
-    fn a_wildcard_is_resolved_and_anything_else_kept() {
-        let wildcard = SocketAddr::from(([0, 0, 0, 0], 7480));
-        let found = detect(wildcard).expect("every host has a loopback address");
-        assert!(!found.ip().is_unspecified());
-        assert_eq!(found.port(), 7480);
-        let given = SocketAddr::from(([127, 0, 0, 9], 1));
-        assert_eq!(detect(given).ok(), Some(given));
+    fn missing_parts_come_from_the_bound_address() {
+        for (spec, expected) in [
+            (None, "127.0.0.1:7600"),
+            (Some("127.0.0.9"), "127.0.0.9:7600"),
+            (Some(":99"), "127.0.0.1:99"),
+        ] {
+            assert_eq!(on_loopback(spec).address().to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn only_sustained_traffic_from_remote_members_suggests_another_address() {
+        let mut advertised = on_loopback(None);
+        advertised.address.set_ip(ip(1));
+        let mut observe = |from, to, is_member, time| {
+            advertised.observe(ip(from), ip(to), is_member, at(time));
+            advertised.traffic.alternative(PERIOD)
+        };
+        for time in 0..10 {
+            assert_eq!(observe(9, 2, false, time), None, "not a member");
+            assert_eq!(observe(2, 2, true, time), None, "this host");
+        }
+        assert_eq!(observe(9, 2, true, 10), None);
+        assert_eq!(observe(9, 2, true, 10 + UNCONFIRMED_PERIODS), Some(ip(2)));
+        assert_eq!(
+            observe(8, 1, false, 20),
+            None,
+            "the advertised address works"
+        );
+        assert_eq!(observe(9, 2, true, 20), None);
+        assert_eq!(observe(9, 2, true, 19 + CONFIRMED_PERIODS), None);
+        assert_eq!(observe(9, 2, true, 20 + CONFIRMED_PERIODS), Some(ip(2)));
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::accept_errors::Refusals;
 use super::stream::{StreamInput, read_frame, write_frames};
+use super::udp::canonical;
 use crate::protocol::StreamId;
 use crate::sorted::SortedMap;
 
@@ -94,6 +95,7 @@ async fn accept(
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
+                let from = canonical(from);
                 if places.available_permits() == 0 {
                     unread.cut_one();
                 }

@@ -1,11 +1,13 @@
 //! The gossip sockets: UDP and TCP on one port.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
+use super::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
+use super::interfaces::wildcard_like;
 use super::udp::Udp;
 use crate::node::error::StartError;
 
@@ -16,78 +18,112 @@ const BACKLOG: i32 = 256;
 /// With port 0, how many free UDP ports are tried until their TCP port is free too.
 const PORT_TRIES: usize = 64;
 
-/// Both sockets, on the same port.
+/// Where the gossip sockets listen.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::node) struct Listening {
+    pub(in crate::node) address: SocketAddr,
+    /// Whether `address` is the IPv6 wildcard and accepts IPv4 too.
+    pub(in crate::node) is_dual_stack: bool,
+}
+
+impl Listening {
+    /// Whether the sockets can talk to addresses of the family of `ip`.
+    pub(in crate::node) fn supports(self, ip: IpAddr) -> bool {
+        self.is_dual_stack || ip.is_ipv4() == self.address.is_ipv4()
+    }
+
+    /// The address to report. For dual-stack sockets it is the wildcard of the advertised family.
+    pub(in crate::node) fn reported(self, advertised: SocketAddr) -> SocketAddr {
+        match self.is_dual_stack {
+            true => SocketAddr::new(wildcard_like(advertised.ip()), self.address.port()),
+            false => self.address,
+        }
+    }
+}
+
+/// The UDP socket and the TCP listener.
 #[derive(Debug)]
 pub(in crate::node) struct Sockets {
     pub(in crate::node) udp: Udp,
     pub(in crate::node) tcp: TcpListener,
-    pub(in crate::node) address: SocketAddr,
+    pub(in crate::node) listening: Listening,
 }
 
 impl Sockets {
-    /// Binds both. Port 0 takes any port that is free for both.
-    pub(in crate::node) fn bind(address: SocketAddr) -> Result<Self, StartError> {
-        let tries = if address.port() == 0 { PORT_TRIES } else { 1 };
-        let mut last = None;
-        for _ in 0..tries {
-            match bind_pair(address) {
+    /// Binds both. Port 0 selects a port that is free for both. Blocks if `spec` is a host name.
+    pub(in crate::node) fn bind(spec: &AddressSpec) -> Result<Self, StartError> {
+        let address =
+            spec.listen_address(DEFAULT_GOSSIP_PORT)
+                .map_err(|source| StartError::Address {
+                    setting: "bind",
+                    source,
+                })?;
+        if spec.host == Host::Any {
+            let address = (Ipv6Addr::UNSPECIFIED, address.port()).into();
+            match bind_free_pair(Listening {
+                address,
+                is_dual_stack: true,
+            }) {
                 Ok(sockets) => return Ok(sockets),
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => last = Some(error),
-                Err(source) => return Err(StartError::Bind { address, source }),
+                Err(error) => tracing::debug!(%error, "cannot listen on IPv6; trying IPv4 only"),
             }
         }
-        let source = last.unwrap_or_else(|| io::ErrorKind::AddrInUse.into());
-        Err(StartError::Bind { address, source })
+        bind_free_pair(Listening {
+            address,
+            is_dual_stack: false,
+        })
+        .map_err(|source| StartError::Bind { address, source })
     }
 }
 
-fn bind_pair(address: SocketAddr) -> io::Result<Sockets> {
-    let udp = bind_udp(address)?;
-    let address = udp.local_addr()?;
-    let tcp = bind_tcp(address)?;
+fn bind_free_pair(listening: Listening) -> io::Result<Sockets> {
+    if listening.address.port() == 0 {
+        for _ in 1..PORT_TRIES {
+            match bind_pair(listening) {
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+                outcome => return outcome,
+            }
+        }
+    }
+    bind_pair(listening)
+}
+
+fn bind_pair(mut listening: Listening) -> io::Result<Sockets> {
+    let udp = bind_udp(listening)?;
+    listening.address = udp.local_addr()?;
     Ok(Sockets {
+        tcp: bind_tcp(listening)?,
         udp: Udp::new(udp)?,
-        tcp,
-        address,
+        listening,
     })
 }
 
-/// No address reuse: a second daemon on the port must fail, not share the datagrams.
-fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::DGRAM,
-        Some(Protocol::UDP),
-    )?;
-    prepare(&socket, address)?;
-    // Granted as far as the system's limits allow; less only means less room for bursts.
+/// Leaves `SO_REUSEADDR` off: a second agent on the port must fail, not share the datagrams.
+fn bind_udp(listening: Listening) -> io::Result<UdpSocket> {
+    let socket = new_socket(listening, Type::DGRAM)?;
+    // A smaller buffer only leaves less room for bursts.
     let _ = socket.set_recv_buffer_size(BUFFER_BYTES);
     let _ = socket.set_send_buffer_size(BUFFER_BYTES);
-    socket.bind(&address.into())?;
+    socket.bind(&listening.address.into())?;
     UdpSocket::from_std(socket.into())
 }
 
-/// Address reuse, so that connections of an earlier life in TIME_WAIT do not block a restart.
-fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
-    prepare(&socket, address)?;
+/// Sets `SO_REUSEADDR`, so that connections in `TIME_WAIT` do not block a restart.
+fn bind_tcp(listening: Listening) -> io::Result<TcpListener> {
+    let socket = new_socket(listening, Type::STREAM)?;
     socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
+    socket.bind(&listening.address.into())?;
     socket.listen(BACKLOG)?;
     TcpListener::from_std(socket.into())
 }
 
-fn prepare(socket: &Socket, address: SocketAddr) -> io::Result<()> {
-    if address.is_ipv6() {
-        // One family per socket: else IPv4 peers would appear under mapped IPv6 addresses, and a
-        // member would have two.
-        socket.set_only_v6(true)?;
+fn new_socket(listening: Listening, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(listening.address), kind, None)?;
+    if listening.address.is_ipv6() {
+        socket.set_only_v6(!listening.is_dual_stack)?;
     }
-    socket.set_nonblocking(true)
+    socket.set_nonblocking(true)?;
+    Ok(socket)
 }
 
 #[cfg(test)]
@@ -97,17 +133,22 @@ mod tests {
     #[tokio::test]
     async fn both_sockets_share_a_port_and_a_second_pair_is_refused() {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let first = Sockets::bind(any).expect("a free port");
-        assert_eq!(first.tcp.local_addr().ok(), Some(first.address));
-        assert!(std::net::UdpSocket::bind(first.address).is_err());
-        let error = Sockets::bind(first.address).expect_err("taken").to_string();
-        assert!(error.contains(&first.address.to_string()), "{error}");
+        let first = Sockets::bind(&any.into()).expect("a free port");
+        assert_eq!(first.tcp.local_addr().ok(), Some(first.listening.address));
+        assert!(std::net::UdpSocket::bind(first.listening.address).is_err());
+        let error = Sockets::bind(&first.listening.address.into())
+            .expect_err("taken")
+            .to_string();
+        assert!(
+            error.contains(&first.listening.address.to_string()),
+            "{error}"
+        );
     }
 
     #[tokio::test]
     async fn ipv6_is_served_by_itself() {
         let any = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 0));
-        let sockets = Sockets::bind(any).expect("a free port");
-        assert!(sockets.address.is_ipv6());
+        let sockets = Sockets::bind(&any.into()).expect("a free port");
+        assert!(sockets.listening.address.is_ipv6());
     }
 }
