@@ -1,8 +1,8 @@
-//! The tokio driver around the protocol core: sockets, clock, streams, and the published snapshot.
+//! Runs the protocol core on tokio, with sockets, timers and published snapshots.
 //!
-//! One task owns the core and its sockets. Readers load an immutable [`Snapshot`] and never wait
-//! for it; commands go to it through a channel. Each wake-up handles what has been received before
-//! it fires timers, and the clock, not the sleep, decides whether a deadline has come.
+//! One task, the driver, owns the core and its sockets. Readers load an immutable [`Snapshot`]
+//! without blocking, and commands reach the driver through a channel. On each wake-up the driver
+//! handles received messages before it fires timers.
 //!
 //! Internally, each module imports only those before it: `error`, `net`, `crypto`, `discovery`,
 //! `snapshot`, `events`, `options`, `driver`, `api`.
@@ -56,10 +56,10 @@ pub use snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, StoreCondition, UnreachedView,
 };
 
-/// Reads a frame as it is read from a peer's stream. For fuzzing.
+/// Reads one length-prefixed TCP frame. Exposed for fuzzing.
 ///
 /// # Errors
-/// What was sent is no frame.
+/// The frame is truncated or too large.
 #[doc(hidden)]
 pub async fn read_stream_frame(sent: &mut &[u8]) -> io::Result<Option<Vec<u8>>> {
     net::stream::read_frame(sent).await

@@ -1,6 +1,6 @@
 //! `rumord doctor`: checks this node and its paths to every peer.
 //!
-//! [`facts`] asks the daemon, the other modules judge: they are functions of what it says.
+//! [`facts`] queries the agent. The checks in the other modules are pure functions of the result.
 
 mod address;
 mod facts;
@@ -27,14 +27,14 @@ Example: rumord doctor --http http://10.0.0.7:7481";
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// How to print the checks
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 enum Format {
-    /// One line for each check, with what to do
+    /// One line per check, with a suggested fix
     Text,
     /// An object with all checks
     Json,

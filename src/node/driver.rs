@@ -24,7 +24,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Sleep, sleep};
 
 use crate::member::NameHash;
-use crate::node::crypto::encryption::Seals;
+use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::joins::{Joined, Joins, Lookup};
 use crate::node::discovery::resolve::Family;
 use crate::node::events::backlog::Backlog;
@@ -34,7 +34,7 @@ use crate::node::events::store::{Arrival, Durable, Store};
 use crate::node::net::advertise::Advertised;
 use crate::node::net::checksums::Checksums;
 use crate::node::net::inbound;
-use crate::node::net::rate_limit::Sources;
+use crate::node::net::rate_limit::RateLimiter;
 use crate::node::net::sockets::Sockets;
 use crate::node::net::stream::StreamInput;
 use crate::node::net::udp::Udp;
@@ -47,19 +47,18 @@ use command::{Command, LeaveReport};
 use publisher::Publisher;
 use traffic::Traffic;
 
-/// Datagrams received in one wake-up before timers get their turn: a flood cannot starve them, and
-/// a whole kernel buffer of answers is heard before a stall is taken for silence.
+/// Maximum datagrams per wake-up. A flood cannot starve the timers, yet after a stall the queued
+/// acks are read before probes time out.
 const RECEIVE_BATCH_MAX: usize = 1024;
-/// Inputs of streams, and lookups, taken in one wake-up: a flood of datagrams must not keep joins
-/// and repairs waiting.
+/// Maximum TCP inputs per wake-up.
 const STREAM_BATCH_MAX: usize = 32;
 /// Largest datagram that can arrive.
 const RECEIVE_BYTES: usize = 65_536;
-/// Stream inputs that may wait for the driver.
+/// Capacity of the channel from the connection tasks.
 const STREAM_INPUTS_MAX: usize = 256;
-/// Streams that this node has open at a time; further ones fail at once and are tried again.
+/// Maximum concurrent outbound connections. Further ones fail at once and are retried.
 const OUTBOUND_MAX: usize = 64;
-/// How often the wall clock is looked at.
+/// Interval between checks for a wall clock step.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_secs(5);
 
 /// Why the loop woke.
@@ -73,7 +72,7 @@ enum Wake {
     Timer,
 }
 
-/// What a driver is made of.
+/// The components that a driver takes over at startup.
 pub(super) struct Parts {
     pub(super) core: Node,
     pub(super) clock: Clock,
@@ -85,7 +84,7 @@ pub(super) struct Parts {
     pub(super) durable: mpsc::UnboundedReceiver<Durable>,
     pub(super) backlog: Backlog,
     pub(super) marks: Marks,
-    pub(super) seals: Seals,
+    pub(super) encryption: Encryption,
     pub(super) traffic: Traffic,
 }
 
@@ -101,15 +100,15 @@ pub(super) struct Driver {
     checksums: Checksums,
     /// Addresses already reported as advertised by several members.
     shared_addresses: HashSet<SocketAddr>,
-    sources: Sources,
+    rate_limiter: RateLimiter,
     streams: mpsc::Receiver<StreamInput>,
     stream_sender: mpsc::Sender<StreamInput>,
     acceptor: JoinHandle<()>,
-    /// Streams that this node has opened.
+    /// Tasks of outbound connections.
     opened: JoinSet<()>,
     outbound: Arc<Semaphore>,
     answers: HashMap<StreamId, oneshot::Sender<Vec<Vec<u8>>>>,
-    seals: Seals,
+    encryption: Encryption,
     joins: Joins,
     lookups: mpsc::Receiver<Lookup>,
     look_up_at: Option<Instant>,
@@ -119,23 +118,23 @@ pub(super) struct Driver {
     observer: Arc<dyn Observer>,
     store: Arc<dyn Store>,
     events: EventLog,
-    /// What the store has made durable.
+    /// Commit notifications from the store.
     durable: mpsc::UnboundedReceiver<Durable>,
     backlog: Backlog,
     traffic: Traffic,
-    /// What one step of the core has brought from others, for the store.
+    /// Received events to pass to the store after this step.
     arrivals: Vec<Arrival>,
-    /// How far the store knows every origin, or will when it has taken what was given to it.
+    /// High-water mark per origin, including writes that the store still has queued.
     marks: Marks,
     local: NameHash,
     leave_timeout: Duration,
     leaving: Vec<oneshot::Sender<LeaveReport>>,
-    /// Told once what they changed is published.
+    /// Metadata results to send once the snapshot is published.
     described: Vec<metadata::Waiting>,
-    /// Who waits for what members say of their keys.
-    polling: Vec<oneshot::Sender<KeyringReport>>,
-    /// Who waits for how members answer by every way.
-    examining: Vec<oneshot::Sender<PathsReport>>,
+    /// Callers waiting for a key listing.
+    key_waiters: Vec<oneshot::Sender<KeyringReport>>,
+    /// Callers waiting for a path diagnosis.
+    path_waiters: Vec<oneshot::Sender<PathsReport>>,
     outbox: Outbox,
     buffer: Vec<u8>,
     stopped: bool,
@@ -154,7 +153,7 @@ impl Driver {
             durable,
             backlog,
             marks,
-            seals,
+            encryption,
             traffic,
         } = parts;
         let (stream_sender, streams) = mpsc::channel(STREAM_INPUTS_MAX);
@@ -175,14 +174,14 @@ impl Driver {
             probe_period: options.config.probe_period,
             checksums: Checksums::new(cluster),
             shared_addresses: HashSet::new(),
-            sources: Sources::default(),
+            rate_limiter: RateLimiter::default(),
             streams,
             stream_sender,
             acceptor,
             opened: JoinSet::new(),
             outbound: Arc::new(Semaphore::new(OUTBOUND_MAX)),
             answers: HashMap::new(),
-            seals,
+            encryption,
             joins,
             lookups,
             look_up_at: Some(now),
@@ -201,8 +200,8 @@ impl Driver {
             leave_timeout: options.leave_timeout,
             leaving: Vec::new(),
             described: Vec::new(),
-            polling: Vec::new(),
-            examining: Vec::new(),
+            key_waiters: Vec::new(),
+            path_waiters: Vec::new(),
             outbox,
             buffer: vec![0; RECEIVE_BYTES],
             stopped: false,
@@ -222,7 +221,7 @@ impl Driver {
                 self.drop_backlog();
             }
             self.on_wake(wake);
-            // What has been received goes before timers, whatever woke the loop.
+            // Handle input before timers, whatever woke the loop.
             self.receive_batch();
             self.take_stream_batch();
             self.take_durable_batch();
@@ -230,24 +229,23 @@ impl Driver {
         }
     }
 
-    /// Ends the tasks that serve the node, and with them their sockets, before anybody is told that
-    /// it has stopped.
+    /// Ends all tasks and closes their sockets before handles see the node as stopped.
     async fn end(mut self) {
-        // The acceptor ends with it.
+        // Closing the channel stops the acceptor.
         self.streams.close();
         self.answers.clear();
         if let Err(error) = (&mut self.acceptor).await {
-            tracing::error!(%error, "the acceptor of streams failed");
+            tracing::error!(%error, "the TCP accept task failed");
         }
         self.opened.shutdown().await;
         self.joins.end().await;
     }
 
-    /// Everything that the clock says is due.
+    /// Runs all timers that are due.
     fn run_due(&mut self) {
         let now = self.clock.now();
         if now >= self.wall_clock_at {
-            self.look_at_wall_clock(now);
+            self.check_wall_clock(now);
         }
         if now >= self.address_review_at {
             self.review_address(now);
@@ -269,9 +267,9 @@ impl Driver {
         }
     }
 
-    fn look_at_wall_clock(&mut self, now: Instant) {
+    fn check_wall_clock(&mut self, now: Instant) {
         if self.clock.check_wall_clock() == WallClock::Stepped {
-            tracing::info!("the wall clock was set");
+            tracing::info!("the system clock was stepped");
             let since_epoch = self.clock.since_epoch();
             self.core
                 .handle(now, Input::WallClock { since_epoch }, &mut self.outbox);
@@ -281,7 +279,7 @@ impl Driver {
         self.wall_clock_at = now + WALL_CLOCK_PERIOD;
     }
 
-    /// After a long sleep what waits in the sockets is older than all others' tombstones.
+    /// Discards input queued during a long suspend, which may predate expired tombstones.
     fn drop_backlog(&mut self) {
         self.udp.discard_queued(&mut self.buffer);
         while let Ok(input) = self.streams.try_recv() {
@@ -306,7 +304,7 @@ impl Driver {
         }
     }
 
-    /// Until the next thing is due. The clock decides later whether it is: a sleep may end early.
+    /// Sleeps until the next deadline. `run_due` rechecks the clock, since a sleep may end early.
     fn sleep_until_due(&self) -> Sleep {
         let due = self.core.next_deadline().min(self.wall_clock_at);
         let due = self.look_up_at.map_or(due, |at| at.min(due));
@@ -316,7 +314,7 @@ impl Driver {
     fn on_wake(&mut self, wake: Wake) {
         match wake {
             Wake::Command(Some(command)) => self.on_command(command),
-            // Nobody holds a handle any more.
+            // The last handle was dropped.
             Wake::Command(None) => self.stopped = true,
             Wake::Stream(input) => self.on_stream_input(input),
             Wake::Lookup(lookup) => self.on_lookup(lookup),
@@ -328,7 +326,7 @@ impl Driver {
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Join { addresses, reply } => {
-                // A node that was forgotten comes back by being told to join again.
+                // An explicit join revives a forgotten node.
                 self.core
                     .handle(self.clock.now(), Input::Return, &mut self.outbox);
                 self.joins.look_up(addresses, reply);
@@ -336,20 +334,20 @@ impl Driver {
             Command::Forget { name, reply } => {
                 let input = Input::Forget { name: &name };
                 self.core.handle(self.clock.now(), input, &mut self.outbox);
-                // An error means that the caller has gone.
+                // The caller may have stopped waiting.
                 let _ = reply.send(self.core.forgetting(&name));
             }
             Command::Delivery { event, reply } => {
-                // An error means that the caller has gone.
+                // The caller may have stopped waiting.
                 let _ = reply.send(self.core.delivery(&event));
             }
             Command::PollKeyrings { reply } => self.poll_keyrings(reply),
             Command::Examine { reply } => self.examine(reply),
             Command::ChangeKeyring { change, reply } => {
-                // An error means that the caller has gone.
+                // The caller may have stopped waiting.
                 let _ = reply.send(self.change_keyring(&change));
             }
-            Command::SetSealing { mode } => self.seals.set_mode(mode),
+            Command::SetSealing { mode } => self.encryption.set_mode(mode),
             Command::Stop => self.stopped = true,
             Command::AwaitAgreement { length, pause } => {
                 let input = Input::AwaitAgreement { length, pause };
@@ -360,7 +358,7 @@ impl Driver {
                 self.look_up_at = Some(self.clock.now());
             }
             Command::Turn { reply } => {
-                // An error means that the caller has gone.
+                // The caller may have stopped waiting.
                 let _ = reply.send(());
             }
             Command::Leave { reply } => {
@@ -380,7 +378,7 @@ impl Driver {
         }
     }
 
-    /// What `pick` makes of the latest event that it takes: how the core ended a command.
+    /// Finds the result of a command among the core's latest events.
     fn latest<T>(&self, pick: impl Fn(&Event) -> Option<T>) -> Option<T> {
         self.outbox.events.iter().rev().find_map(pick)
     }
@@ -426,7 +424,7 @@ impl Driver {
 
     fn forget_stream(&mut self, stream: StreamId) {
         self.answers.remove(&stream);
-        self.seals.forget_stream(stream);
+        self.encryption.forget_stream(stream);
         self.checksums.forget_stream(stream);
     }
 
@@ -435,18 +433,18 @@ impl Driver {
             let now = self.clock.now();
             match self.udp.try_receive(&mut self.buffer, now) {
                 Ok(datagram) => {
-                    if self.sources.admit(datagram.from, now) {
+                    if self.rate_limiter.admit(datagram.from, now) {
                         self.on_datagram(datagram, now);
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // An earlier datagram's failure, reported late; the next call goes on.
-                Err(error) => tracing::debug!(%error, "receiving failed"),
+                // A delayed error from an earlier send. The socket is still usable.
+                Err(error) => tracing::debug!(%error, "UDP receive failed"),
             }
         }
     }
 
-    /// What the program has reported of other members meanwhile.
+    /// Passes the application's traffic reports to the core.
     fn take_traffic(&mut self) {
         for (member, tally) in self.traffic.take() {
             let input = Input::Traffic { member, tally };
@@ -454,8 +452,8 @@ impl Driver {
         }
     }
 
-    /// What streams and lookups have brought meanwhile. Waiting for it alone would not do: the
-    /// socket, looked at first, may always have more.
+    /// Handles queued TCP inputs and lookups. `wait` prefers the UDP socket, so a flood would
+    /// otherwise starve joins and anti-entropy.
     fn take_stream_batch(&mut self) {
         for _ in 0..STREAM_BATCH_MAX {
             let Ok(input) = self.streams.try_recv() else {

@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::member::{KEYS_MAX, MetadataError, NameError};
 use crate::protocol::ConfigError;
 
-/// The node has stopped; the handle only shows its last snapshot.
+/// The node has stopped. Its last snapshot remains readable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the node has stopped")]
 pub struct Stopped;
@@ -18,64 +18,62 @@ pub struct Stopped;
 #[error("{0}")]
 pub struct AddressError(pub(super) String);
 
-/// Who can do something about an error.
+/// The party that can fix an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The caller asked for something that cannot be: to ask again is of no use.
+    /// The settings are invalid. Retrying will not help.
     Caller,
-    /// The host, or its operator: something may be taken, missing or forbidden now and not later.
+    /// A host resource is in use, missing or forbidden. A retry may succeed.
     Host,
 }
 
-/// Why a node did not start. Nothing is left behind.
+/// The reason a node did not start. No task or socket remains.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A name breaks the rules.
-    #[error("the {whose} name {name:?} cannot be used ({source}); give another name")]
+    /// A name is invalid.
+    #[error("the {whose} name {name:?} is invalid ({source}); choose another name")]
     Name {
-        /// Whose name: `member`, `service`, or `host's`, which a member has unless it is named.
+        /// The kind of name: `member`, `service`, or `host's` for the default member name.
         whose: &'static str,
-        /// What was given.
+        /// The name as given.
         name: String,
-        /// Which rule it breaks.
+        /// The cause.
         source: NameError,
     },
-    /// More keys than a ring holds.
-    #[error("{given} keys were given, at most {KEYS_MAX} fit; leave some out")]
+    /// There are too many keys for a keyring.
+    #[error("{given} keys exceed the limit of {KEYS_MAX}; remove some")]
     Keys {
-        /// How many.
+        /// Number of keys given.
         given: usize,
     },
-    /// A join address is the name of a service, and this program cannot look those up.
-    #[error(
-        "{0:?} is the name of a service; build with the feature `srv` of rumord, or join hosts"
-    )]
+    /// A join address is an SRV name, but the `srv` feature is disabled.
+    #[error("{0:?} is an SRV name; enable rumord's feature `srv`, or join by host name")]
     Service(String),
     /// There is no tokio runtime to run on.
-    #[error("there is no tokio runtime here; start the node within one")]
+    #[error("no tokio runtime is running; start the node inside one")]
     NoRuntime,
-    /// The gossip address is taken or not of this host.
+    /// The gossip address is in use or does not belong to this host.
     #[error("cannot listen on {address} ({source}); free the port or choose another with --bind")]
     Bind {
-        /// The address asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the system said.
+        /// The system's error.
         source: io::Error,
     },
     /// No address that others could reach was found.
-    #[error("no address of this host can be told to others; name one with --advertise")]
+    #[error("this host has no usable address to advertise; set one with --advertise")]
     NoAddress,
     /// The system's interfaces could not be read.
-    #[error("cannot list the network interfaces ({0}); name an address with --advertise")]
+    #[error("cannot list the network interfaces ({0}); set an address with --advertise")]
     Interfaces(io::Error),
     /// The protocol parameters contradict each other.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The own address, tags or services break a rule.
+    /// The node's address, tags or services are invalid.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// The system gave no random numbers.
+    /// The system's random number generator failed.
     #[error("the system's random number generator failed ({0})")]
     Random(String),
     /// The suspend-aware clock cannot be read.
@@ -92,7 +90,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Who can do something about it.
+    /// The party that can fix this error.
     #[must_use]
     pub fn fault(&self) -> Fault {
         match self {

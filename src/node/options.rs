@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! The settings of a node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,40 +10,40 @@ use crate::node::events::store::Store;
 use crate::protocol::{Config, Event};
 use crate::wire::SealingMode;
 
-/// Everything a node needs to start. Start from [`Options::new`] and change what differs; a program
-/// that knows less of it begins with [`Node::builder`](crate::node::Node::builder).
+/// The settings for [`start`](crate::node::start). [`Options::new`] supplies defaults. Most
+/// programs use [`Node::builder`](crate::node::Node::builder) instead.
 #[derive(Clone)]
 pub struct Options {
     /// The member's name.
     pub name: NodeName,
     /// The cluster's name; nodes of another cluster are refused.
     pub cluster: String,
-    /// Where to listen, UDP and TCP on the same port; port 0 takes any free one.
+    /// The address to listen on, for UDP and TCP. Port 0 selects a free port.
     pub bind: SocketAddr,
-    /// What others are told; detected where absent.
+    /// The address that other members use; `None` to detect it.
     pub advertise: Option<SocketAddr>,
-    /// Addresses or DNS names to join through, `host[:port]`, or the names of services (SRV, with
-    /// the feature `srv`), which begin with `_`; retried for ever, re-resolved.
+    /// Join addresses: `host[:port]`, or SRV names, which start with `_` and need the `srv`
+    /// feature. They are re-resolved and retried indefinitely.
     pub join: Vec<String>,
-    /// Labels of this member.
+    /// This member's tags.
     pub tags: Tags,
     /// Services of this member.
     pub services: Vec<Service>,
     /// Restart number of this run; larger than that of every earlier run.
     pub generation: Generation,
-    /// Tells a restart from a stranger.
+    /// Distinguishes a restart from another node with the same name.
     pub node_id: NodeId,
     /// Protocol parameters.
     pub config: Config,
-    /// The keys that messages are sealed with; none: they are not sealed.
+    /// The encryption keys; `None` turns encryption off.
     pub keyring: Option<Arc<Keyring>>,
-    /// How strictly messages are sealed, where there are keys.
+    /// The encryption mode, if there are keys.
     pub sealing: SealingMode,
-    /// How long leaving may take.
+    /// Maximum wait for acks when leaving.
     pub leave_timeout: Duration,
-    /// Where the generation, the members and the log are kept beyond the process.
+    /// The store for the generation, peers and event log.
     pub store: Arc<dyn Store>,
-    /// Is shown every event of the core, on the protocol's task: it must be quick.
+    /// Receives every core event. It runs on the node's task and must not block.
     pub observer: Arc<dyn Observer>,
 }
 

@@ -1,4 +1,4 @@
-//! What readers see: an immutable picture of the table, replaced as a whole.
+//! Immutable snapshots of the node's state.
 
 pub(super) mod quality;
 pub(super) mod selection;
@@ -17,7 +17,7 @@ use crate::protocol::{
 };
 use quality::Quality;
 
-/// One consistent picture of the node and its table.
+/// A consistent view of the node and its member table.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// The cluster's name.
@@ -30,30 +30,30 @@ pub struct Snapshot {
     pub index: u64,
     /// Equal on two nodes exactly when their tables are equal (suspect counted as alive).
     pub fingerprint: u64,
-    /// How far the members are known to agree on this table.
+    /// The progress of convergence on this table.
     pub agreement: AgreementState,
-    /// Which members do not reach which, as far as this node was told, sorted by both names.
+    /// Reported broken paths, sorted by observer and subject.
     pub unreached: Vec<UnreachedView>,
-    /// When this picture was made, by a clock that nobody sets.
+    /// The monotonic time at which the snapshot was taken.
     pub made: std::time::Instant,
     /// All listed members, this node included, sorted by name.
     pub members: Vec<MemberView>,
-    /// Members of earlier times that the table does not list, sorted by name: their addresses are
-    /// still looked at. Those of an earlier run are also among `members`, as `stored`.
+    /// Cached peers that are not in the table but are still contacted, sorted by name. Those loaded
+    /// from the store also appear in `members`, marked `stored`.
     pub remembered: Vec<Remembered>,
-    /// What is known of members beyond the table: of those this node deals with, of those lately
-    /// suspected or declared dead, and of those whose status others told last.
+    /// Detector evidence about members that this node monitors, recently suspected or declared
+    /// dead, or whose status recently changed by gossip.
     pub explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
     /// This node itself.
     pub node: NodeView,
 }
 
-/// Everything that is known of one member, and as of when.
+/// The evidence about one member at a point in time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Explained {
-    /// The times in the explanation are before this.
+    /// The time to which the ages in the explanation refer.
     pub at: SystemTime,
-    /// What is known.
+    /// The evidence.
     pub what: Explanation,
 }
 
@@ -67,38 +67,40 @@ impl Snapshot {
             .count()
     }
 
-    /// Pairs of which the observer does not reach the subject by datagram, or not by the largest.
+    /// Number of pairs for which UDP fails, entirely or for large datagrams.
     #[must_use]
     pub fn unreached_by_datagram(&self) -> usize {
         let lost = |pair: &&UnreachedView| pair.datagram != Reach::Reachable;
         self.unreached.iter().filter(lost).count()
     }
 
-    /// Pairs of which the observer does not reach the subject by stream.
+    /// Number of pairs for which TCP fails.
     #[must_use]
     pub fn unreached_by_stream(&self) -> usize {
         let lost = |pair: &&UnreachedView| pair.stream == Reach::Unreachable;
         self.unreached.iter().filter(lost).count()
     }
 
-    /// What is known of `member` beyond its row; `None` where nothing is kept.
+    /// The evidence about `member`, if any is retained.
     #[must_use]
     pub fn explanation(&self, member: &NodeName) -> Option<&Arc<Explained>> {
         self.explanations.get(&member.hash())
     }
 
-    /// For how long the own table has been the same by now.
+    /// Time since this node's table last changed.
     #[must_use]
     pub fn stable_for(&self) -> Duration {
         self.agreement.stable_for + self.made.elapsed()
     }
 
-    /// The member of this name, ignoring case.
+    /// The member of this name, ignoring case. A long name may be given in full or
+    /// [shortened](NodeName::shorten).
     #[must_use]
     pub fn member(&self, name: &str) -> Option<&MemberView> {
+        let name = NodeName::shorten(name).ok()?;
         self.members
             .iter()
-            .find(|member| member.name.as_str().eq_ignore_ascii_case(name))
+            .find(|member| member.name.as_str().eq_ignore_ascii_case(name.as_str()))
     }
 }
 
@@ -113,47 +115,46 @@ pub struct MemberView {
     pub status: Status,
     /// Whether it is this node.
     pub local: bool,
-    /// Which process holds the name.
+    /// Identifies the node that holds the name.
     pub node_id: NodeId,
     /// Restart number.
     pub generation: Generation,
-    /// Heartbeat version; a sample.
+    /// Sampled heartbeat version.
     pub version: Version,
     /// Refutation counter.
     pub incarnation: Incarnation,
-    /// Decades of evidence against it: of the open case, else of the silence of its heartbeats; a
-    /// sample, 0 to 1e6.
+    /// Sampled suspicion level (log10, 0 to 1e6): from the current suspicion if there is one,
+    /// otherwise from heartbeat silence.
     pub phi: f64,
-    /// Smoothed round trip; a sample; unknown before the first answer.
+    /// Sampled smoothed round-trip time; `None` before the first ack.
     pub rtt: Option<Duration>,
     /// When this node learnt of the present status.
     pub since: SystemTime,
     /// Tags, services and wire versions.
     pub metadata: Option<Arc<Metadata>>,
-    /// When the maintenance that it announced ends; `None` without one or after its end. The
-    /// metadata has the reason.
+    /// The end of the member's current maintenance, if any. The metadata has the reason.
     pub maintenance_until: Option<SystemTime>,
-    /// Whether the verdict is this node's alone, reached without contact to anybody, and not told.
+    /// Whether this node decided the status while isolated. Such a status is not gossiped.
     pub isolated_verdict: bool,
-    /// Whether an earlier run knew it and this one has not heard of it yet: it is shown as dead
-    /// since it was last seen, in this node's view alone.
+    /// Whether the member is known only from the store. This node alone lists it as dead, since the
+    /// time it was last seen.
     pub stored: bool,
 }
 
-/// A member that another does not reach, though it is alive.
+/// A broken path to a member that is alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreachedView {
-    /// Who does not reach.
+    /// The member that reported the problem.
     pub observer: NodeName,
-    /// Whom.
+    /// The member it cannot reach.
     pub subject: NodeName,
-    /// By datagram.
+    /// Reachability over UDP.
     pub datagram: Reach,
-    /// By stream.
+    /// Reachability over TCP.
     pub stream: Reach,
     /// Whether datagrams of the subject arrive at the observer.
     pub heard: bool,
-    /// Since when.
+    /// The time at which the problem began.
     pub since: SystemTime,
     /// The likely cause.
     pub cause: ReachCause,
@@ -162,71 +163,71 @@ pub struct UnreachedView {
 /// This node's own state.
 #[derive(Clone, Debug)]
 pub struct NodeView {
-    /// Tells a restart from a stranger with the same name.
+    /// Distinguishes a restart from another node with the same name.
     pub node_id: NodeId,
-    /// Where the gossip socket is bound.
+    /// The address of the gossip sockets. If they listen on both IP families, this is the wildcard
+    /// of the family advertised at startup.
     pub bound: SocketAddr,
-    /// Whether it serves its purpose.
+    /// Whether the node is ready, or why not.
     pub readiness: Readiness,
-    /// Whether it was started again and has found no member of its earlier run yet; that takes half
-    /// a minute at most.
+    /// Whether the node has restarted and is still looking for its cached peers, which lasts at
+    /// most 30 s.
     pub returning: bool,
     /// Another process that is known to run under this node's name.
     pub rival: Option<Rival>,
-    /// How many seconds its wall clock is ahead of the middle one of all members' that it heard of;
-    /// negative when it is behind.
+    /// Seconds by which the wall clock is ahead of the cluster's median; negative if behind.
     pub clock_skew: i32,
-    /// Whether it has lost contact with everybody.
+    /// Whether the node has lost contact with all members.
     pub isolated: bool,
-    /// 0 = healthy, to 8 = its own timers are always late.
+    /// Local health score, from 0 (healthy) to 8 (timers are always late).
     pub local_health: u32,
-    /// Share of its own probes of live members that went unanswered in time, 0 to 1.
+    /// Fraction of probes of live members that timed out.
     pub miss_rate: f64,
-    /// When a stream that this node opened was last answered; `None` before the first.
+    /// Time of the last reply on an outbound TCP connection.
     pub stream_answered: Option<SystemTime>,
     /// When the process started the node.
     pub started: SystemTime,
     /// Updates waiting to be pushed.
     pub queued_updates: usize,
-    /// What else waits in the core, by the word under which what does not fit is counted.
+    /// Lengths of the core's other queues.
     pub queues: [(Queue, usize); 8],
-    /// Events of clients waiting to be told; a sample.
+    /// Sampled backlog of user events awaiting delivery.
     pub backlog: EventBacklog,
-    /// How the store is; a sample.
+    /// Sampled health of the store.
     pub store: StoreCondition,
-    /// How it seals what it sends.
+    /// The state of gossip encryption.
     pub sealing: SealingView,
-    /// How well its detector has done.
+    /// Failure detector statistics.
     pub quality: Quality,
     /// Counters.
     pub stats: Stats,
 }
 
-/// Whether a node is of use to its clients.
+/// Whether a node is ready to serve clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Readiness {
     /// Has not yet exchanged tables with any join address; keeps trying.
     Joining,
     /// Every join address refused this node's generation as ahead of the clock.
     ClockAhead,
-    /// Another process holds this node's name: it is silent, or not admitted.
+    /// Another process holds this node's name, so this node stays silent or is not admitted.
     Conflict,
-    /// Serves.
+    /// The node is a working member.
     Ready,
-    /// Leaves, or has left.
+    /// The node is leaving or has left.
     Leaving,
-    /// Was removed from the cluster, and keeps silent until it is told to join, or restarted.
+    /// The node was removed from the cluster. It stays silent until an explicit join or a restart.
     Forgotten,
 }
 
-/// A member that is not in the table, or was in the table of an earlier run.
+/// A cached peer: a former member, or one loaded from the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
     /// Name.
     pub name: NodeName,
     /// Gossip address.
     pub address: SocketAddr,
-    /// Which process held the name.
+    /// Identifies the node that held the name.
     pub node_id: NodeId,
     /// Restart number.
     pub generation: Generation,
@@ -234,18 +235,18 @@ pub struct Remembered {
     pub last_seen: SystemTime,
 }
 
-/// How a store is.
+/// The health of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreCondition {
-    /// What it reports while it cannot write; nothing is lost that memory still holds.
+    /// The current write error, if any. Data still in memory is not lost.
     pub failure: Option<String>,
     /// Writes that failed since the start.
     pub failures: u64,
     /// Entries of the log that are not written yet.
     pub unsaved_events: u64,
-    /// Events of others that are not written yet.
+    /// Received events that are not written yet.
     pub unsaved_arrivals: u64,
-    /// Idempotency keys that are remembered.
+    /// Number of stored idempotency keys.
     pub keys: u64,
 }
 
@@ -254,7 +255,7 @@ pub(super) mod tests {
     use super::*;
     use crate::member::WireRange;
 
-    /// A member of this status that says nothing of itself but its address.
+    /// A member without tags or services.
     pub(in crate::node) fn member(name: &str, status: Status) -> MemberView {
         let (generation, node_id) = (Generation(1), NodeId(1));
         let address = SocketAddr::from(([127, 0, 0, 1], 7480));
@@ -286,7 +287,7 @@ pub(super) mod tests {
         }
     }
 
-    /// Of a node that is alone.
+    /// The snapshot of a node without peers.
     pub(in crate::node) fn empty() -> Snapshot {
         Snapshot {
             cluster: "default".into(),

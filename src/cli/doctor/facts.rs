@@ -1,4 +1,4 @@
-//! What the daemon knows, and what it finds out when it asks the members by every way.
+//! Collects the agent's state and the results of its path diagnosis.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,29 +10,28 @@ use super::super::api::{Own, Table};
 use super::super::client::Client;
 use super::super::progress::Progress;
 
-/// How long the daemon may take to ask members.
+/// Timeout of one `/v1/paths` request.
 const EXAMINATION_WAIT: Duration = Duration::from_secs(10);
-/// Examinations of a large cluster, at most: some thousands of members.
+/// Maximum number of `/v1/paths` requests; enough for a few thousand members.
 const EXAMINATIONS_MAX: usize = 64;
 
-/// Everything that is judged.
+/// The input to all checks.
 #[derive(Debug)]
 pub(super) struct Facts {
-    /// Where the daemon answers.
+    /// The agent's base URL.
     pub(super) url: String,
-    /// The daemon's own node, after the members were asked.
+    /// `/v1/self`, read after the diagnosis.
     pub(super) own: Own,
-    /// Messages that were dropped while they were asked, by reason.
+    /// Messages rejected during the diagnosis, by reason.
     pub(super) newly_rejected: BTreeMap<String, u64>,
     /// The lines of `/readyz?verbose`.
     pub(super) conditions: String,
     /// The member table.
     pub(super) table: Table,
-    /// Who does not reach whom, as far as members told.
+    /// Broken paths that members have reported.
     pub(super) pairs: Vec<Pair>,
-    /// Which members hold which keys; why not, where that cannot be asked; none without keys.
+    /// The key listing or its error; `None` if encryption is off.
     pub(super) keys: Option<Result<Ring, String>>,
-    /// How members answered.
     pub(super) paths: Paths,
 }
 
@@ -50,15 +49,14 @@ struct Reachability {
     pairs: Vec<Pair>,
 }
 
-/// The ring of keys.
+/// The response of `/v1/keys`.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Ring {
-    /// Who did not say which keys it holds.
+    /// Members that did not report their keys.
     pub(super) silent: Vec<String>,
     pub(super) keys: Vec<Key>,
 }
 
-/// A key.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Key {
     pub(super) id: String,
@@ -66,21 +64,21 @@ pub(super) struct Key {
     pub(super) missing_at: Vec<String>,
 }
 
-/// How members answered when they were asked by every way.
+/// The response of `/v1/paths`.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Paths {
-    /// Active members beside the daemon's node.
+    /// Number of other active members.
     pub(super) others: usize,
     pub(super) advertised: Option<String>,
-    /// Whether an interface of the daemon's host has that address.
+    /// Whether the agent's host has the advertised address.
     pub(super) advertised_here: Option<bool>,
     /// Bytes of the largest datagram.
     pub(super) datagram_bytes: usize,
-    /// Those that were asked, sorted by name.
+    /// The probed members, sorted by name.
     pub(super) paths: Vec<Path>,
 }
 
-/// How one member answered. See the daemon's description of the API.
+/// The probe results for one member. The OpenAPI document describes the fields.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Path {
     pub(super) member: String,
@@ -96,10 +94,10 @@ pub(super) struct Path {
 }
 
 impl Facts {
-    /// Asks the daemon for all of it; takes some seconds where members do not answer.
+    /// Queries the agent. Takes a few seconds if a member does not respond.
     ///
     /// # Errors
-    /// The daemon is not reachable, or answered with a problem.
+    /// The agent is unreachable or returned an error.
     pub(super) fn gather(client: &Client, progress: &Progress) -> Result<Self, Failure> {
         let before: Own = client.get("/v1/self")?;
         let paths = examine(client, progress)?;
@@ -110,7 +108,7 @@ impl Facts {
         };
         Ok(Facts {
             url: client.url(""),
-            newly_rejected: grown(&before, &own),
+            newly_rejected: new_rejections(&before, &own),
             conditions: client.get_text("/readyz?verbose")?,
             table: client.table(0, Duration::ZERO)?,
             pairs: client.get::<Reachability>("/v1/reachability")?.pairs,
@@ -121,7 +119,7 @@ impl Facts {
     }
 }
 
-/// Has members asked until each was.
+/// Repeats the diagnosis until it has covered every member.
 fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     let mut all: BTreeMap<String, Path> = BTreeMap::new();
     let mut examined = 0;
@@ -139,8 +137,8 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     }
 }
 
-/// By how much each count of dropped messages has grown.
-fn grown(before: &Own, after: &Own) -> BTreeMap<String, u64> {
+/// The increase of each rejection counter.
+fn new_rejections(before: &Own, after: &Own) -> BTreeMap<String, u64> {
     let count = |reason: &str| before.counters.rejected.get(reason).copied().unwrap_or(0);
     let rejected = after.counters.rejected.iter();
     rejected

@@ -1,15 +1,14 @@
-//! Checks of the daemon's own node: its state, clock, version, keys and address.
+//! Checks of the agent's state, clock, version and keys.
 
 use super::super::api::Stranger;
 use super::facts::{Facts, Path, Ring};
 use super::report::Check;
 
-/// From so many seconds on two clocks are told to differ, as the daemon warns of it.
+/// Clock offset in seconds that fails the check. The agent warns at the same offset.
 const CLOCK_OFF_FROM: u64 = 10;
 /// Members that are named in one line; the rest are counted.
 const NAMED_MAX: usize = 5;
 
-/// All of them.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let mut all = vec![daemon(facts)];
     all.extend(conditions(facts));
@@ -36,21 +35,21 @@ fn daemon(facts: &Facts) -> Check {
     }
 }
 
-/// What `/readyz?verbose` says: `[+]` or `[-]`, a word, and what is wrong with what to do.
+/// Converts the `[-]name problem; remedy` lines of `/readyz?verbose`.
 fn conditions(facts: &Facts) -> Vec<Check> {
     let mut wrong = Vec::new();
     for line in facts.conditions.lines() {
-        let Some((word, said)) = line
+        let Some((word, message)) = line
             .strip_prefix("[-]")
             .and_then(|rest| rest.split_once(' '))
         else {
             continue;
         };
-        let (detail, remedy) = said.rsplit_once("; ").unwrap_or((said, ""));
+        let (detail, remedy) = message.rsplit_once("; ").unwrap_or((message, ""));
         match word {
-            // Paths are checked one by one, and the clock against each.
+            // The path checks cover this.
             "reachability" => {}
-            // It follows from what else is wrong, or will be soon.
+            // Disagreement is transient, or a symptom of another failure.
             "agreement" => wrong.push(Check::note("agreement", detail, remedy)),
             _ => wrong.push(Check::fail(
                 "state",
@@ -72,7 +71,7 @@ fn conditions(facts: &Facts) -> Vec<Check> {
     wrong
 }
 
-/// The own clock against the others', and theirs against the own where that is right.
+/// Compares clocks, and blames those that differ from the majority.
 fn clocks(facts: &Facts) -> Vec<Check> {
     const REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
     let known: Vec<(&Path, i64)> = facts
@@ -94,7 +93,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
             let detail = format!("within 10 s of {}", counted(known.len()));
             vec![Check::ok("clock", detail)]
         }
-        // Of two nobody can say which is right.
+        // Two clocks have no majority.
         ([(peer, ahead)], [_]) => {
             let detail = format!("its clock is {} this node's", differs(*ahead));
             let remedy = format!("check which of the two is wrong and {REMEDY}");
@@ -142,7 +141,7 @@ pub(super) fn named(names: &[&str]) -> String {
     }
 }
 
-/// The versions of messages that members read, and messages of others that came.
+/// Reports older members, and traffic from other versions or clusters.
 fn versions(facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
     let members = || facts.table.members.iter();
@@ -200,7 +199,7 @@ fn versions(facts: &Facts) -> Vec<Check> {
     all
 }
 
-/// Whose messages cannot be opened, and who lacks a key.
+/// Reports encryption mismatches and missing keys.
 fn keys(facts: &Facts) -> Vec<Check> {
     let sealing = &facts.own.sealing;
     let mut all: Vec<Check> = sealing.strangers.iter().map(stranger).collect();
@@ -215,7 +214,7 @@ fn keys(facts: &Facts) -> Vec<Check> {
             let detail = format!("cannot list the members' keys ({why})");
             all.push(Check::note("key", detail, "see `rumord keys list`"));
         }
-        Some(Ok(ring)) => all.extend(lacking(ring)),
+        Some(Ok(ring)) => all.extend(missing_keys(ring)),
     }
     if all.is_empty() {
         let primary = sealing.primary.as_deref().unwrap_or("-");
@@ -249,7 +248,7 @@ fn stranger(stranger: &Stranger) -> Check {
     check.about(stranger.member.as_deref().unwrap_or(address))
 }
 
-fn lacking(ring: &Ring) -> Vec<Check> {
+fn missing_keys(ring: &Ring) -> Vec<Check> {
     let mut all = Vec::new();
     for key in &ring.keys {
         for member in &key.missing_at {

@@ -6,11 +6,16 @@ use super::super::api::Member;
 use super::facts::{Facts, Path};
 use super::report::{Check, Outcome};
 
-/// All of them: those that do not live, then the paths.
+/// Checks member states, then paths.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
-    let mut all: Vec<Check> = facts.table.members.iter().filter_map(life).collect();
+    let mut all: Vec<Check> = facts
+        .table
+        .members
+        .iter()
+        .filter_map(member_state)
+        .collect();
     for path in &facts.paths.paths {
-        all.extend(of_path(path, facts));
+        all.extend(check_path(path, facts));
     }
     if facts.paths.paths.is_empty() {
         let detail = "there is no other alive member";
@@ -25,12 +30,12 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
         let detail = format!("{unasked} members were not probed");
         all.push(Check::note("path", detail, "run `rumord doctor` again"));
     }
-    all.extend(told(facts, &all));
+    all.extend(reported_paths(facts, &all));
     all
 }
 
-/// What is wrong with a member that is not alive; nothing with one that left.
-fn life(member: &Member) -> Option<Check> {
+/// Reports a suspect or dead member.
+fn member_state(member: &Member) -> Option<Check> {
     let (name, since) = (&member.name, &member.since);
     let why = format!("`rumord explain {name}` shows the evidence");
     let check = match (member.status.as_str(), &member.maintenance) {
@@ -56,23 +61,23 @@ fn life(member: &Member) -> Option<Check> {
     Some(check.about(name))
 }
 
-/// What is wrong with the paths to and from a member, or that nothing is.
-fn of_path(path: &Path, facts: &Facts) -> Vec<Check> {
+/// Checks both directions of the path to one member.
+fn check_path(path: &Path, facts: &Facts) -> Vec<Check> {
     let (datagram, stream) = (path.datagram_ms.is_some(), path.stream_ms.is_some());
     let checks = match (datagram, stream) {
         (false, false) => vec![no_path(path, facts)],
-        (false, true) => vec![no_datagrams(path, facts)],
-        (true, false) => [vec![no_streams(path)], with_datagrams(path, facts)].concat(),
+        (false, true) => vec![udp_blocked(path, facts)],
+        (true, false) => [vec![tcp_blocked(path)], with_datagrams(path, facts)].concat(),
         (true, true) => with_datagrams(path, facts),
     };
     if checks.is_empty() {
-        return vec![all_well(path, facts)];
+        return vec![healthy_path(path, facts)];
     }
     let about = |check: Check| check.about(&path.member);
     checks.into_iter().map(about).collect()
 }
 
-fn all_well(path: &Path, facts: &Facts) -> Check {
+fn healthy_path(path: &Path, facts: &Facts) -> Check {
     let (datagram, stream) = (path.datagram_ms, path.stream_ms);
     let bytes = facts.paths.datagram_bytes;
     let there = match path.back_by_stream {
@@ -125,7 +130,7 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
     )
 }
 
-fn no_datagrams(path: &Path, facts: &Facts) -> Check {
+fn udp_blocked(path: &Path, facts: &Facts) -> Check {
     let (peer, address, port) = (&path.member, &path.address, port(&path.address));
     let own = &facts.own.name;
     let mut pairs = facts.pairs.iter();
@@ -151,7 +156,7 @@ fn no_datagrams(path: &Path, facts: &Facts) -> Check {
     }
 }
 
-fn no_streams(path: &Path) -> Check {
+fn tcp_blocked(path: &Path) -> Check {
     let (address, port) = (&path.address, port(&path.address));
     Check::fail(
         "tcp",
@@ -161,7 +166,7 @@ fn no_streams(path: &Path) -> Check {
     )
 }
 
-/// What else may be wrong where short datagrams are answered.
+/// The checks that apply once small datagrams get through.
 fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
     let mut all = Vec::new();
     if !path.back {
@@ -179,7 +184,7 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
     all
 }
 
-/// The member answers, but does not reach this node where it says that it is.
+/// Explains why a responsive member cannot reach this node's advertised address.
 fn not_reached_back(path: &Path, facts: &Facts) -> Check {
     let (peer, bound) = (&path.member, &facts.own.bound);
     let advertised = facts.paths.advertised.as_deref().unwrap_or("none");
@@ -222,14 +227,12 @@ fn small_datagrams(path: &Path, facts: &Facts) -> Check {
             format!("datagrams of {passing} bytes reach {peer}, those of {largest} bytes do not")
         }
     };
-    let remedy = "look for a link with a smaller MTU (a tunnel or overlay), or a firewall that drops \
-         fragments";
+    let remedy = "look for a link with a smaller MTU, such as a tunnel, or for dropped fragments";
     Check::fail("mtu", "mtu", detail, remedy)
 }
 
-/// What members told of paths to and from this node that was not found just now, and how many
-/// others do not reach each other.
-fn told(facts: &Facts, found: &[Check]) -> Vec<Check> {
+/// Notes broken paths that members reported but this run did not find.
+fn reported_paths(facts: &Facts, found: &[Check]) -> Vec<Check> {
     let own = &facts.own.name;
     let failed = |peer: &str| {
         let mut found = found.iter();

@@ -9,37 +9,31 @@ use super::super::colours::{self, Colour};
 use super::super::output::visible;
 use super::super::table::align;
 
-/// How a check ended.
+/// The result of a check.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Outcome {
-    /// All is well.
     Ok,
-    /// Something to know, and nothing wrong.
+    /// Informational; does not affect the exit code.
     Note,
-    /// Something is wrong.
     Fail,
 }
 
 /// One check.
 #[derive(Serialize, Clone, PartialEq, Eq, Debug)]
 pub(super) struct Check {
-    /// What was checked.
+    /// The check's name.
     pub(super) check: &'static str,
-    /// The other member that it is about.
+    /// The member concerned, if not this node.
     pub(super) peer: Option<String>,
-    /// How it ended.
     pub(super) outcome: Outcome,
-    /// The cause in a word, where it is known.
+    /// A machine-readable cause of the failure.
     pub(super) cause: Option<&'static str>,
-    /// What was found.
     pub(super) detail: String,
-    /// What to do.
     pub(super) remedy: Option<String>,
 }
 
 impl Check {
-    /// All is well.
     pub(super) fn ok(check: &'static str, detail: impl Into<String>) -> Self {
         Check {
             check,
@@ -51,7 +45,7 @@ impl Check {
         }
     }
 
-    /// Something to know, and what may be done about it.
+    /// An informational result. An empty `remedy` is omitted.
     pub(super) fn note(
         check: &'static str,
         detail: impl Into<String>,
@@ -64,7 +58,6 @@ impl Check {
         }
     }
 
-    /// Something is wrong, why in a word, and what to do.
     pub(super) fn fail(
         check: &'static str,
         cause: &'static str,
@@ -79,7 +72,7 @@ impl Check {
         }
     }
 
-    /// The same about the member `peer`.
+    /// Attributes the result to the member `peer`.
     pub(super) fn about(self, peer: &str) -> Self {
         Check {
             peer: Some(peer.to_owned()),
@@ -91,9 +84,8 @@ impl Check {
 /// All checks of one node.
 #[derive(Debug)]
 pub(super) struct Report {
-    /// Of which node.
     pub(super) node: String,
-    /// In the order in which they are shown.
+    /// In display order.
     pub(super) checks: Vec<Check>,
 }
 
@@ -136,7 +128,7 @@ fn word(outcome: Outcome) -> &'static str {
 }
 
 fn row(check: &Check) -> [String; 4] {
-    let said = match &check.remedy {
+    let message = match &check.remedy {
         Some(remedy) => format!("{}; {remedy}", check.detail),
         None => check.detail.clone(),
     };
@@ -144,7 +136,7 @@ fn row(check: &Check) -> [String; 4] {
         word(check.outcome).to_owned(),
         check.check.to_owned(),
         check.peer.as_deref().map_or("-".into(), visible),
-        visible(&said),
+        visible(&message),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! What is judged from what a daemon may say.
+//! The checks, run on prepared agent responses.
 
 use serde_json::{Value, json};
 
@@ -17,8 +17,8 @@ fn path(changes: Value) -> Path {
     serde_json::from_value(path).expect("a path")
 }
 
-/// A node of two with which all is well.
-fn well() -> Facts {
+/// A healthy node in a cluster of two.
+fn healthy() -> Facts {
     let own = json!({
         "name": "n1", "cluster": "lab", "bound": "0.0.0.0:7480", "advertised": "10.0.0.1:7480",
         "readiness": "ready", "version": env!("CARGO_PKG_VERSION"), "clock_skew_s": 0,
@@ -64,7 +64,7 @@ fn member(changes: Value) -> super::super::api::Member {
     serde_json::from_value(member).expect("a member")
 }
 
-/// What failed: check, peer, cause; and all of the text.
+/// The check, peer and cause of each failure, and the text report.
 fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
     let report = Report {
         node: "n1".into(),
@@ -86,9 +86,9 @@ fn failures(facts: &Facts) -> (Vec<(String, String, String)>, String) {
     (failed.collect(), report.text())
 }
 
-/// With one path as `changes` say: the only failure, and words that its line holds.
+/// Asserts that `changes` to the path cause exactly one failure, whose line contains `words`.
 fn path_fails(changes: Value, expected: (&str, &str), words: &[&str]) {
-    let mut facts = well();
+    let mut facts = healthy();
     facts.paths.paths = vec![path(changes)];
     only_failure(&facts, (expected.0, "n2", expected.1), words);
 }
@@ -108,8 +108,8 @@ fn only_failure(facts: &Facts, (check, peer, cause): (&str, &str, &str), words: 
 }
 
 #[test]
-fn where_all_is_well_every_check_says_so() {
-    let (failed, text) = failures(&well());
+fn a_healthy_node_passes_every_check() {
+    let (failed, text) = failures(&healthy());
     assert_eq!(failed, []);
     assert!(text.lines().all(|line| line.starts_with("ok ")), "{text}");
     let path = "ok  path     n2  10.0.0.2:7480: UDP 0.3 ms, TCP 0.5 ms, both ways, \
@@ -168,8 +168,8 @@ fn every_broken_path_has_its_cause() {
 }
 
 #[test]
-fn a_wrong_advertise_address_is_told_from_a_filter() {
-    let mut facts = well();
+fn a_wrong_advertised_address_is_distinguished_from_a_firewall() {
+    let mut facts = healthy();
     facts.paths.paths = vec![path(json!({"back": false, "back_by_stream": false}))];
     facts.paths.advertised = Some("10.9.9.9:7480".into());
     facts.paths.advertised_here = Some(false);
@@ -189,8 +189,8 @@ fn a_wrong_advertise_address_is_told_from_a_filter() {
     facts.paths.advertised = Some("[2001:db8::1]:7480".into());
     let words = ["listens on 0.0.0.0:7480, a different IP family", "--bind"];
     only_failure(&facts, ("advertise", "n2", "advertise"), &words);
-    // Forwarded, as behind a load balancer: right, and said.
-    let mut forwarded = well();
+    // A forwarded address, as behind a load balancer, only gets a note.
+    let mut forwarded = healthy();
     forwarded.paths.advertised_here = Some(false);
     let (failed, text) = failures(&forwarded);
     assert_eq!(failed, []);
@@ -198,8 +198,7 @@ fn a_wrong_advertise_address_is_told_from_a_filter() {
         text.contains("right only where the address is forwarded"),
         "{text}"
     );
-    // What only this host can reach.
-    let mut loopback = well();
+    let mut loopback = healthy();
     loopback.paths.advertised = Some("127.0.0.1:7480".into());
     only_failure(
         &loopback,
@@ -216,7 +215,7 @@ fn an_address_that_is_shared_or_unconfirmed_is_never_ok() {
             .map(|check| check.outcome)
             .collect()
     };
-    let mut facts = well();
+    let mut facts = healthy();
     for (status, expected) in [
         ("alive", Outcome::Fail),
         ("dead", Outcome::Fail),
@@ -235,7 +234,7 @@ fn an_address_that_is_shared_or_unconfirmed_is_never_ok() {
 #[test]
 fn clocks_are_judged_by_the_majority() {
     let with = |skew: i64, others: &[i64]| {
-        let mut facts = well();
+        let mut facts = healthy();
         facts.own.clock_skew_s = skew;
         facts.paths.paths = others
             .iter()
@@ -250,7 +249,7 @@ fn clocks_are_judged_by_the_majority() {
     only_failure(&with(130, &[-130, -130]), ("clock", "-", "clock"), &words);
     let words = ["its clock is 30 s behind this node's", "which of the two"];
     only_failure(&with(30, &[-30]), ("clock", "n2", "clock"), &words);
-    let mut unknown = well();
+    let mut unknown = healthy();
     unknown.paths.paths = vec![path(json!({"clock_ahead_s": null}))];
     let (failed, text) = failures(&unknown);
     assert_eq!(failed, []);
@@ -262,7 +261,7 @@ fn clocks_are_judged_by_the_majority() {
 
 #[test]
 fn keys_versions_and_members_that_do_not_fit_are_named() {
-    let mut stranger = well();
+    let mut stranger = healthy();
     for (reason, word) in [
         ("key", "a key that this node does not have"),
         ("plain", "is not encrypted"),
@@ -276,16 +275,16 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
             &["10.0.0.9:7480", word],
         );
     }
-    let mut lacking = well();
-    if let Some(Ok(ring)) = &mut lacking.keys {
+    let mut missing_keys = healthy();
+    if let Some(Ok(ring)) = &mut missing_keys.keys {
         ring.keys[0].missing_at = vec!["n2".into()];
     }
     only_failure(
-        &lacking,
+        &missing_keys,
         ("key", "n2", "key"),
         &["does not have key 0123456789abcdef"],
     );
-    let mut older = well();
+    let mut older = healthy();
     older.table.members = vec![
         member(json!({"wire_version": 2})),
         member(json!({"name": "n4", "wire_version": 1})),
@@ -296,7 +295,7 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
         text.contains("note  version  n4") && text.contains("others support version 2"),
         "{text}"
     );
-    let mut foreign = well();
+    let mut foreign = healthy();
     foreign.own.counters.rejected.insert("version".into(), 9);
     assert_eq!(failures(&foreign).0, [], "long ago");
     foreign.newly_rejected.insert("version".into(), 2);
@@ -305,7 +304,7 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
         ("version", "-", "version"),
         &["more are arriving"],
     );
-    let mut dead = well();
+    let mut dead = healthy();
     dead.table.members = vec![
         member(json!({"status": "dead"})),
         member(json!({"name": "n4", "status": "left"})),
@@ -320,8 +319,8 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
 }
 
 #[test]
-fn who_is_away_as_announced_need_not_answer() {
-    let mut facts = well();
+fn a_member_in_maintenance_need_not_respond() {
+    let mut facts = healthy();
     let lease = json!({"until": "2026-01-01T00:01:00.000Z", "reason": ""});
     for status in ["alive", "suspect"] {
         let away = json!({"name": "n2", "status": status, "maintenance": lease});
@@ -337,7 +336,7 @@ fn who_is_away_as_announced_need_not_answer() {
 
 #[test]
 fn conditions_of_the_node_fail_with_their_remedy() {
-    let mut facts = well();
+    let mut facts = healthy();
     facts.conditions = "[-]join no join address has admitted this node yet; check them\n\
                         [-]agreement 1 of 2 hold this table; see /v1/agreement\n\
                         [-]reachability 2 pairs\nreadyz check failed\n"
@@ -347,8 +346,8 @@ fn conditions_of_the_node_fail_with_their_remedy() {
 }
 
 #[test]
-fn pairs_of_others_and_old_news_are_notes() {
-    let mut facts = well();
+fn remote_and_resolved_problems_are_notes() {
+    let mut facts = healthy();
     let pair = |observer: &str, subject: &str| {
         let pair = json!({"observer": observer, "subject": subject, "cause": "mtu",
                           "detail": "MTU: short ones pass"});
@@ -362,15 +361,15 @@ fn pairs_of_others_and_old_news_are_notes() {
         "{text}"
     );
     assert!(text.contains("between other members: 1"), "{text}");
-    // What was found just now is not said twice.
+    // A current failure is not repeated as a note.
     facts.paths.paths = vec![path(json!({"largest_answered": false}))];
     let (_, text) = failures(&facts);
     assert!(!text.contains("was reported"), "{text}");
 }
 
 #[test]
-fn json_has_the_same_in_a_stable_order() {
-    let mut facts = well();
+fn json_output_is_complete_and_stable() {
+    let mut facts = healthy();
     facts.paths.paths = vec![path(json!({"stream_ms": null}))];
     let report = Report {
         node: "n1".into(),

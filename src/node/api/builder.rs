@@ -1,4 +1,4 @@
-//! Starting a node inside a program, one choice at a time.
+//! The builder for embedded nodes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,12 +14,11 @@ use crate::node::options::{Observer, Options};
 use crate::protocol::Config;
 use crate::wire::SealingMode;
 
-/// What a node is started with. Begin with [`Node::builder`], change what differs, and
-/// [`spawn`](Builder::spawn) it. Every choice is checked then, and the first that cannot be used is
-/// named.
+/// Configures a node. Create one with [`Node::builder`]; [`spawn`](Builder::spawn) validates the
+/// settings and starts the node.
 ///
-/// Without any choice it is a member named after the host, of the cluster `default`, on a free
-/// loopback port, that knows nobody, says nothing of itself and keeps nothing.
+/// By default the node is named after the host, belongs to the cluster `default` and listens on a
+/// free loopback port. It has no join addresses, tags, services or persistent state.
 #[derive(Clone)]
 #[must_use = "a builder does nothing until it is spawned"]
 pub struct Builder {
@@ -28,13 +27,13 @@ pub struct Builder {
     keys: Vec<Key>,
     addresses: GossipAddresses,
     identity: Option<(Generation, NodeId)>,
-    /// All else; its name, services, keys and identity are put in when it is spawned.
+    /// The remaining settings. The fields above override theirs at spawn.
     options: Options,
 }
 
 impl Builder {
     pub(super) fn new() -> Self {
-        let placeholder = NodeName::from_bytes(b"unnamed").expect("these are letters");
+        let placeholder = NodeName::from_bytes(b"unnamed").expect("a valid name");
         let options = Options::new(placeholder, Generation(0), NodeId(0));
         Builder {
             name: None,
@@ -56,7 +55,7 @@ impl Builder {
         self
     }
 
-    /// The cluster's name, `default` unless given. Nodes of other clusters are refused.
+    /// Sets the cluster name, `default` by default. Nodes of other clusters are rejected.
     pub fn cluster(mut self, name: impl Into<String>) -> Self {
         self.options.cluster = name.into();
         self
@@ -82,102 +81,102 @@ impl Builder {
         self.advertise_spec(AddressSpec::from(address.into()))
     }
 
-    /// Like [`advertise`](Self::advertise), but also accepts a host name, or an interface or network
+    /// Like [`advertise`](Self::advertise), but accepts a host name, or an interface or network
     /// whose address is then followed. The port defaults to the bound port.
     pub fn advertise_spec(mut self, address: AddressSpec) -> Self {
         self.addresses.advertise = Some(address);
         self
     }
 
-    /// Members to join through, in addition to those given before: `host`, `host:port`, or a
-    /// service's name (SRV), which begins with `_` and is refused without the feature `srv`. Names
-    /// are looked up again and all are retried for ever, in the background. Those that never answer
-    /// hold up nothing; without any, the node begins a cluster, or waits to be found.
+    /// Adds join addresses: `host`, `host:port`, or an SRV name, which starts with `_` and needs
+    /// the `srv` feature. Names are re-resolved and addresses are retried indefinitely in the
+    /// background; an unreachable one does not delay the others. Without any, the node starts a new
+    /// cluster.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let addresses = addresses.into_iter().map(Into::into);
         self.options.join.extend(addresses);
         self
     }
 
-    /// A label of this member; it replaces one of the same key. `zone` and `weight` mean something
-    /// to the [ring](crate::member::ring).
+    /// Sets a tag. The [ring](crate::member::ring) interprets the tags `zone` and `weight`.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.options.tags.insert(key.into(), value.into());
         self
     }
 
-    /// A service that this member offers on its address, at this port.
+    /// Registers a service at `port` of this member's address.
     pub fn service(self, name: impl Into<String>, port: u16) -> Self {
         self.labelled_service(name, port, Tags::new())
     }
 
-    /// A service with labels of its own, such as `Tags::from([("version".into(), "2".into())])`.
+    /// Registers a service with its own tags, such as `Tags::from([("version".into(),
+    /// "2".into())])`.
     pub fn labelled_service(mut self, name: impl Into<String>, port: u16, tags: Tags) -> Self {
         self.services.push((name.into(), port, tags));
         self
     }
 
-    /// A key that all members have: messages sealed with it are opened, and the first one given
-    /// seals. Without keys, whoever reaches the address can speak for any member.
+    /// Adds a gossip encryption key. The first key encrypts, and all keys decrypt. Without a key,
+    /// anyone who can reach the address can impersonate any member.
     pub fn key(mut self, key: Key) -> Self {
         self.keys.push(key);
         self
     }
 
-    /// A ring of keys that an earlier run left, instead of keys given one by one.
+    /// Uses a keyring saved by an earlier run, instead of individual keys.
     pub fn keyring(mut self, ring: Arc<Keyring>) -> Self {
         self.options.keyring = Some(ring);
         self
     }
 
-    /// How strictly messages are sealed, where there are keys; only sealed ones are taken unless
-    /// given.
+    /// Sets the encryption mode. By default a node with keys rejects unencrypted messages.
     pub fn sealing(mut self, mode: SealingMode) -> Self {
         self.options.sealing = mode;
         self
     }
 
-    /// Where the generation, the members, the log and the keys are kept beyond the process; in
-    /// memory unless given. A store that knows [which life](Store::life) of which node this is says
-    /// so, else give [`identity`](Builder::identity).
+    /// Sets the store for the generation, peers, event log and keyring. The default is in memory.
+    /// If the store does not implement [`Store::life`], also set the
+    /// [`identity`](Builder::identity).
     pub fn store(mut self, store: Arc<dyn Store>) -> Self {
         self.options.store = store;
         self
     }
 
-    /// Which life of which node this is. Unless given, what the store says, else the clock's second
-    /// and a random id: then a restart is admitted once its former life does not answer any more.
+    /// Sets the generation and node id. They default to the store's, or else to the Unix time in
+    /// seconds and a random id. With a random id, a restarted node is admitted only once its
+    /// previous instance fails to respond.
     pub fn identity(mut self, generation: Generation, node_id: NodeId) -> Self {
         self.identity = Some((generation, node_id));
         self
     }
 
-    /// The protocol's parameters: [`Config::lan`] unless given, [`Config::local`] within a machine,
-    /// [`Config::wan`] between sites, or one of them with changes.
+    /// Sets the protocol parameters. The default is [`Config::lan`]; use [`Config::local`] within
+    /// one machine and [`Config::wan`] between sites.
     pub fn config(mut self, config: Config) -> Self {
         self.options.config = config;
         self
     }
 
-    /// How long [`Node::leave`] waits for acknowledgements; 5 s unless given.
+    /// Sets how long [`Node::leave`] waits for acks. The default is 5 s.
     pub fn leave_timeout(mut self, timeout: Duration) -> Self {
         self.options.leave_timeout = timeout;
         self
     }
 
-    /// Is shown every event of the core, on the node's task, for metrics: it must be quick.
+    /// Sets an observer of all core events, for example for metrics. It runs on the node's task and
+    /// must not block.
     pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {
         self.options.observer = observer;
         self
     }
 
-    /// Binds the sockets, starts the node on the current tokio runtime, whose IO and time must be
-    /// enabled, and returns once it serves. It has joined nobody by then: see
-    /// [`Node::wait_for`].
+    /// Binds the sockets and starts the node on the current tokio runtime, which needs IO and time
+    /// enabled. Joining continues in the background; see [`Node::wait_for`].
     ///
     /// # Errors
-    /// What cannot be used, or what the host refused; [`StartError::fault`] tells the two apart.
-    /// Nothing is left behind.
+    /// A setting is invalid or a system call failed; [`StartError::fault`] says which. No task or
+    /// socket remains.
     pub async fn spawn(self) -> Result<Node, StartError> {
         start_at(self.addresses.clone(), self.into_options()?).await
     }
@@ -262,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_choice_that_cannot_be_used_is_named_as_the_callers() {
+    async fn an_invalid_setting_is_the_callers_fault() {
         let n1 = || Node::builder().name("n1");
         let wrong = [
             (Node::builder().name("n 1"), "name"),
@@ -285,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_host_refuses_is_the_hosts() {
+    async fn a_port_in_use_is_the_hosts_fault() {
         let taken = std::net::UdpSocket::bind("127.0.0.1:0").expect("loopback");
         let address = taken.local_addr().expect("bound");
         let error = refused(Node::builder().name("n1").bind(address)).await;
@@ -298,7 +297,8 @@ mod tests {
         let node = Node::builder().name(full).spawn().await.expect("starts");
         let snapshot = node.snapshot();
         assert_eq!(NodeName::shorten(full).as_ref(), Ok(&snapshot.local));
-        let metadata = snapshot.members[0].metadata.as_ref().expect("own metadata");
+        let member = node.member(full).expect("listed");
+        let metadata = member.metadata.as_ref().expect("own metadata");
         assert_eq!(metadata.attribute(Attribute::FullName), Some(full));
     }
 
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn without_choices_it_is_named_after_the_host_and_lives_since_now() {
+    fn defaults_are_loopback_and_a_fresh_identity() {
         let options = Node::builder().into_options().expect("the host has a name");
         assert_eq!(Node::builder().addresses.bind.to_string(), "127.0.0.1:0");
         assert!(options.generation.0 > 1_700_000_000);

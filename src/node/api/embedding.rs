@@ -1,4 +1,4 @@
-//! What a program asks of the node inside it, in the program's words.
+//! Convenience methods of [`Node`] for embedding programs.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::node::snapshot::selection::Selection;
 use crate::node::snapshot::{Explained, MemberView, Snapshot};
 use crate::protocol::{AgreementState, MetadataChange};
 
-/// How long members are asked to say more often whether they agree, before they are asked again.
+/// Duration of one request for faster convergence reports.
 const AGREEMENT_ROUND: Duration = Duration::from_secs(60);
-/// The pause between two messages of a member while somebody waits.
+/// Interval between a member's convergence reports during that time.
 const AGREEMENT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The members of one snapshot, sorted by name. Cheap to keep and to clone.
@@ -36,12 +36,12 @@ impl Deref for Members {
 }
 
 impl Node {
-    /// Begins a node: see [`Builder`].
+    /// Returns a [`Builder`] with default settings.
     pub fn builder() -> Builder {
         Builder::new()
     }
 
-    /// All listed members, this node included, those that are dead or have left too. Never waits.
+    /// All members, including this node and those that are dead or have left. Never blocks.
     #[must_use]
     pub fn members(&self) -> Members {
         Members(self.snapshot())
@@ -59,35 +59,35 @@ impl Node {
         self.alive(&Selection::all().with_tag(key, value))
     }
 
-    /// The alive members that `selection` means, sorted by name.
+    /// The alive members that match `selection`, sorted by name.
     #[must_use]
     pub fn alive(&self, selection: &Selection) -> Vec<MemberView> {
         self.snapshot().alive(selection).cloned().collect()
     }
 
-    /// Who owns which key among the members that `selection` means, now: see [`Snapshot::ring`]. To
-    /// be made anew when [`changes`](Node::changes) wakes.
+    /// The current hash ring of the members that match `selection`; see [`Snapshot::ring`]. Rebuild
+    /// it when [`changes`](Node::changes) fires.
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         self.snapshot().ring(selection)
     }
 
-    /// What happens from now on, beginning with the table as it is.
+    /// Subscribes to new events, starting with the current member table.
     #[must_use]
     pub fn subscribe(&self) -> Subscription {
-        // The head first: what comes between the two is seen twice, not never.
+        // Read the cursor before the table, so that a concurrent change is repeated, not lost.
         self.subscribe_after(self.events().head())
     }
 
-    /// The same from an earlier [`Subscription::cursor`] on; 0 for all that the log still holds.
+    /// Resumes a subscription after a [`Subscription::cursor`]. Pass 0 for all retained events.
     #[must_use]
     pub fn subscribe_after(&self, cursor: u64) -> Subscription {
         let events = self.events().clone();
         Subscription::new(events, Arc::clone(&self.snapshot), self.changes(), cursor)
     }
 
-    /// Waits until at least `count` members are alive, this node included, and gives the snapshot
-    /// that shows it. It waits for ever: bound it with `tokio::time::timeout`.
+    /// Returns the first snapshot with at least `count` alive members, including this node. Use
+    /// `tokio::time::timeout` to limit the wait.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
@@ -96,8 +96,8 @@ impl Node {
             .await
     }
 
-    /// Waits for a snapshot that fulfils `condition`, and gives it. Samples such as phi are looked
-    /// at only when something else changes too.
+    /// Returns the first snapshot that satisfies `condition`. A change of sampled values alone,
+    /// such as phi, does not re-evaluate it.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
@@ -107,7 +107,7 @@ impl Node {
     ) -> Result<Arc<Snapshot>, Stopped> {
         let mut changes = self.changes();
         loop {
-            // Before the look: what comes after it wakes.
+            // Mark as seen first, so that a later change wakes this task.
             changes.borrow_and_update();
             let snapshot = self.snapshot();
             if condition(&snapshot) {
@@ -117,9 +117,9 @@ impl Node {
         }
     }
 
-    /// Waits until all members are known to hold the same table as this node, and gives the
-    /// snapshot that shows it. Meanwhile members tell what they know five times a second. It waits
-    /// for ever: bound it with `tokio::time::timeout`.
+    /// Returns the first snapshot in which all members are known to have the same table. Meanwhile
+    /// members report their progress five times a second. Use `tokio::time::timeout` to limit the
+    /// wait.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped, or stops.
@@ -135,43 +135,43 @@ impl Node {
             if snapshot.agreement.converged {
                 return Ok(snapshot);
             }
-            // A later snapshot shows a change already.
+            // The table has changed again since.
             converged.changed().await.map_err(|_| Stopped)?;
         }
     }
 
-    /// How far the members are known to agree, and who is not known to.
+    /// The progress of convergence, including the members that lag.
     #[must_use]
     pub fn agreement(&self) -> AgreementState {
         self.snapshot().agreement.clone()
     }
 
-    /// Why a member has its status: the probes, witnesses, accusations and rules; `None` where
-    /// nothing is kept of it.
+    /// The evidence for a member's status: probes, confirmations, suspect messages and rules.
+    /// `None` if no evidence is retained.
     #[must_use]
     pub fn explain(&self, name: &NodeName) -> Option<Arc<Explained>> {
         self.snapshot().explanation(name).cloned()
     }
 
-    /// Replaces all tags of this member. The change shows in the next snapshot and is told to all.
+    /// Replaces this member's tags. The change appears in the next snapshot and is gossiped.
     ///
     /// # Errors
-    /// Nothing was changed: the node has stopped, or a tag breaks a rule.
+    /// The node has stopped or a tag is invalid. Nothing is changed.
     pub async fn set_tags(&self, tags: Tags) -> Result<Described, DescribeError> {
         self.describe(MetadataChange::Tags(tags), Expected::Any)
             .await
     }
 
-    /// Offers a service; it replaces one of the same name.
+    /// Registers a service, replacing any with the same name.
     ///
     /// # Errors
-    /// Nothing was changed: the node has stopped, or the service breaks a rule.
+    /// The node has stopped or the service is invalid. Nothing is changed.
     pub async fn register_service(&self, service: Service) -> Result<Described, DescribeError> {
         self.describe(MetadataChange::PutService(service), Expected::Any)
             .await
     }
 
-    /// Stops offering a service; that it is not offered is no error.
+    /// Deregisters a service. Succeeds if it was not registered.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -180,12 +180,12 @@ impl Node {
             .await
     }
 
-    /// Sends an event to all members, this one included. Each gets it at least once, also those
-    /// that are away for less than a day. More choices, such as a key that makes a repeat harmless,
-    /// has [`publish`](Node::publish).
+    /// Sends an event to all members, including this one, with at-least-once delivery. Absent
+    /// members receive it if they return while it is retained. [`publish`](Node::publish) has more
+    /// options, such as an idempotency key.
     ///
     /// # Errors
-    /// Nothing was sent, and nothing is kept; the error says whose fault it is.
+    /// The event was neither sent nor stored.
     pub async fn send_event(
         &self,
         name: &str,
@@ -200,23 +200,22 @@ impl Node {
         .await
     }
 
-    /// Says that a member has answered this program, over a connection of the program's own. It is
-    /// noted for [`explain`](Node::explain) and clears nobody: what answered may be another process
-    /// at that address. Never waits, and may be called for every request.
+    /// Reports a successful application request to a member. It appears in
+    /// [`explain`](Node::explain) but does not clear a suspicion, because another process may have
+    /// responded at that address. Cheap enough to call for every request.
     pub fn report_ok(&self, peer: &NodeName) {
         self.traffic.answered(peer.hash());
     }
 
-    /// Says that a member did not answer this program. It accuses nobody: the next probe of that
-    /// member comes at once instead of in its turn, and is judged like any other. At most one
-    /// probe a period for each member and four in all are brought forward, however much is
-    /// reported. Never waits, and may be called for every failure.
+    /// Reports a failed application request to a member. This only brings the member's next probe
+    /// forward; the probe's result decides. Each period allows one such probe per member and four
+    /// in total. Cheap enough to call for every failure.
     pub fn report_failed(&self, peer: &NodeName) {
         self.traffic.failed(peer.hash());
     }
 }
 
-/// Waits until the receiver says that all agree.
+/// Waits until the cluster has converged.
 async fn agreed(converged: &mut watch::Receiver<bool>) -> Result<(), Stopped> {
     let outcome = converged.wait_for(|converged| *converged).await;
     outcome.map(drop).map_err(|_| Stopped)

@@ -1,4 +1,4 @@
-//! The members that offer a service, as `tower` discovers them.
+//! Service discovery for `tower`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -16,28 +16,28 @@ use crate::member::{Generation, NodeName, Status};
 use crate::node::snapshot::selection::Selection;
 use crate::node::snapshot::{MemberView, Snapshot};
 
-/// Where a member offers a service.
+/// One instance of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
     /// The member.
     pub member: NodeName,
-    /// Its address with the service's port.
+    /// The member's IP address with the service's port.
     pub address: SocketAddr,
-    /// Its life: connections to an earlier one are dead.
+    /// The member's generation. Connections to an earlier generation are stale.
     pub generation: Generation,
 }
 
 /// The endpoints of a service, for a balancer: a `tower::discover::Discover`, keyed by member.
 ///
-/// An endpoint is removed when its member is suspected, dies, leaves, announces a maintenance or
-/// stops offering the service, and inserted anew when its address or its life changes. Where nobody
-/// is free of suspicion, suspects are offered: a client that is itself cut off had better try than
-/// have nowhere to go. Together with [`Node::report_failed`] a client drops a member within about a
-/// second of its first failure, long before its death is certain.
+/// An endpoint is removed when its member becomes suspect, dies, leaves, enters maintenance or
+/// deregisters the service. It is reinserted when its address or generation changes. If all
+/// instances are suspect they are all offered, since the client itself may be cut off. With
+/// [`Node::report_failed`], a client drops a member within about a second of the first failure,
+/// well before it is declared dead.
 ///
-/// It ends when the node has stopped; a balancer then goes on with what it knows.
+/// The stream ends when the node stops; a balancer then keeps its last endpoints.
 pub struct Endpoints<M> {
-    /// Where the service is offered now.
+    /// Returns the current endpoints.
     shown: Box<dyn Fn() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
     make: M,
     changes: watch::Receiver<u64>,
@@ -56,8 +56,8 @@ enum Difference {
 }
 
 impl Node {
-    /// Follows who offers the service of `selection`, which must name one: `make` turns each
-    /// endpoint into what a balancer calls.
+    /// Tracks the instances of the service that `selection` must name. `make` builds a balancer's
+    /// client for each endpoint.
     ///
     /// ```no_run
     /// # async fn run(node: rumord::node::Node) {
@@ -108,7 +108,7 @@ fn endpoint(member: &MemberView, selection: &Selection) -> Option<Endpoint> {
 }
 
 impl<M> Endpoints<M> {
-    /// What `shown` gives, now and whenever `changes` wakes.
+    /// Calls `shown` now and whenever `changes` fires.
     pub(crate) fn new(
         shown: Box<dyn Fn() -> BTreeMap<NodeName, Endpoint> + Send + Sync>,
         mut changes: watch::Receiver<u64>,
@@ -126,7 +126,7 @@ impl<M> Endpoints<M> {
         }
     }
 
-    /// Queues what differs from what was yielded so far.
+    /// Queues the differences from the endpoints yielded so far.
     fn compare(&mut self) {
         let now = (self.shown)();
         let gone = self.held.keys().filter(|name| !now.contains_key(*name));
@@ -240,7 +240,7 @@ mod tests {
             self.sender.send_modify(|index| *index += 1);
         }
 
-        /// What comes at once.
+        /// The changes that are ready.
         async fn differences(&mut self) -> Vec<String> {
             let mut said = Vec::new();
             while let Some(item) = self.next().await {
@@ -258,7 +258,7 @@ mod tests {
                 .flatten()
         }
 
-        /// `None` where nothing comes at once.
+        /// `None` if the stream is pending.
         fn poll(
             &mut self,
             context: &mut Context<'_>,
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_balancer_hears_of_whom_it_may_ask() {
+    async fn endpoints_follow_the_member_table() {
         let alive = |name| web(name, Status::Alive);
         let mut stage = Stage::new(vec![alive("n1"), alive("n2"), member("n3", Status::Alive)]);
         let both = ["+n1 127.0.0.1:8080", "+n2 127.0.0.1:8080"];
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn suspects_are_better_than_nobody_and_it_ends_with_the_node() {
+    async fn suspects_are_a_fallback_and_the_stream_ends_with_the_node() {
         let mut stage = Stage::new(vec![web("n1", Status::Suspect), web("n2", Status::Dead)]);
         assert_eq!(stage.differences().await, ["+n1 127.0.0.1:8080"]);
         stage.sender = watch::channel(0).0;

@@ -1,4 +1,4 @@
-//! The handle with which a program uses a running node.
+//! The handle to a running node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,41 +19,41 @@ use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
 use crate::node::snapshot::{Readiness, Snapshot};
 use crate::protocol::{DeliveryState, Forgetting, MetadataChange, PathsReport};
 
-/// Why an event was not published. Nothing of it was kept.
+/// The reason an event was not published. The event was not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PublishError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    /// The node is not part of the cluster, or not yet: wait for it first.
+    /// The node is not ready; wait until it has joined.
     #[error("this node is not part of the cluster; wait until it is ready")]
     NotReady,
-    /// Too many events wait to be told.
-    #[error("too many events wait to be told or acknowledged; send this one again in a second")]
+    /// Too many events are awaiting delivery.
+    #[error("too many events are awaiting delivery; retry in a second")]
     Full,
-    /// It breaks a rule.
+    /// The event is invalid.
     #[error(transparent)]
     Event(#[from] EventError),
-    /// The store did not take it.
+    /// The store rejected the event.
     #[error(transparent)]
     Store(#[from] AcceptError),
 }
 
-/// A running node, as its program sees it. Cheap to clone.
+/// A handle to a running node. Cheap to clone.
 ///
-/// No method panics or blocks, and each future may be dropped at any time: a command that was sent
-/// is carried out, one that was not is forgotten. The handle may be used from any task, also from
-/// one that the node wakes: readers look at snapshots, and the node waits for nobody.
+/// No method panics or blocks, and every future may be cancelled: a command is either executed in
+/// full or not at all. The handle can be used from any task, because readers use snapshots and the
+/// node never waits for them.
 ///
-/// # How it ends
+/// # Shutdown
 ///
-/// - [`leave`](Node::leave): the others are told, and show the member as left. The way to go.
-/// - [`stop`](Node::stop): at once, as in a crash. The others find out by themselves, and show the
-///   member as dead.
-/// - When the last handle is dropped: like `stop`, in the background. Subscriptions, logs, rings
-///   and snapshots are no handles, and stay readable.
+/// - [`leave`](Node::leave) shuts down gracefully. Other members list this one as left.
+/// - [`stop`](Node::stop) shuts down at once, like a crash. Other members declare it dead.
+/// - Dropping the last handle stops the node in the background. Subscriptions, logs, rings and
+///   snapshots do not keep it running, and stay readable.
 ///
-/// Either way its tasks end, and its sockets are closed when [`stopped`](Node::stopped) returns.
+/// In each case the tasks have ended and the sockets are closed when [`stopped`](Node::stopped)
+/// returns.
 #[derive(Clone)]
 pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
@@ -78,36 +78,35 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// The newest picture of the table. Never waits.
+    /// The latest snapshot. Never blocks.
     #[must_use]
     pub fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.load_full()
     }
 
-    /// Follows the snapshot's index: the receiver wakes when it has grown, and sees `Err` from
-    /// `changed` when the node has stopped.
+    /// Watches the snapshot index. `changed` returns `Err` once the node has stopped.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.clone()
     }
 
-    /// The log of what happened. It stays readable when the node has stopped.
+    /// The event log. It stays readable after the node stops.
     #[must_use]
     pub fn events(&self) -> &EventLog {
         &self.events
     }
 
-    /// What waits to be told.
+    /// The events awaiting delivery.
     #[must_use]
     pub fn backlog(&self) -> &Backlog {
         &self.backlog
     }
 
-    /// Sends an event to all members. It is durable and in the log when this returns. A node
-    /// without a store that outlives it sends its first one up to a second after its start.
+    /// Sends an event to all members. It is stored and logged when this returns. Without a
+    /// persistent store, the first event may wait until one second after startup.
     ///
     /// # Errors
-    /// Nothing was sent, and nothing is kept.
+    /// The event was neither sent nor stored.
     pub async fn publish(&self, draft: Draft) -> Result<Accepted, PublishError> {
         if draft.payload.len() > EVENT_PAYLOAD_BYTES_MAX {
             return Err(EventError::LargePayload(draft.payload.len()).into());
@@ -129,8 +128,8 @@ impl Node {
         Ok(answer.await.map_err(|_| Stopped)??)
     }
 
-    /// How far an event that this node sent at least once has come; `None` for all others, and for
-    /// those that are not kept any more.
+    /// The delivery state of an at-least-once event from this node. `None` for other events and for
+    /// expired ones.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -143,9 +142,9 @@ impl Node {
         answer.await.map_err(|_| Stopped)
     }
 
-    /// Contacts `addresses` (each an IP address or DNS name with or without a port, or a service's
-    /// name, which begins with `_`) and waits until every one has answered or failed. Those that
-    /// failed are retried in the background. A node that was forgotten begins a new life by it.
+    /// Joins through `addresses` and waits until each has responded or failed. Each is
+    /// `host[:port]` or an SRV name, which starts with `_`. Failed addresses are retried in the
+    /// background. A forgotten node rejoins with a new generation.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -158,9 +157,8 @@ impl Node {
         answer.await.map_err(|_| Stopped)
     }
 
-    /// Removes the member `name` for good, cluster-wide; says how far that has come. Asked again,
-    /// through any node, the answer is how far it has come since. A member that is held alive is
-    /// asked first whether it runs.
+    /// Removes the member `name` from the whole cluster and returns the progress. Repeat the call,
+    /// on any node, to poll. A member listed as alive is probed first.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -173,9 +171,9 @@ impl Node {
         answer.await.map_err(|_| Stopped)
     }
 
-    /// Asks the active members by every way: a short datagram, the largest, a stream, and whether
-    /// they reach this node. Of a large cluster some are asked, and others the next time. Takes a
-    /// round trip, and up to five seconds where somebody does not answer.
+    /// Tests the paths to the active members: small and maximum-size UDP, TCP, and the reverse
+    /// direction. In a large cluster each call covers a different subset. Takes one round trip, or
+    /// up to five seconds if a member does not respond.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -188,9 +186,9 @@ impl Node {
         answer.await.map_err(|_| Stopped)
     }
 
-    /// Tells all alive members that this node leaves, waits for their acknowledgements (at most
-    /// the leave timeout), and stops the node: its sockets are closed when this returns. A second
-    /// call gets the same answer.
+    /// Announces the leave to all alive members, waits up to the leave timeout for their acks, and
+    /// stops the node. The sockets are closed when this returns. Concurrent calls get the same
+    /// report.
     ///
     /// # Errors
     /// [`Stopped`] when the node had stopped already.
@@ -205,19 +203,18 @@ impl Node {
         Ok(report)
     }
 
-    /// Stops the node at once, without telling anybody, and returns when its tasks have ended and
-    /// its sockets are closed.
+    /// Stops the node without notifying other members, and waits until its sockets are closed.
     pub async fn stop(&self) {
         // An error means that it has stopped.
         let _ = self.commands.send(Command::Stop).await;
         self.stopped().await;
     }
 
-    /// Changes what this node says of itself and tells the others, if its self-description is still
-    /// the expected one. The change shows in the next snapshot; it is not persisted.
+    /// Updates and gossips this node's metadata if `expected` holds. The change appears in the next
+    /// snapshot and is not persisted.
     ///
     /// # Errors
-    /// Nothing was changed: the node has stopped, another change came first, or a rule is broken.
+    /// The node has stopped, the precondition failed or the change is invalid. Nothing is changed.
     pub async fn describe(
         &self,
         change: MetadataChange,
@@ -233,10 +230,8 @@ impl Node {
         answer.await.map_err(|_| Stopped)?
     }
 
-    /// Follows whether all members are known to agree: the receiver wakes when that has changed,
-    /// and sees `Err` from `changed` when the node has stopped. For `length` the members are asked
-    /// to tell what they know of it more often: each that does not know it of all sends a message
-    /// to a random other one every `pause`.
+    /// Like [`converged`](Node::converged), but speeds up detection for `length`: every member that
+    /// has not yet seen convergence reports to a random peer every `pause`.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -252,14 +247,14 @@ impl Node {
         Ok(self.converged.clone())
     }
 
-    /// Follows whether all members are known to agree, without asking them to tell it more often.
+    /// Watches whether all members are known to have the same table. `changed` returns `Err` once
+    /// the node has stopped.
     #[must_use]
     pub fn converged(&self) -> watch::Receiver<bool> {
         self.converged.clone()
     }
 
-    /// Joins through `addresses` from now on, written as for [`Node::join`], in place of those it
-    /// was started with. Members that it has joined stay joined.
+    /// Replaces the join addresses, written as for [`Node::join`]. Current members are unaffected.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -268,8 +263,7 @@ impl Node {
         self.commands.send(command).await.map_err(|_| Stopped)
     }
 
-    /// Waits until the protocol's loop has come round: it takes commands, datagrams and timers. One
-    /// that hangs never answers.
+    /// Waits for one iteration of the node's event loop. Use it with a timeout as a liveness check.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.

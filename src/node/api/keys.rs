@@ -1,4 +1,4 @@
-//! Changing the ring of keys, cluster-wide: each step only when it leaves everybody readable.
+//! Cluster-wide key rotation. A step is refused if it would cut a member off.
 
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -10,46 +10,46 @@ use crate::node::error::Stopped;
 use crate::protocol::KeyringReport;
 use crate::wire::SealingMode;
 
-/// Why the ring was not looked at, or not changed.
+/// The reason a keyring operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeysError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    /// The node has no keys.
-    #[error("this node seals nothing; start the members with --key-file first")]
+    /// Gossip encryption is off.
+    #[error("gossip encryption is off; start the agents with --key-file")]
     Unsealed,
-    /// The ring does not allow it.
+    /// The change is invalid for this keyring.
     #[error(transparent)]
     Ring(#[from] KeyringError),
-    /// A key may be used only when every alive member has it.
+    /// A key can become primary only when every alive member has it.
     #[error("key {key} is not held by {}; install it, or wait until they have it", names(.members))]
     Lacking {
         /// The key.
         key: KeyId,
-        /// Who lacks it, sorted.
+        /// The members without the key, sorted.
         members: Vec<NodeName>,
     },
-    /// A key may be removed only when no alive member seals with it.
-    #[error("key {key} is in use at {}; use another key first", names(.members))]
+    /// A key can be removed only when no alive member encrypts with it.
+    #[error("key {key} is the primary key on {}; switch to another key first", names(.members))]
     InUse {
         /// The key.
         key: KeyId,
-        /// Who seals with it, sorted.
+        /// The members that encrypt with the key, sorted.
         members: Vec<NodeName>,
     },
-    /// Some alive members did not say which keys they hold.
+    /// Some alive members did not report their keys.
     #[error(
         "{} did not answer; nothing was changed; try again, or forget members that are gone",
         names(.members)
     )]
     Silent {
-        /// Who, sorted.
+        /// Those members, sorted.
         members: Vec<NodeName>,
     },
 }
 
-/// Members named in a message.
+/// Maximum number of members named in an error.
 const NAMED_MAX: usize = 5;
 
 fn names(members: &[NodeName]) -> String {
@@ -65,8 +65,8 @@ fn names(members: &[NodeName]) -> String {
 }
 
 impl Node {
-    /// Asks all alive members which keys they hold; takes a round trip, and up to five seconds
-    /// where somebody does not answer.
+    /// Lists the keys of all alive members. Takes one round trip, or up to five seconds if a member
+    /// does not respond.
     ///
     /// # Errors
     /// The node has stopped, or has no keys.
@@ -79,13 +79,12 @@ impl Node {
         Ok(answer.await.map_err(|_| Stopped)?)
     }
 
-    /// Changes the ring, tells all alive members, and asks which keys they hold then. The same
-    /// change again changes nothing. A key is used only when all alive members hold it, and
-    /// removed only when none seals with it: at no time is there a member that cannot read
-    /// another.
+    /// Changes the keyring on all alive members and lists their keys afterwards. Idempotent. A key
+    /// becomes primary only when all alive members have it, and is removed only when none encrypts
+    /// with it, so members can always decrypt each other's messages.
     ///
     /// # Errors
-    /// Nothing was changed, and why.
+    /// The keyring is unchanged.
     pub async fn change_keys(&self, change: KeyringChange) -> Result<KeyringReport, KeysError> {
         let before = self.keys().await?;
         check(&change, &before)?;
@@ -99,7 +98,7 @@ impl Node {
         }
     }
 
-    /// Seals so strictly from now on, until the node ends.
+    /// Sets the encryption mode. The change is not persisted.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -112,7 +111,7 @@ impl Node {
     }
 }
 
-/// Whether `change` leaves every member of `report` readable.
+/// Checks that all members in `report` can still communicate after `change`.
 fn check(change: &KeyringChange, report: &KeyringReport) -> Result<(), KeysError> {
     let who = |fits: &dyn Fn(&crate::protocol::KeysHeld) -> bool| -> Vec<NodeName> {
         let fitting = report.held.iter().filter(|(_, held)| fits(held));
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_used_when_all_hold_it_and_removed_when_none_seals_with_it() {
+    fn key_changes_that_would_cut_a_member_off_are_refused() {
         let all = report(&[("n1", &[1, 2], 1), ("n2", &[1, 2], 1)], &[]);
         assert_eq!(check(&KeyringChange::Use(id(2)), &all), Ok(()));
         assert_eq!(check(&KeyringChange::Remove(id(2)), &all), Ok(()));
@@ -196,7 +195,7 @@ mod tests {
         let error = check(&KeyringChange::Use(id(2)), &part).expect_err("n2 lacks it");
         assert!(error.to_string().contains("not held by n2;"), "{error}");
         let error = check(&KeyringChange::Remove(id(2)), &part).expect_err("n3 uses it");
-        assert!(error.to_string().contains("in use at n3;"), "{error}");
+        assert!(error.to_string().contains("primary key on n3;"), "{error}");
 
         let quiet = report(&[("n1", &[1, 2], 1)], &["n2"]);
         for change in [KeyringChange::Use(id(2)), KeyringChange::Remove(id(2))] {
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn many_names_are_cut() {
+    fn long_name_lists_are_truncated() {
         let members: Vec<NodeName> = (0..9)
             .map(|n| format!("n{n}").parse().expect("valid"))
             .collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
 use super::handle::Node;
-use crate::node::crypto::encryption::Seals;
+use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::resolve;
 use crate::node::driver::clock::Clock;
 use crate::node::driver::publisher::Publisher;
@@ -24,7 +24,7 @@ use crate::node::net::sockets::Sockets;
 use crate::node::options::Options;
 use crate::protocol::{self, Bootstrap, Identity, Input, NodeError, Outbox};
 
-/// Commands that may wait for the driver.
+/// Capacity of the command channel.
 const COMMANDS_MAX: usize = 64;
 
 /// The bind and advertise settings, including the forms that [`Options`] cannot express.
@@ -43,11 +43,11 @@ impl GossipAddresses {
     }
 }
 
-/// Binds the sockets, starts the node on the current tokio runtime and returns once it serves.
-/// [`Node::builder`] is the way of programs; this one takes everything at once.
+/// Binds the sockets and starts a node on the current tokio runtime. Most programs use
+/// [`Node::builder`] instead.
 ///
 /// # Errors
-/// Says which socket could not be had or which option is unusable.
+/// A socket cannot be bound or an option is invalid.
 pub async fn start(options: Options) -> Result<Node, StartError> {
     start_at(
         GossipAddresses::literal(options.bind, options.advertise),
@@ -61,7 +61,7 @@ pub(crate) async fn start_at(
     addresses: GossipAddresses,
     options: Options,
 ) -> Result<Node, StartError> {
-    // Sockets and tasks would panic without one.
+    // Sockets and tasks would panic without a runtime.
     tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
     resolve::check(&options.join)?;
     let (sockets, advertised) = listen(addresses, &options.join).await?;
@@ -79,10 +79,10 @@ pub(crate) async fn start_at(
     };
     let restored = options.store.load();
     let rng_seed = random()?;
-    tracing::debug!(rng_seed, %bound, %address, "the node starts");
+    tracing::debug!(rng_seed, %bound, %address, "starting the node");
     let core = core(identity, &options, &restored, rng_seed, &clock)?;
-    let seals = seals(&options, bound);
-    let publisher = Publisher::new(&core, &options, bound, &clock, &seals);
+    let encryption = encryption(&options, bound);
+    let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
     let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
     let next_id = restored.next_event_id.unwrap_or(first_id);
     let events = EventLog::new(options.generation, restored.events, Some(next_id));
@@ -124,7 +124,7 @@ pub(crate) async fn start_at(
         durable: made_durable,
         backlog,
         marks: Marks::of(&restored.marks),
-        seals,
+        encryption,
         traffic,
     };
     let driver = Driver::new(parts, options);
@@ -158,20 +158,20 @@ async fn listen(
     }
 }
 
-/// What seals with the keys given. Without any, an address that others reach is open to them.
-fn seals(options: &Options, bound: SocketAddr) -> Seals {
-    let seals = Seals::new(&options.cluster, options.keyring.clone(), options.sealing);
-    if !seals.has_keys() && !bound.ip().is_loopback() {
+/// Sets up encryption, and warns if an unencrypted port is exposed to the network.
+fn encryption(options: &Options, bound: SocketAddr) -> Encryption {
+    let encryption = Encryption::new(&options.cluster, options.keyring.clone(), options.sealing);
+    if !encryption.has_keys() && !bound.ip().is_loopback() {
         tracing::warn!(
             %bound,
-            "messages are not sealed: whoever reaches this address can join and speak for any \
-             member; give all members a --key-file"
+            "gossip is not encrypted: anyone who can reach this address can join and \
+             impersonate members; set --key-file on all agents"
         );
     }
-    seals
+    encryption
 }
 
-/// A core that knows what earlier runs left.
+/// Creates the core and restores the stored state.
 fn core(
     identity: Identity,
     options: &Options,
@@ -190,9 +190,9 @@ fn core(
             NodeError::Config(error) => StartError::Config(error),
             NodeError::Metadata(error) => StartError::Metadata(error),
         })?;
-    // Nothing comes out of it before the first deadline.
+    // These inputs produce no output before the first deadline.
     let mut outbox = Outbox::new();
-    // A node without a past begins with what its cluster says now.
+    // A node without stored state skips the cluster's earlier events.
     if *restored != Restored::default() {
         let known = Input::RestoreEvents {
             events: &restored.user_events,

@@ -1,4 +1,4 @@
-//! What happens to the table and the log, as a stream that begins with the whole table.
+//! A stream of events that starts with the member table.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,39 +13,39 @@ use tokio::sync::watch;
 use crate::node::events::log::{EventLog, LogEntry};
 use crate::node::snapshot::Snapshot;
 
-/// Entries of the log that a subscription takes at a time.
+/// Log entries read at a time.
 const PAGE_MAX: usize = 256;
 
 /// One item of a [`Subscription`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Notice {
-    /// The whole table: first of all, and again after a gap. What follows may tell of changes that
-    /// it shows already.
+    /// The whole member table, sent first and after each gap. The following events may repeat
+    /// changes that it already contains.
     Table(Arc<Snapshot>),
-    /// Something happened.
+    /// An entry of the event log.
     Event(Arc<LogEntry>),
-    /// The subscriber was so slow that the log dropped what it had not read, or its cursor is of
-    /// another log: events are missing here. The table follows.
+    /// Events were missed, because the subscriber fell behind the log's retention or its cursor
+    /// belongs to another log. The table follows.
     Gap {
-        /// The cursor until now.
+        /// The cursor before the gap.
         after: u64,
-        /// The cursor from now on.
+        /// The cursor after the gap.
         next: u64,
     },
 }
 
-/// Membership transitions and events of clients, in the order of this node's log.
+/// Membership changes and user events, in the order of this node's log.
 ///
-/// It begins with the table, marks gaps, and ends when the node has stopped and everything was
-/// read. It is a [`Stream`], and [`next`](Subscription::next) reads it without further crates. A
-/// slow subscriber costs the node nothing, and misses nothing until the log is full (16,384 entries
-/// or 32 MiB of payloads): that is a [`Notice::Gap`]. It keeps no node running.
+/// It starts with the table, reports gaps, and ends once the node has stopped and all events are
+/// read. Use it as a [`Stream`] or call [`next`](Subscription::next). A slow subscriber never slows
+/// the node; one that falls behind the log (16,384 entries or 32 MiB of payloads in memory) gets a
+/// [`Notice::Gap`]. A subscription does not keep the node running.
 ///
-/// To go on after a restart of the program: keep [`cursor`](Subscription::cursor) with the effects
-/// of what was read, in one transaction, and begin with
-/// [`Node::subscribe_after`](crate::node::Node::subscribe_after). That needs a node whose store keeps the
-/// log, else the new one numbers anew, which shows as a gap.
+/// To resume after a restart, save the [`cursor`](Subscription::cursor) in the same transaction as
+/// the effects of the events, and pass it to
+/// [`Node::subscribe_after`](crate::node::Node::subscribe_after). This needs a persistent store;
+/// otherwise the subscription starts with a gap.
 pub struct Subscription {
     events: EventLog,
     snapshot: Arc<ArcSwap<Snapshot>>,
@@ -54,7 +54,7 @@ pub struct Subscription {
     cursor: u64,
     page: VecDeque<Arc<LogEntry>>,
     table_is_due: bool,
-    /// Is over when there is more to read, with false when there will be no more.
+    /// Resolves to `true` when there is more to read, and to `false` when the node has stopped.
     grown: Option<Pin<Box<dyn Future<Output = bool> + Send + Sync>>>,
     ended: bool,
 }
@@ -78,13 +78,13 @@ impl Subscription {
         }
     }
 
-    /// The next item, as soon as there is one; `None` when the node has stopped and everything was
-    /// read. Dropping the future loses nothing.
+    /// Waits for the next item. Returns `None` once the node has stopped and all events are read.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Option<Notice> {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// The id of the last event that was read, or passed over in a gap: the cursor to go on with.
+    /// The id of the last event read or skipped, from which to resume.
     #[must_use]
     pub fn cursor(&self) -> u64 {
         self.cursor
@@ -112,7 +112,7 @@ impl Subscription {
         }
     }
 
-    /// What there is now.
+    /// The next item, if one is ready.
     fn read(&mut self) -> Option<Notice> {
         if self.table_is_due {
             self.table_is_due = false;
@@ -136,7 +136,7 @@ impl Subscription {
     }
 }
 
-/// Is over when the log has grown beyond `cursor`, with true, or when the node has stopped.
+/// Resolves to `true` when the log grows beyond `cursor`, and to `false` when the node stops.
 async fn grown(
     mut head: watch::Receiver<u64>,
     mut running: watch::Receiver<u64>,
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_table_comes_first_then_what_happens_then_the_end() {
+    async fn a_subscription_yields_the_table_then_events_then_ends() {
         let log = EventLog::new(Generation(0), Vec::new(), Some(5));
         let (mut subscription, running) = begin(&log);
         assert!(matches!(subscription.next().await, Some(Notice::Table(_))));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_too_slow_sees_a_gap_and_the_table_again() {
+    async fn a_slow_subscriber_gets_a_gap_and_the_table() {
         let log = EventLog::new(Generation(0), Vec::new(), Some(1));
         happen(&log, 1);
         let (mut subscription, _running) = begin(&log);
@@ -240,9 +240,8 @@ mod tests {
         assert_eq!(id(subscription.next().await), 5);
     }
 
-    /// A future that is dropped before it is over takes nothing with it.
     #[tokio::test]
-    async fn a_wait_that_is_given_up_loses_nothing() {
+    async fn next_is_cancel_safe() {
         let log = EventLog::new(Generation(0), Vec::new(), Some(1));
         let (mut subscription, _running) = begin(&log);
         assert!(matches!(subscription.next().await, Some(Notice::Table(_))));

@@ -1,4 +1,4 @@
-//! Sealing what goes out and opening what comes in, and what to show of it.
+//! Encrypts outgoing frames, decrypts incoming ones, and tracks failures.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::nonces::Nonces;
-use super::rejected_sources::{Strangeness, Stranger, Strangers};
+use super::rejected_sources::{RejectedSources, Strangeness, Stranger};
 use crate::member::{KeyId, Keyring, NodeName};
 use crate::protocol::{Counts, Direction, Rejection, Stats, StreamId, Transport};
 use crate::wire::{
@@ -14,50 +14,49 @@ use crate::wire::{
     Sealer, SealingMode,
 };
 
-/// How a node seals, for readers.
+/// The state of gossip encryption.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SealingView {
-    /// How strictly; none without keys.
+    /// The encryption mode; `None` without keys.
     pub mode: Option<SealingMode>,
-    /// Keys that open.
+    /// Number of installed keys.
     pub keys: usize,
-    /// The key that seals.
+    /// The key that encrypts.
     pub primary: Option<KeyId>,
-    /// Whether the keys are those of a file, and not of a ring that was changed since.
+    /// Whether the keyring still equals the key file, with no later change.
     pub of_file: bool,
-    /// Plain frames that were accepted although there are keys.
+    /// Unencrypted frames accepted despite installed keys.
     pub plain_accepted: u64,
-    /// Addresses whose frames are not taken, sorted; with the member listed at each, if any.
+    /// Sources whose frames are rejected, sorted by address, each with its member if known.
     pub strangers: Vec<(SocketAddr, Option<NodeName>, Stranger)>,
 }
 
-/// Seals and opens the frames of one driver.
+/// The encryption state of one node.
 #[derive(Debug)]
-pub(in crate::node) struct Seals {
+pub(in crate::node) struct Encryption {
     sealer: Sealer,
     cluster: ClusterTag,
     nonces: Nonces,
-    strangers: Strangers,
-    /// The keys with which the requests on streams of peers were sealed.
+    strangers: RejectedSources,
+    /// The key that encrypted the request on each inbound connection.
     streams: HashMap<StreamId, KeyId>,
     rejected: Counts<Rejection>,
-    /// Grows with every change that readers are to see at once.
     revision: u64,
-    /// Bytes that sealing adds to those the core counts.
+    /// Encryption overhead in bytes, which the core does not see.
     added: Counts<(Direction, Transport)>,
 }
 
-impl Seals {
+impl Encryption {
     pub(in crate::node) fn new(
         cluster: &str,
         ring: Option<Arc<Keyring>>,
         mode: SealingMode,
     ) -> Self {
-        Seals {
+        Encryption {
             sealer: Sealer::new(cluster, ring, mode),
             cluster: ClusterTag::of(cluster),
             nonces: Nonces::default(),
-            strangers: Strangers::default(),
+            strangers: RejectedSources::default(),
             streams: HashMap::new(),
             rejected: Counts::default(),
             revision: 0,
@@ -65,7 +64,6 @@ impl Seals {
         }
     }
 
-    /// Opens and seals with `ring` from now on.
     pub(in crate::node) fn set_ring(&mut self, ring: &Arc<Keyring>) {
         self.revision += 1;
         self.sealer.set_ring(Arc::clone(ring));
@@ -76,88 +74,89 @@ impl Seals {
         self.sealer.set_mode(mode);
     }
 
-    /// Grows with every change that readers are to see at once.
+    /// Increases with every change that needs a new snapshot.
     pub(in crate::node) fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Whether frames may be sealed at all.
     pub(in crate::node) fn has_keys(&self) -> bool {
         self.sealer.ring().is_some()
     }
 
-    /// The frame in a datagram; none where it cannot be opened, which is counted: by address, and
-    /// whether it is `expected` to send some. What is no frame of this cluster comes back as it is:
-    /// the core says what is wrong with it.
-    pub(in crate::node) fn open_datagram<'a>(
+    /// Decrypts a datagram, or records the failure and returns `None`. `expected` says whether
+    /// `from` is a member. Bytes without a valid header are returned unchanged for the core to
+    /// reject.
+    pub(in crate::node) fn decrypt_datagram<'a>(
         &mut self,
         (from, expected): (SocketAddr, bool),
         bytes: &'a mut [u8],
     ) -> Option<&'a [u8]> {
         match self.sealer.open(Carrier::Datagram, Some(from), bytes) {
             Ok(opened) => {
-                self.is_opened(from);
-                self.count_opened(Transport::Datagram, opened.key);
+                self.note_accepted(from);
+                self.count_overhead(Transport::Datagram, opened.key);
                 Some(&bytes[opened.frame])
             }
             Err(error) => {
-                let strange = self.judge(error, Some((from, expected)));
+                let strange = self.record_rejection(error, Some((from, expected)));
                 strange.is_none().then_some(bytes)
             }
         }
     }
 
-    /// The frame of a request on the stream of a peer; none where it cannot be opened.
-    pub(in crate::node) fn open_request<'a>(
+    /// Decrypts a frame of an inbound TCP request.
+    pub(in crate::node) fn decrypt_request<'a>(
         &mut self,
         stream: StreamId,
         bytes: &'a mut [u8],
     ) -> Option<&'a [u8]> {
         match self.sealer.open(Carrier::Stream, None, bytes) {
             Ok(opened) => {
-                self.count_opened(Transport::Stream, opened.key);
+                self.count_overhead(Transport::Stream, opened.key);
                 if let Some(key) = opened.key {
                     self.streams.insert(stream, key);
                 }
                 Some(&bytes[opened.frame])
             }
-            // The port is one that the peer is gone from when the stream is.
-            Err(error) => self.judge(error, None).is_none().then_some(bytes),
+            // The source port is ephemeral, so it is not worth recording.
+            Err(error) => self
+                .record_rejection(error, None)
+                .is_none()
+                .then_some(bytes),
         }
     }
 
-    /// The frame of a reply of `from`; none where it cannot be opened.
-    pub(in crate::node) fn open_reply<'a>(
+    /// Decrypts a frame of a TCP reply.
+    pub(in crate::node) fn decrypt_reply<'a>(
         &mut self,
         from: SocketAddr,
         bytes: &'a mut [u8],
     ) -> Option<&'a [u8]> {
         match self.sealer.open(Carrier::Stream, None, bytes) {
             Ok(opened) => {
-                self.is_opened(from);
-                self.count_opened(Transport::Stream, opened.key);
+                self.note_accepted(from);
+                self.count_overhead(Transport::Stream, opened.key);
                 Some(&bytes[opened.frame])
             }
             Err(error) => {
-                let strange = self.judge(error, Some((from, true)));
+                let strange = self.record_rejection(error, Some((from, true)));
                 strange.is_none().then_some(bytes)
             }
         }
     }
 
-    /// A frame of `from` was opened.
-    fn is_opened(&mut self, from: SocketAddr) {
-        if let Some(told) = self.strangers.forget(from) {
+    /// Clears the failures recorded for `from`.
+    fn note_accepted(&mut self, from: SocketAddr) {
+        if let Some(logged) = self.strangers.forget(from) {
             self.revision += 1;
-            if told {
-                tracing::info!(%from, "what it sends can be opened now");
+            if logged {
+                tracing::info!(%from, "gossip from this peer is accepted again");
             }
         }
     }
 
-    /// Counts a frame that is not taken, and remembers who sent it. None where it is for the core
-    /// to judge.
-    fn judge(
+    /// Records an encryption mismatch. Returns `None` for other errors, which the core handles.
+    fn record_rejection(
         &mut self,
         error: DecodeError,
         from: Option<(SocketAddr, bool)>,
@@ -171,30 +170,30 @@ impl Seals {
         let now = SystemTime::now();
         let noted =
             from.and_then(|from| Some((from.0, self.strangers.note(from, strangeness, now)?)));
-        if let Some((from, told)) = noted {
+        if let Some((from, logged)) = noted {
             self.revision += 1;
-            if !told {
+            if !logged {
                 return Some(strangeness);
             }
             let why = match strangeness {
-                Strangeness::Key => "it is sealed with a key that this node does not have",
-                Strangeness::Plain => "it is not sealed, and this node requires it",
-                Strangeness::NoKey => "it is sealed, and this node has no key",
+                Strangeness::Key => "it is encrypted with a key that this node does not have",
+                Strangeness::Plain => "it is not encrypted, but this node requires encryption",
+                Strangeness::NoKey => "it is encrypted, but this node has no key",
             };
-            tracing::warn!(%from, "what it sends cannot be taken: {why}; compare the key files");
+            tracing::warn!(%from, "rejecting gossip from a peer: {why}; compare the key files");
         }
         Some(strangeness)
     }
 
-    fn count_opened(&mut self, transport: Transport, key: Option<KeyId>) {
+    fn count_overhead(&mut self, transport: Transport, key: Option<KeyId>) {
         if key.is_some() {
             let amount = SEALING_BYTES as u64;
             self.added.add((Direction::Received, transport), amount);
         }
     }
 
-    /// A datagram to `to`, as it is sent; none when it cannot be sealed.
-    pub(in crate::node) fn seal_datagram(
+    /// Encrypts a datagram if encryption is on. `None` if no nonce is available.
+    pub(in crate::node) fn encrypt_datagram(
         &mut self,
         to: SocketAddr,
         frame: Vec<u8>,
@@ -203,27 +202,27 @@ impl Seals {
         self.seal(Transport::Datagram, key, frame)
     }
 
-    /// The frames of a request to `to`.
-    pub(in crate::node) fn seal_request(
+    /// Encrypts a TCP request.
+    pub(in crate::node) fn encrypt_request(
         &mut self,
         to: SocketAddr,
         frames: Vec<Vec<u8>>,
     ) -> Vec<Vec<u8>> {
         let key = self.sealer.key_for(to);
-        self.seal_all(key, frames)
+        self.encrypt_all(key, frames)
     }
 
-    /// The frames that answer the request on `stream`, sealed as that was.
-    pub(in crate::node) fn seal_answer(
+    /// Encrypts a TCP reply with the key of its request.
+    pub(in crate::node) fn encrypt_reply(
         &mut self,
         stream: StreamId,
         frames: Vec<Vec<u8>>,
     ) -> Vec<Vec<u8>> {
         let key = self.streams.remove(&stream);
-        self.seal_all(key, frames)
+        self.encrypt_all(key, frames)
     }
 
-    fn seal_all(&mut self, key: Option<KeyId>, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    fn encrypt_all(&mut self, key: Option<KeyId>, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         let seal = |frame| self.seal(Transport::Stream, key, frame);
         frames.into_iter().map_while(seal).collect()
     }
@@ -233,7 +232,7 @@ impl Seals {
             return Some(frame);
         }
         let Some(nonce) = self.nonces.draw() else {
-            tracing::error!("the system gives no random numbers: nothing can be sealed or sent");
+            tracing::error!("cannot encrypt a message: the random number generator failed");
             return None;
         };
         self.added.add((Direction::Sent, by), SEALING_BYTES as u64);
@@ -244,17 +243,16 @@ impl Seals {
         Some(self.sealer.seal(carrier, key, nonce, frame))
     }
 
-    /// The stream of a peer is closed.
     pub(in crate::node) fn forget_stream(&mut self, stream: StreamId) {
         self.streams.remove(&stream);
     }
 
-    /// What answers a request that cannot be opened.
+    /// The reply to a request that cannot be decrypted.
     pub(in crate::node) fn mark(&self) -> Vec<u8> {
         self.sealer.mark()
     }
 
-    /// What the core is told where a reply cannot be opened: a refusal that says so.
+    /// The refusal passed to the core in place of a reply that cannot be decrypted.
     pub(in crate::node) fn refusal(&self) -> Vec<u8> {
         let refused = Refused {
             reason: RefusalCode::KEY,
@@ -263,14 +261,14 @@ impl Seals {
         wire::encode(self.cluster, &Message::Refused(refused))
     }
 
-    /// A datagram that says nothing. Who cannot open it either learns at which address this node
-    /// listens: a stream does not tell.
-    pub(in crate::node) fn knock(&mut self, to: SocketAddr) -> Option<Vec<u8>> {
+    /// An empty datagram that lets the peer record the mismatch under this node's gossip address,
+    /// which a TCP connection does not reveal.
+    pub(in crate::node) fn mismatch_notice(&mut self, to: SocketAddr) -> Option<Vec<u8>> {
         let frame = wire::head(self.cluster);
-        self.seal_datagram(to, frame)
+        self.encrypt_datagram(to, frame)
     }
 
-    /// What the core counted, with what it cannot see.
+    /// Adds the encryption counters to the core's.
     pub(in crate::node) fn complete(&self, mut stats: Stats) -> Stats {
         for (reason, count) in self.rejected.iter() {
             stats.rejected.add(reason, count);
@@ -281,13 +279,13 @@ impl Seals {
         stats
     }
 
-    /// How it seals, for readers; `listed` finds the member at an address.
+    /// The state for a snapshot. `listed` looks up the member at an address.
     pub(in crate::node) fn view(
         &self,
         listed: impl Fn(SocketAddr) -> Option<NodeName>,
     ) -> SealingView {
         let ring = self.sealer.ring();
-        let strangers = self.strangers.lately(SystemTime::now());
+        let strangers = self.strangers.recent(SystemTime::now());
         SealingView {
             mode: self.sealer.mode(),
             keys: ring.map_or(0, |ring| ring.keys().count()),

@@ -1,18 +1,18 @@
-//! Nonces for sealing, from the system's random number generator.
+//! Encryption nonces from the system's random number generator.
 
 use std::collections::VecDeque;
 
 use crate::wire::NONCE_BYTES;
 
-/// Nonces drawn at a time: a system call for each would cost more than the sealing.
+/// Nonces fetched at a time. One system call per nonce would cost more than the encryption.
 const BATCH: usize = 64;
 
-/// Nonces that were drawn and not used.
+/// A buffer of unused nonces.
 #[derive(Debug, Default)]
 pub(in crate::node) struct Nonces(VecDeque<[u8; NONCE_BYTES]>);
 
 impl Nonces {
-    /// A nonce that was never returned before; none when the system gives no random numbers.
+    /// A fresh nonce; `None` if the random number generator fails.
     pub(in crate::node) fn draw(&mut self) -> Option<[u8; NONCE_BYTES]> {
         if self.0.is_empty() {
             let mut bytes = [0; BATCH * NONCE_BYTES];
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_nonce_comes_twice() {
+    fn nonces_are_unique() {
         let mut nonces = Nonces::default();
         let drawn: BTreeSet<_> = (0..1000).filter_map(|_| nonces.draw()).collect();
         assert_eq!(drawn.len(), 1000);

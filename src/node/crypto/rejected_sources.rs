@@ -1,4 +1,4 @@
-//! Addresses whose frames could not be opened: members with a wrong key, or without one.
+//! Tracks sources whose frames are rejected because their key is wrong or missing.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -6,33 +6,31 @@ use std::time::{Duration, SystemTime};
 use crate::sorted::SortedMap;
 use crate::wire::DecodeError;
 
-/// Addresses remembered; a further one takes the place of the one heard least recently. Those that
-/// are expected keep theirs: anybody can send from many addresses.
-const STRANGERS_MAX: usize = 64;
-/// An address not heard for so long is forgotten.
-const HEARD_WITHIN: Duration = Duration::from_secs(600);
+/// Maximum tracked addresses. The least recently seen is evicted, but unknown sources, which are
+/// easy to forge, never evict expected ones.
+const SOURCES_MAX: usize = 64;
+/// An address expires after this much silence.
+const EXPIRY: Duration = Duration::from_secs(600);
 
-/// Frames in a row that make a stranger. Fewer may have been damaged on their way, or somebody sent
-/// them in a member's name.
+/// Consecutive failures before a source is reported. Fewer may be corrupt or forged frames.
 const FRAMES_MIN: u64 = 3;
-/// Strangers that may be told of at once, and the time after which one more may be. Whoever sends
-/// in the name of members must not fill the log.
-const TOLD_MAX: u32 = 64;
-const TOLD_EVERY: Duration = Duration::from_secs(30);
+/// Burst size and refill interval for log lines, so that forged sources cannot flood the log.
+const LOG_BURST: u32 = 64;
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Why frames of an address are not taken.
+/// The reason a source's frames are rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Strangeness {
-    /// No key here opens them.
+    /// No installed key decrypts them.
     Key,
-    /// They are not sealed, and must be.
+    /// They are unencrypted, but encryption is required.
     Plain,
-    /// They are sealed, and this node has no key.
+    /// They are encrypted, but this node has no key.
     NoKey,
 }
 
 impl Strangeness {
-    /// The word for it in answers.
+    /// The name used in the HTTP API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -42,10 +40,10 @@ impl Strangeness {
         }
     }
 
-    /// What `error` says of a frame, at a node that seals or not.
-    pub(in crate::node) fn of(error: DecodeError, seals: bool) -> Option<Self> {
+    /// Classifies `error`; `None` if it is unrelated to encryption.
+    pub(in crate::node) fn of(error: DecodeError, has_keys: bool) -> Option<Self> {
         match error {
-            DecodeError::Sealed if seals => Some(Strangeness::Key),
+            DecodeError::Sealed if has_keys => Some(Strangeness::Key),
             DecodeError::Sealed => Some(Strangeness::NoKey),
             DecodeError::Plain => Some(Strangeness::Plain),
             _ => None,
@@ -53,36 +51,36 @@ impl Strangeness {
     }
 }
 
-/// An address whose frames are not taken.
+/// A source whose frames are rejected because of an encryption mismatch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stranger {
-    /// Why the latest was not.
+    /// The reason for the latest rejection.
     pub strangeness: Strangeness,
-    /// How many were not, since the first.
+    /// Number of rejected frames.
     pub frames: u64,
-    /// When the first came.
+    /// Time of the first rejection.
     pub since: SystemTime,
-    /// When the latest came.
+    /// Time of the latest rejection.
     pub last: SystemTime,
-    /// Whether it is a member's in the table, or was asked by this node.
+    /// Whether the source is a member or was contacted by this node.
     expected: bool,
-    /// Whether it was told of.
-    told: bool,
+    /// Whether a warning was logged.
+    logged: bool,
 }
 
-/// The strangers of a node, by address, and those that may become some.
+/// Recent rejections by source address.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Strangers {
+pub(in crate::node) struct RejectedSources {
     all: SortedMap<SocketAddr, Stranger>,
-    /// How many were told of, less those whose time is over.
-    told: u32,
-    /// From when on the next one's time counts.
-    told_since: Option<SystemTime>,
+    /// The used part of the log budget.
+    logged: u32,
+    /// Start of the current refill interval.
+    refilled_at: Option<SystemTime>,
 }
 
-impl Strangers {
-    /// A frame of `from`, which is `expected` to send some or not, was not taken. Some when that
-    /// makes it a stranger: whether to tell of it.
+impl RejectedSources {
+    /// Records a rejected frame. When `from` reaches the reporting threshold, returns whether to
+    /// log it.
     pub(in crate::node) fn note(
         &mut self,
         (from, expected): (SocketAddr, bool),
@@ -98,7 +96,7 @@ impl Strangers {
             since: now,
             last: now,
             expected,
-            told: false,
+            logged: false,
         });
         stranger.expected = expected;
         stranger.strangeness = strangeness;
@@ -107,14 +105,14 @@ impl Strangers {
         if stranger.frames != FRAMES_MIN {
             return None;
         }
-        let told = self.may_tell(now);
-        self.all.get_mut(&from)?.told = told;
-        Some(told)
+        let logged = self.may_log(now);
+        self.all.get_mut(&from)?.logged = logged;
+        Some(logged)
     }
 
-    /// Makes room for `from`, unless it is known. False where there is none.
+    /// Makes room for `from` if necessary. Returns `false` if nothing can be evicted.
     fn has_room(&mut self, from: SocketAddr, expected: bool) -> bool {
-        if self.all.len() < STRANGERS_MAX || self.all.contains_key(&from) {
+        if self.all.len() < SOURCES_MAX || self.all.contains_key(&from) {
             return true;
         }
         let last = |(_, stranger): &(&SocketAddr, &Stranger)| (stranger.expected, stranger.last);
@@ -128,39 +126,39 @@ impl Strangers {
         gives_way
     }
 
-    /// Takes one of those that may be told.
-    fn may_tell(&mut self, now: SystemTime) -> bool {
-        let since = *self.told_since.get_or_insert(now);
+    /// Takes one line from the log budget.
+    fn may_log(&mut self, now: SystemTime) -> bool {
+        let since = *self.refilled_at.get_or_insert(now);
         let passed = now.duration_since(since).unwrap_or_default();
-        let over = passed.as_secs() / TOLD_EVERY.as_secs();
+        let over = passed.as_secs() / LOG_INTERVAL.as_secs();
         if over > 0 {
-            self.told = self
-                .told
+            self.logged = self
+                .logged
                 .saturating_sub(u32::try_from(over).unwrap_or(u32::MAX));
-            self.told_since = Some(now);
+            self.refilled_at = Some(now);
         }
-        let may = self.told < TOLD_MAX;
-        self.told += u32::from(may);
+        let may = self.logged < LOG_BURST;
+        self.logged += u32::from(may);
         may
     }
 
-    /// A frame of `from` was opened. Some when it had been a stranger: whether that was told.
+    /// Clears `from`. If it had reached the reporting threshold, returns whether it was logged.
     pub(in crate::node) fn forget(&mut self, from: SocketAddr) -> Option<bool> {
         if self.all.is_empty() {
             return None;
         }
         let stranger = self.all.remove(&from)?;
-        (stranger.frames >= FRAMES_MIN).then_some(stranger.told)
+        (stranger.frames >= FRAMES_MIN).then_some(stranger.logged)
     }
 
-    /// Those heard of lately, by address.
-    pub(in crate::node) fn lately(
+    /// The currently reported sources, by address.
+    pub(in crate::node) fn recent(
         &self,
         now: SystemTime,
     ) -> impl Iterator<Item = (SocketAddr, Stranger)> {
         let silent = move |stranger: &Stranger| now.duration_since(stranger.last);
         let heard = move |stranger: &Stranger| {
-            stranger.frames >= FRAMES_MIN && silent(stranger).unwrap_or_default() < HEARD_WITHIN
+            stranger.frames >= FRAMES_MIN && silent(stranger).unwrap_or_default() < EXPIRY
         };
         let all = self
             .all
@@ -182,16 +180,16 @@ mod tests {
         SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)
     }
 
-    /// As many frames as make a stranger; whether it is to be told of.
-    fn note(strangers: &mut Strangers, port: u16, seconds: u64) -> Option<bool> {
+    /// Records enough frames to reach the reporting threshold.
+    fn note(strangers: &mut RejectedSources, port: u16, seconds: u64) -> Option<bool> {
         let mut note = || strangers.note((address(port), false), Strangeness::Key, at(seconds));
         assert_eq!((note(), note()), (None, None), "too early");
         note()
     }
 
     #[test]
-    fn the_least_recent_gives_way_and_the_silent_are_not_shown() {
-        let mut strangers = Strangers::default();
+    fn old_sources_are_evicted_and_expire() {
+        let mut strangers = RejectedSources::default();
         for port in 0..100 {
             assert!(note(&mut strangers, port, port.into()).is_some());
         }
@@ -199,21 +197,21 @@ mod tests {
             strangers.note((address(99), false), Strangeness::Plain, at(100)),
             None
         );
-        let shown: Vec<_> = strangers.lately(at(100)).collect();
-        assert_eq!(shown.len(), STRANGERS_MAX);
+        let shown: Vec<_> = strangers.recent(at(100)).collect();
+        assert_eq!(shown.len(), SOURCES_MAX);
         assert_eq!(shown[0].0, address(36));
-        let (_, last) = shown[STRANGERS_MAX - 1];
+        let (_, last) = shown[SOURCES_MAX - 1];
         assert_eq!((last.frames, last.strangeness), (4, Strangeness::Plain));
         assert!(strangers.forget(address(99)).is_some());
         assert_eq!(strangers.forget(address(99)), None);
-        assert_eq!(strangers.lately(at(100)).count(), STRANGERS_MAX - 1);
-        assert_eq!(strangers.lately(at(10_000)).count(), 0);
+        assert_eq!(strangers.recent(at(100)).count(), SOURCES_MAX - 1);
+        assert_eq!(strangers.recent(at(10_000)).count(), 0);
     }
 
-    /// Whoever floods from many addresses must not hide the member with the wrong key.
+    /// A flood from many addresses must not hide a member with the wrong key.
     #[test]
-    fn who_is_expected_keeps_its_place() {
-        let mut strangers = Strangers::default();
+    fn unknown_sources_do_not_evict_members() {
+        let mut strangers = RejectedSources::default();
         let expected = (address(1), true);
         for _ in 0..FRAMES_MIN {
             strangers.note(expected, Strangeness::Key, at(0));
@@ -223,44 +221,44 @@ mod tests {
         }
         assert!(
             strangers
-                .lately(at(100))
+                .recent(at(100))
                 .any(|(from, _)| from == address(1))
         );
-        for port in 1000..1000 + STRANGERS_MAX as u16 {
+        for port in 1000..1000 + SOURCES_MAX as u16 {
             strangers.note((address(port), true), Strangeness::Key, at(200));
         }
         assert_eq!(note(&mut strangers, 5000, 300), None, "all are expected");
         strangers.note((address(5001), true), Strangeness::Key, at(300));
         let shown = strangers.all.keys().copied().collect::<Vec<_>>();
-        assert_eq!(shown.len(), STRANGERS_MAX);
+        assert_eq!(shown.len(), SOURCES_MAX);
         assert!(shown.contains(&address(5001)) && !shown.contains(&address(1)));
     }
 
     #[test]
-    fn a_damaged_frame_now_and_then_makes_no_stranger() {
-        let mut strangers = Strangers::default();
+    fn occasional_corruption_is_not_reported() {
+        let mut strangers = RejectedSources::default();
         for second in 0..100 {
             for _ in 1..FRAMES_MIN {
                 let noted = strangers.note((address(1), false), Strangeness::Key, at(second));
                 assert_eq!(noted, None);
             }
-            assert_eq!(strangers.lately(at(second)).count(), 0);
+            assert_eq!(strangers.recent(at(second)).count(), 0);
             assert_eq!(strangers.forget(address(1)), None);
         }
         assert_eq!(note(&mut strangers, 1, 100), Some(true));
         assert_eq!(strangers.forget(address(1)), Some(true));
     }
 
-    /// Somebody sends in the name of a member that is heard in between.
+    /// Forged frames alternate with a member's valid ones.
     #[test]
-    fn what_is_told_is_bounded() {
-        let mut strangers = Strangers::default();
-        let mut told = 0;
+    fn logging_is_rate_limited() {
+        let mut strangers = RejectedSources::default();
+        let mut logged = 0;
         for second in 0..3000 {
             let news = note(&mut strangers, 1, second);
             assert_eq!(strangers.forget(address(1)), news);
-            told += u32::from(news == Some(true));
+            logged += u32::from(news == Some(true));
         }
-        assert!((TOLD_MAX..TOLD_MAX + 101).contains(&told), "{told}");
+        assert!((LOG_BURST..LOG_BURST + 101).contains(&logged), "{logged}");
     }
 }

@@ -1,4 +1,4 @@
-//! Join requests of the program, and the join list: resolving, asking again, answering.
+//! Resolves the configured join list and join commands, and collects their outcomes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,35 +11,35 @@ use super::resolve::{Family, JoinAddress, resolve};
 use crate::protocol::JoinOutcome;
 use crate::sorted::{SortedMap, SortedSet};
 
-/// Names are looked up again this often while the node has joined nobody, and afterwards: DNS may
-/// have been stale or late at the start (prometheus/alertmanager#1449, grafana/mimir#10866).
+/// Intervals for re-resolving names before and after the first join. DNS may be stale or incomplete
+/// at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
 const RESOLVE_SOON: Duration = Duration::from_secs(5);
 const RESOLVE_LATER: Duration = Duration::from_secs(30);
 
-/// How one join address, as it was given, answered.
+/// The result of joining through one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinResult {
     /// The address or name as given.
     pub address: String,
-    /// How it ended. A name with several addresses counts as joined when one of them admits.
+    /// The outcome. A name with several addresses counts as joined if any of them admits the node.
     pub outcome: Result<JoinOutcome, ResolveError>,
 }
 
-/// Who wants to know a join address.
+/// The origin of a lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asker {
+enum Requester {
     /// The join list.
     List,
-    /// The command of this number.
+    /// The join command with this number.
     Command(u64),
 }
 
-/// What became of a join address as it was given.
+/// The result of resolving one join address.
 #[derive(Debug)]
 pub(in crate::node) struct Lookup {
     address: String,
     found: Result<Vec<SocketAddr>, ResolveError>,
-    asker: Asker,
+    requester: Requester,
 }
 
 /// A command that waits until each of its addresses has answered.
@@ -47,14 +47,13 @@ pub(in crate::node) struct Lookup {
 struct Pending {
     number: u64,
     reply: oneshot::Sender<Vec<JoinResult>>,
-    /// Addresses that are being looked up.
+    /// Number of lookups in progress.
     looked_up: usize,
     settled: Vec<JoinResult>,
     open: Vec<Open>,
 }
 
-/// A join address of such a command: which of its socket addresses have not answered, and the best
-/// answer so far.
+/// One address of a command, with its pending socket addresses and the best outcome so far.
 #[derive(Debug)]
 struct Open {
     address: String,
@@ -62,16 +61,15 @@ struct Open {
     best: Option<JoinOutcome>,
 }
 
-/// The driver's book of joins.
+/// Tracks lookups and join commands in progress.
 #[derive(Debug)]
 pub(in crate::node) struct Joins {
-    /// Each once.
     list: SortedSet<String>,
     family: Family,
-    /// Addresses of the list that are being looked up.
+    /// Number of lookups in progress for the list.
     listed: usize,
-    /// What the core was told of each address of the list.
-    told: SortedMap<String, SortedSet<SocketAddr>>,
+    /// The socket addresses already passed to the core, per list entry.
+    submitted: SortedMap<String, SortedSet<SocketAddr>>,
     unresolved: SortedMap<String, String>,
     commands: u64,
     pending: Vec<Pending>,
@@ -80,8 +78,7 @@ pub(in crate::node) struct Joins {
 }
 
 impl Joins {
-    /// For the configured join `list` of a node of `family`; results of lookups come by the
-    /// receiver.
+    /// Also returns the receiver of lookup results.
     pub(in crate::node) fn new(
         list: Vec<String>,
         family: Family,
@@ -91,7 +88,7 @@ impl Joins {
             list: list.into_iter().collect(),
             family,
             listed: 0,
-            told: SortedMap::new(),
+            submitted: SortedMap::new(),
             unresolved: SortedMap::new(),
             commands: 0,
             pending: Vec::new(),
@@ -101,26 +98,27 @@ impl Joins {
         (joins, results)
     }
 
-    /// Another join list. What is still being looked up for the old one does not count any more.
+    /// Replaces the join list. Late results for removed entries are ignored.
     pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
         self.list = list.into_iter().collect();
         self.listed = 0;
-        self.told.retain(|address, _| self.list.contains(address));
+        self.submitted
+            .retain(|address, _| self.list.contains(address));
         self.unresolved
             .retain(|address, _| self.list.contains(address));
     }
 
-    /// Looks the join list up, unless that is still being done.
+    /// Resolves the join list, unless a previous round is still running.
     pub(in crate::node) fn look_up_list(&mut self) {
         if self.listed == 0 {
             self.listed = self.list.len();
             for address in self.list.clone() {
-                self.spawn_lookup(address, Asker::List);
+                self.spawn_lookup(address, Requester::List);
             }
         }
     }
 
-    /// Looks the addresses of a command up.
+    /// Resolves the addresses of a join command.
     pub(in crate::node) fn look_up(
         &mut self,
         addresses: Vec<String>,
@@ -137,13 +135,13 @@ impl Joins {
             open: Vec::new(),
         });
         for address in addresses {
-            self.spawn_lookup(address, Asker::Command(number));
+            self.spawn_lookup(address, Requester::Command(number));
         }
         self.answer_complete();
     }
 
-    /// Each by itself: a name that takes long must not keep the others waiting.
-    fn spawn_lookup(&mut self, address: String, asker: Asker) {
+    /// Uses one task per name, so that a slow one does not delay the others.
+    fn spawn_lookup(&mut self, address: String, requester: Requester) {
         while self.tasks.try_join_next().is_some() {}
         let (lookups, family) = (self.lookups.clone(), self.family);
         self.tasks.spawn(async move {
@@ -151,19 +149,19 @@ impl Joins {
             let lookup = Lookup {
                 address,
                 found,
-                asker,
+                requester,
             };
             // An error means that the driver has stopped.
             let _ = lookups.send(lookup).await;
         });
     }
 
-    /// Gives up what is being looked up.
+    /// Cancels all lookups.
     pub(in crate::node) async fn end(&mut self) {
         self.tasks.shutdown().await;
     }
 
-    /// How long until the list is to be looked up again; `None` when it holds only IP addresses.
+    /// The delay until the list is resolved again; `None` if it holds only IP addresses.
     pub(in crate::node) fn look_up_again(&self, joined: Joined) -> Option<Duration> {
         let named =
             |text: &String| !matches!(JoinAddress::parse(text), Ok(JoinAddress::Literal(_)));
@@ -173,11 +171,13 @@ impl Joins {
         })
     }
 
-    /// Takes a lookup's result in; returns the addresses to be joined.
+    /// Processes a lookup result and returns the addresses to join.
     pub(in crate::node) fn take(&mut self, lookup: Lookup) -> Vec<SocketAddr> {
-        match lookup.asker {
-            Asker::Command(number) => self.take_for_command(number, lookup.address, lookup.found),
-            Asker::List => {
+        match lookup.requester {
+            Requester::Command(number) => {
+                self.take_for_command(number, lookup.address, lookup.found)
+            }
+            Requester::List => {
                 self.listed = self.listed.saturating_sub(1);
                 self.warn_unresolved(&lookup.address, &lookup.found);
                 self.take_for_list(lookup.address, lookup.found)
@@ -185,8 +185,8 @@ impl Joins {
         }
     }
 
-    /// Those that were told already are retried by the core. What a name no longer stands for is
-    /// forgotten: it may come back one day.
+    /// Returns only new addresses, because the core retries the others. An address that leaves DNS
+    /// counts as new if it returns.
     fn take_for_list(
         &mut self,
         address: String,
@@ -198,10 +198,14 @@ impl Joins {
         if !self.list.contains(&address) {
             return Vec::new();
         }
-        let known = |found: &SocketAddr| self.told.values().any(|told| told.contains(found));
+        let known = |found: &SocketAddr| {
+            self.submitted
+                .values()
+                .any(|submitted| submitted.contains(found))
+        };
         let fresh = found.iter().filter(|found| !known(found));
         let fresh = fresh.copied().collect();
-        self.told.insert(address, found.into_iter().collect());
+        self.submitted.insert(address, found.into_iter().collect());
         fresh
     }
 
@@ -237,22 +241,22 @@ impl Joins {
         asked
     }
 
-    /// Says once that a name does not resolve, and once that it does again.
+    /// Logs once when a name stops resolving and once when it recovers.
     fn warn_unresolved(&mut self, address: &str, found: &Result<Vec<SocketAddr>, ResolveError>) {
         match found {
             Err(error) if self.unresolved.get(address) != Some(&error.reason) => {
-                tracing::warn!("join address {error}; it is looked up again until it resolves");
+                tracing::warn!("join address {error}; retrying in the background");
                 self.unresolved
                     .insert(address.to_owned(), error.reason.clone());
             }
             Ok(_) if self.unresolved.remove(address).is_some() => {
-                tracing::info!(address, "the join address resolves now");
+                tracing::info!(address, "join address resolved");
             }
             _ => {}
         }
     }
 
-    /// A socket address has answered, or failed.
+    /// Records the outcome of joining through `address`.
     pub(in crate::node) fn settle(&mut self, address: SocketAddr, outcome: &JoinOutcome) {
         for open in self
             .pending
@@ -292,7 +296,7 @@ impl Joins {
             pending
                 .settled
                 .sort_by(|one, other| one.address.cmp(&other.address));
-            // An error means that the caller has gone.
+            // The caller may have stopped waiting.
             let _ = pending.reply.send(pending.settled);
         }
     }
@@ -327,15 +331,15 @@ mod tests {
         ([127, 0, 0, 1], port).into()
     }
 
-    fn found(asker: Asker, name: &str, ports: &[u16]) -> Lookup {
+    fn found(requester: Requester, name: &str, ports: &[u16]) -> Lookup {
         Lookup {
             address: name.into(),
             found: Ok(ports.iter().copied().map(address).collect()),
-            asker,
+            requester,
         }
     }
 
-    fn failed(asker: Asker, name: &str) -> Lookup {
+    fn failed(requester: Requester, name: &str) -> Lookup {
         let error = ResolveError {
             address: name.into(),
             reason: "no".into(),
@@ -343,7 +347,7 @@ mod tests {
         Lookup {
             address: name.into(),
             found: Err(error),
-            asker,
+            requester,
         }
     }
 
@@ -355,12 +359,12 @@ mod tests {
         let (reply, mut answer) = oneshot::channel();
         let names = ["many", "dead", "x", "dead"];
         joins.look_up(names.map(str::to_owned).to_vec(), reply);
-        let asker = Asker::Command(1);
-        assert_eq!(joins.take(found(asker, "dead", &[4])), [address(4)]);
+        let requester = Requester::Command(1);
+        assert_eq!(joins.take(found(requester, "dead", &[4])), [address(4)]);
         joins.settle(address(4), &JoinOutcome::Unreachable);
         assert!(answer.try_recv().is_err(), "two are still looked up");
-        assert_eq!(joins.take(found(asker, "many", &[1, 2, 3])).len(), 3);
-        assert!(joins.take(failed(asker, "x")).is_empty());
+        assert_eq!(joins.take(found(requester, "many", &[1, 2, 3])).len(), 3);
+        assert!(joins.take(failed(requester, "x")).is_empty());
         joins.settle(address(1), &JoinOutcome::Unreachable);
         assert!(
             answer.try_recv().is_err(),
@@ -383,9 +387,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_join_list_is_told_to_the_core_once() {
+    async fn each_address_is_passed_to_the_core_once() {
         let (mut joins, _lookups) = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
-        let list = Asker::List;
+        let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
         assert!(joins.take(found(list, "n1", &[1])).is_empty());
         assert!(joins.take(found(list, "n2", &[1])).is_empty(), "told by n1");
@@ -396,9 +400,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_list_counts_at_once_and_the_old_one_no_more() {
+    async fn replacing_the_list_discards_late_results() {
         let (mut joins, mut lookups) = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
-        let list = Asker::List;
+        let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
         joins.listed = 1;
         joins.set_list(vec!["127.0.0.1:3".into()]);

@@ -1,4 +1,4 @@
-//! The system's name servers, as `/etc/resolv.conf` names them (resolv.conf(5)).
+//! The resolver configuration in `/etc/resolv.conf`; see resolv.conf(5).
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -7,32 +7,29 @@ use crate::node::net::address::AddressSpec;
 
 const PATH: &str = "/etc/resolv.conf";
 const DNS_PORT: u16 = 53;
-/// What the system's own resolver reads at most.
+/// These limits match the system resolver's.
 const SERVERS_MAX: usize = 3;
 const SEARCH_MAX: usize = 32;
-/// Bounds of what the file may ask for, as the system's resolver has them.
 const NDOTS_MAX: usize = 15;
 const ATTEMPTS_MAX: u32 = 5;
 const TIMEOUT_SECONDS_MAX: u64 = 30;
 
-/// Which servers are asked, how long each may take, and what is appended to short names.
+/// Name servers, timeouts and search domains.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ResolvConf {
-    /// In the order in which they are asked; never empty.
+    /// In query order; never empty.
     pub(super) servers: Vec<SocketAddr>,
-    /// Domains in which a short name is looked for.
     search: Vec<String>,
-    /// A name with fewer dots is looked for in the domains first.
+    /// A name with fewer dots is tried in the search domains first.
     ndots: usize,
-    /// How long one server may take.
+    /// Timeout per query.
     pub(super) timeout: Duration,
-    /// How often each server is asked.
+    /// Queries per server.
     pub(super) attempts: u32,
 }
 
 impl ResolvConf {
-    /// As it is now: it may have changed since the last lookup. Without a file, a server on this
-    /// host is asked.
+    /// Reads the file afresh, since it may change between lookups. Defaults to a local server.
     pub(super) async fn read() -> Self {
         let text = tokio::task::spawn_blocking(|| std::fs::read_to_string(PATH)).await;
         Self::parse(&text.map_or(String::new(), Result::unwrap_or_default))
@@ -66,7 +63,7 @@ impl ResolvConf {
         }
     }
 
-    /// The full names that `name` may stand for, in the order in which they are tried.
+    /// The absolute names to try for `name`, in order.
     pub(super) fn candidates(&self, name: &str) -> Vec<String> {
         if let Some(full) = name.strip_suffix('.') {
             return vec![full.to_owned()];
@@ -161,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_numbers_are_bounded_and_nothing_means_this_host() {
+    fn options_are_clamped_and_the_default_server_is_local() {
         let conf = ResolvConf::parse("options timeout:0 attempts:99 ndots:99\n");
         assert_eq!((conf.timeout, conf.attempts), (Duration::from_secs(1), 5));
         assert_eq!(conf.ndots, NDOTS_MAX);

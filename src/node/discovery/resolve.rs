@@ -1,4 +1,4 @@
-//! Turning join addresses into socket addresses.
+//! Resolves join addresses to socket addresses.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -15,31 +15,30 @@ use crate::node::net::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
 use crate::node::net::interfaces::route_source;
 use crate::node::net::sockets::Listening;
 
-/// How long a lookup may take. The system's resolver grants each name server 5 s: with two that are
-/// down, the third still answers.
+/// Lookup timeout. The system resolver waits 5 s per server, so this outlasts two dead ones.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
 const TIMED_OUT: &str = "no name server answered in time";
-/// Most addresses taken of one name.
+/// Maximum addresses used per name.
 const ADDRESSES_MAX: usize = 64;
 
-/// A join address that stands for no address this node can reach.
+/// A join address did not resolve to any usable address.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{address} cannot be resolved ({reason}); check the name and the DNS server")]
 pub struct ResolveError {
-    /// What was given.
+    /// The address as given.
     pub address: String,
-    /// What the resolver said, or which version of IP is missing.
+    /// The syntax error, the resolver's error, or the missing IP family.
     pub reason: String,
 }
 
-/// What a join address is.
+/// A parsed join address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::node) enum JoinAddress {
     /// An IP address and port.
     Literal(SocketAddr),
-    /// The name of hosts to be looked up (A and AAAA), and a port.
+    /// A host name (A and AAAA records) and a port.
     Hosts(String, u16),
-    /// The name of a service to be looked up (SRV): hosts and ports.
+    /// An SRV name.
     Service(String),
 }
 
@@ -120,7 +119,7 @@ impl Family {
     }
 }
 
-/// Refuses what this program can never look up: the node would wait for it for ever, alone.
+/// Rejects SRV names in a build that cannot resolve them, where joining would never succeed.
 pub(in crate::node) fn check(join: &[String]) -> Result<(), StartError> {
     let service = |text: &&String| matches!(JoinAddress::parse(text), Ok(JoinAddress::Service(_)));
     match join.iter().find(service) {
@@ -129,7 +128,7 @@ pub(in crate::node) fn check(join: &[String]) -> Result<(), StartError> {
     }
 }
 
-/// The socket addresses behind `text` that a node of `family` can reach, sorted, each once.
+/// Resolves `text` to the addresses usable with `family`, sorted and without duplicates.
 pub(in crate::node) async fn resolve(
     text: &str,
     family: Family,
@@ -161,10 +160,10 @@ async fn look_up_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> 
 
 #[cfg(not(feature = "srv"))]
 async fn look_up_service(_name: &str) -> Result<Vec<SocketAddr>, String> {
-    Err("names of services are looked up only with the feature `srv` of the crate rumord".into())
+    Err("SRV lookups need rumord's `srv` feature".into())
 }
 
-/// A host without an address does not hide the others.
+/// Skips targets that do not resolve.
 #[cfg(feature = "srv")]
 async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
     let conf = ResolvConf::read().await;
@@ -175,7 +174,7 @@ async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
     let mut lookups = JoinSet::new();
     for target in targets {
         lookups.spawn(async move {
-            // The dot: it is a full name, not one to be searched for.
+            // The trailing dot bypasses the search domains.
             let host = format!("{}.", target.host);
             let found = look_up_host(&host, target.port).await;
             found.map_err(|error| format!("{}: {error}", target.host))
@@ -219,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_are_looked_up_and_nonsense_is_named() {
+    async fn names_resolve_and_errors_quote_the_input() {
         let found = resolve("localhost:99", Family::V4)
             .await
             .expect("localhost resolves");
@@ -244,10 +243,10 @@ mod tests {
         assert_eq!(parse("web_1"), host, "containers have such names");
     }
 
-    /// grafana/dskit#185, hashicorp/consul#6531: the addresses of the other family timed out, each
-    /// time anew.
+    /// grafana/dskit#185, hashicorp/consul#6531: addresses of the other family timed out on every
+    /// attempt.
     #[test]
-    fn only_addresses_of_the_own_family_are_asked() {
+    fn addresses_of_an_unsupported_family_are_skipped() {
         let parsed = |texts: &[&str]| -> Vec<SocketAddr> {
             texts
                 .iter()

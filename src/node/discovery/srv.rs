@@ -1,7 +1,7 @@
-//! SRV lookups (RFC 2782): which hosts and ports a service name stands for.
+//! SRV lookups (RFC 2782).
 //!
-//! The system's resolver knows addresses only, so these questions are put to its name servers here:
-//! over UDP, and over TCP when the answer does not fit a datagram.
+//! `getaddrinfo` returns only addresses, so this module queries the name servers directly: over
+//! UDP, then over TCP if the answer is truncated.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,22 +17,20 @@ use tokio::time::timeout;
 use super::resolv_conf::ResolvConf;
 use crate::node::net::interfaces::wildcard_like;
 
-/// Most hosts taken of one service.
+/// Maximum targets used per service.
 const TARGETS_MAX: usize = 64;
-/// Largest datagram that can arrive; no larger answer than 512 bytes is asked for, because that
-/// size passes everywhere.
+/// Receive buffer size. Queries omit EDNS, because 512-byte answers pass every network.
 const DATAGRAM_BYTES: usize = 65_536;
 
 type Answer = Message<Vec<u8>>;
 
-/// A host of a service.
+/// The data of an SRV record.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Target {
     /// Smaller is better.
     priority: u16,
-    /// A full name, without the last dot.
+    /// An absolute name without the trailing dot.
     pub(super) host: String,
-    /// Where the service listens there.
     pub(super) port: u16,
 }
 
@@ -78,7 +76,7 @@ fn question(name: &str) -> Result<Answer, String> {
     Message::from_octets(builder.finish()).map_err(|error| error.to_string())
 }
 
-/// Asks the servers in turn until one answers that the name has records, or has none.
+/// Queries the servers in turn until one gives a definite answer.
 async fn ask(question: &Answer, conf: &ResolvConf) -> Result<Answer, String> {
     let mut reason = String::from("no name server answered");
     for _ in 0..conf.attempts {
@@ -139,7 +137,7 @@ async fn over_tcp(question: &Answer, server: SocketAddr) -> io::Result<Answer> {
     let length = stream.read_u16().await?;
     let mut bytes = vec![0; usize::from(length)];
     stream.read_exact(&mut bytes).await?;
-    let wrong = || io::Error::new(io::ErrorKind::InvalidData, "an answer to nothing asked");
+    let wrong = || io::Error::new(io::ErrorKind::InvalidData, "invalid DNS response");
     let answer = Message::from_octets(bytes).map_err(|_| wrong())?;
     if answer.is_answer(question) {
         Ok(answer)
@@ -148,8 +146,7 @@ async fn over_tcp(question: &Answer, server: SocketAddr) -> io::Result<Answer> {
     }
 }
 
-/// The hosts in `answer`, also behind aliases. A service that says it is not offered (target `.`)
-/// has none.
+/// The targets in `answer`, following CNAMEs. The target `.` means that there is no service.
 fn targets(answer: &Answer) -> Vec<Target> {
     let (Some(name), Ok(records)) = (answer.canonical_name(), answer.answer()) else {
         return Vec::new();
@@ -178,7 +175,7 @@ mod tests {
 
     use super::*;
 
-    /// An answer to the question in `asked` with these records, or, over UDP, only the first.
+    /// Builds an answer with `records`, or only the first if `truncated`.
     fn reply(asked: &[u8], records: &[(&str, u16)], code: Rcode, truncated: bool) -> Vec<u8> {
         let asked = Message::from_octets(asked.to_vec()).expect("a question");
         let owner = asked.first_question().expect("one").into_qname();
@@ -200,8 +197,8 @@ mod tests {
         answer.finish()
     }
 
-    /// A name server on loopback that answers each question over UDP by `answer`, and over TCP with
-    /// all the `records`. Without records, TCP hangs as if it were filtered.
+    /// A loopback name server that replies with `answer` over UDP and with `records` over TCP.
+    /// Without records, TCP hangs as if it were filtered.
     async fn server(
         records: &'static [(&'static str, u16)],
         answer: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + 'static,
@@ -240,11 +237,11 @@ mod tests {
         address
     }
 
-    /// Far more than an answer takes.
-    const PATIENT: Duration = Duration::from_secs(20);
+    /// A timeout that is never reached.
+    const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
     fn conf(servers: &[SocketAddr]) -> ResolvConf {
-        conf_with(servers, PATIENT)
+        conf_with(servers, LONG_TIMEOUT)
     }
 
     fn conf_with(servers: &[SocketAddr], timeout: Duration) -> ResolvConf {
@@ -297,11 +294,13 @@ mod tests {
         let found_by = |servers: Vec<SocketAddr>, timeout| async move {
             found("_rumord._tcp.x.org", &conf_with(&servers, timeout)).await
         };
-        // As long as the others may be held up.
+        // Long enough for the responsive servers on a busy machine.
         let timeout = Duration::from_secs(4);
         let hosts = found_by(vec![silent, failing, good], timeout).await;
         assert_eq!(hosts.map(|hosts| hosts.len()), Ok(2));
-        let error = found_by(vec![failing], PATIENT).await.expect_err("none");
+        let error = found_by(vec![failing], LONG_TIMEOUT)
+            .await
+            .expect_err("none");
         assert!(error.contains("SERVFAIL"), "{error}");
         let short = Duration::from_millis(100);
         let error = found_by(vec![silent], short).await.expect_err("none");

@@ -1,4 +1,4 @@
-//! The driver's clocks: a monotonic one for the protocol, the wall clock for people.
+//! A monotonic clock for the protocol, and the wall clock for display.
 
 use std::io;
 use std::time::{Duration, SystemTime};
@@ -8,8 +8,7 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 use crate::node::error::StartError;
 use crate::time::Instant;
 
-/// Counts the time in which the machine was suspended too: a laptop that slept for an hour must
-/// know that it did.
+/// Includes time spent suspended, so that the node notices a long sleep.
 #[cfg(target_os = "linux")]
 const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
@@ -27,15 +26,15 @@ pub(in crate::node) struct Clock {
 pub(in crate::node) enum WallClock {
     /// As expected.
     Steady,
-    /// It was set.
+    /// The clock was set.
     Stepped,
 }
 
-/// Smaller differences are the slewing of a clock that is being disciplined.
+/// Smaller differences are attributed to NTP slewing.
 const STEP_MIN: Duration = Duration::from_secs(1);
 
 impl Clock {
-    /// Starts with the present difference of the two clocks.
+    /// Records the current offset between the two clocks.
     pub(in crate::node) fn start() -> Result<Self, StartError> {
         let now = read();
         if now.as_nanos() == 0 {
@@ -46,30 +45,29 @@ impl Clock {
         })
     }
 
-    /// The protocol's now.
+    /// The current monotonic time.
     pub(in crate::node) fn now(&self) -> Instant {
         read()
     }
 
-    /// What the wall clock showed, or would have shown, at `instant`. Steps of the wall clock do
-    /// not move it until they are noticed, so that it is the same each time it is asked.
+    /// Converts `instant` to wall time. The result is stable until a clock step is detected.
     pub(in crate::node) fn wall_time(&self, instant: Instant) -> SystemTime {
         self.origin + Duration::from_nanos(instant.as_nanos())
     }
 
-    /// What the wall clock shows now.
+    /// The current wall time.
     pub(in crate::node) fn wall_now(&self) -> SystemTime {
         self.wall_time(self.now())
     }
 
-    /// Since the unix epoch, now.
+    /// The current Unix time.
     pub(in crate::node) fn since_epoch(&self) -> Duration {
         SystemTime::now()
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or_default()
     }
 
-    /// Looks whether the wall clock was set, and follows it.
+    /// Detects a wall clock step and updates the offset.
     pub(in crate::node) fn check_wall_clock(&mut self) -> WallClock {
         let origin = origin_at(read());
         let apart = match origin.duration_since(self.origin) {

@@ -13,67 +13,67 @@ use crate::protocol::{
 };
 use crate::wire::SealingMode;
 
-/// Which of a node's self-descriptions: it has another version after every change.
+/// Identifies one version of a node's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MetadataVersion {
-    /// The life it belongs to.
+    /// The node's generation.
     pub generation: Generation,
-    /// Counts the changes in this life.
+    /// Number of changes within the generation.
     pub version: u32,
 }
 
-/// Which self-description a change is meant for.
+/// A precondition for a metadata change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expected {
-    /// Whatever it is now.
+    /// No precondition.
     Any,
-    /// One of these.
+    /// The current version is one of these.
     OneOf(Vec<MetadataVersion>),
-    /// One that has the service to be changed.
+    /// The service being changed is registered.
     Present,
-    /// One that has not.
+    /// The service being changed is not registered.
     Absent,
 }
 
-/// How a change of the self-description ended.
+/// The result of a metadata change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Described {
-    /// What it did.
+    /// The effect of the change.
     pub outcome: MetadataOutcome,
-    /// The self-description it left.
+    /// The version after the change.
     pub version: MetadataVersion,
 }
 
-/// Why a node's self-description was not changed.
+/// The reason a metadata change was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DescribeError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    /// It is another by now than the one that the change was meant for.
-    #[error("tags, services or maintenance have changed meanwhile; read them again and retry")]
+    /// The current version is not the expected one.
+    #[error("tags, services or maintenance changed concurrently; read them again and retry")]
     Stale,
-    /// The service that is to be changed is not offered.
-    #[error("this node does not offer the service")]
+    /// The service is not registered.
+    #[error("the service is not registered on this node")]
     Missing,
-    /// The service that is to be added is offered.
-    #[error("this node offers the service already")]
+    /// The service is already registered.
+    #[error("the service is already registered on this node")]
     Exists,
-    /// The change breaks a rule.
+    /// The resulting metadata would be invalid.
     #[error(transparent)]
     Refused(#[from] MetadataError),
 }
 
-/// How many members acknowledged a leave.
+/// The result of a graceful leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaveReport {
-    /// Members that know.
+    /// Members that acknowledged the leave.
     pub acknowledged: usize,
     /// Other members that were alive.
     pub expected: usize,
 }
 
-/// What a handle asks of the driver.
+/// A request from a handle to the driver.
 pub(in crate::node) enum Command {
     Join {
         addresses: Vec<String>,

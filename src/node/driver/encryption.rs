@@ -1,4 +1,4 @@
-//! The driver's part in sealing: what cannot be opened, and what the core says of the ring.
+//! Decrypts input for the core, and applies keyring changes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::time::Instant;
 use crate::wire;
 
 impl Driver {
-    /// Hands a datagram of so many bytes in the buffer to the core, if it can be opened.
+    /// Decrypts the datagram in the receive buffer and passes it to the core.
     pub(super) fn on_datagram(&mut self, datagram: Received, now: Instant) {
         let Received { bytes, from, to } = datagram;
         let payload = &mut self.buffer[..bytes];
         if !self.checksums.admit(from, payload, now) {
             return;
         }
-        let expected = self.sources.has_member(from);
-        let Some(payload) = self.seals.open_datagram((from, expected), payload) else {
+        let expected = self.rate_limiter.has_member(from);
+        let Some(payload) = self.encryption.decrypt_datagram((from, expected), payload) else {
             return;
         };
         if let Some(to) = to
@@ -33,11 +33,11 @@ impl Driver {
         self.core.handle(now, input, &mut self.outbox);
     }
 
-    /// Hands a frame on the stream of a peer to the core. Where it cannot be opened the peer gets
-    /// an answer that it cannot open either, and so learns why.
+    /// Passes a request frame to the core. If decryption fails, the reply reveals the mismatch to
+    /// the peer.
     pub(super) fn on_request(&mut self, stream: StreamId, from: SocketAddr, mut frame: Vec<u8>) {
         self.checksums.note_request(stream, &frame);
-        if let Some(frame) = self.seals.open_request(stream, &mut frame) {
+        if let Some(frame) = self.encryption.decrypt_request(stream, &mut frame) {
             let input = Input::Request {
                 stream,
                 from,
@@ -45,41 +45,41 @@ impl Driver {
             };
             self.core.handle(self.clock.now(), input, &mut self.outbox);
         } else if let Some(reply) = self.answers.remove(&stream) {
-            // An error means that the peer has gone.
-            let _ = reply.send(vec![self.seals.mark()]);
+            // The peer may have disconnected.
+            let _ = reply.send(vec![self.encryption.mark()]);
         }
     }
 
-    /// Hands a reply to the core. One that cannot be opened is a refusal, and the peer is shown
-    /// where this node listens.
+    /// Passes a reply frame to the core. A decryption failure counts as a refusal, and the peer is
+    /// notified over UDP.
     pub(super) fn on_reply(&mut self, exchange: ExchangeId, from: SocketAddr, mut frame: Vec<u8>) {
         let now = self.clock.now();
-        if let Some(frame) = self.seals.open_reply(from, &mut frame) {
+        if let Some(frame) = self.encryption.decrypt_reply(from, &mut frame) {
             let input = Input::Reply { exchange, frame };
             return self.core.handle(now, input, &mut self.outbox);
         }
-        let refusal = self.seals.refusal();
+        let refusal = self.encryption.refusal();
         let input = Input::Reply {
             exchange,
             frame: &refusal,
         };
         self.core.handle(now, input, &mut self.outbox);
-        if let Some(knock) = self.seals.knock(from) {
-            self.udp.send(&knock, from, now);
+        if let Some(mismatch_notice) = self.encryption.mismatch_notice(from) {
+            self.udp.send(&mismatch_notice, from, now);
         }
     }
 
-    /// Opens and seals with another ring. It is kept before anybody hears of it.
+    /// Persists `ring`, then starts using it.
     pub(super) fn use_ring(&mut self, ring: &Arc<Keyring>) {
         if let Err(error) = self.store.persist_keyring(ring) {
-            tracing::error!(%error, "cannot persist the ring of keys");
+            tracing::error!(%error, "cannot persist the keyring");
         }
         let primary = ring.primary().0;
-        tracing::info!(keys = ring.keys().count(), %primary, "the ring of keys has changed");
-        self.seals.set_ring(ring);
+        tracing::info!(keys = ring.keys().count(), %primary, "keyring changed");
+        self.encryption.set_ring(ring);
     }
 
-    /// Changes the ring; whether that did anything.
+    /// Returns whether the keyring changed.
     pub(super) fn change_keyring(&mut self, change: &KeyringChange) -> Result<bool, KeyringError> {
         let input = Input::ChangeKeyring { change };
         self.core.handle(self.clock.now(), input, &mut self.outbox);
@@ -87,23 +87,23 @@ impl Driver {
             Event::KeyringSet(outcome) => Some(*outcome),
             _ => None,
         });
-        // A core with a ring answers every change.
+        // A core with a keyring always reports a result.
         set.unwrap_or(Ok(false))
     }
 
-    /// Asks the members which keys they hold; the answer comes with an event.
+    /// Starts a key listing. The result arrives as an event.
     pub(super) fn poll_keyrings(&mut self, reply: oneshot::Sender<KeyringReport>) {
-        if self.seals.has_keys() {
-            self.polling.push(reply);
+        if self.encryption.has_keys() {
+            self.key_waiters.push(reply);
             self.core
                 .handle(self.clock.now(), Input::PollKeyrings, &mut self.outbox);
         }
     }
 
-    /// A poll is over.
+    /// Sends a finished key listing to all waiting callers.
     pub(super) fn report_keyrings(&mut self, report: &KeyringReport) {
-        for reply in self.polling.drain(..) {
-            // An error means that the caller has gone.
+        for reply in self.key_waiters.drain(..) {
+            // The caller may have stopped waiting.
             let _ = reply.send(report.clone());
         }
     }

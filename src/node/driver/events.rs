@@ -15,12 +15,12 @@ impl Driver {
         let now = self.clock.now();
         match durable {
             Durable::Own(events) => {
-                let (events, places): (Vec<Arc<UserEvent>>, Vec<_>) = events.into_iter().unzip();
+                let (events, permits): (Vec<Arc<UserEvent>>, Vec<_>) = events.into_iter().unzip();
                 let input = Input::Publish { events: &events };
                 self.core.handle(now, input, &mut self.outbox);
                 // They count as the core's before they count as nobody's.
                 self.backlog.set_core(self.core.event_backlog());
-                drop(places);
+                drop(permits);
             }
             Durable::Received(events) => {
                 let input = Input::Stored { events: &events };

@@ -1,4 +1,4 @@
-//! Changes of what this node says of itself, each only over the state it was meant for.
+//! Conditional updates of this node's metadata.
 
 use tokio::sync::oneshot;
 
@@ -7,14 +7,14 @@ use super::command::{DescribeError, Described, Expected, MetadataVersion};
 use crate::member::{NodeName, Service};
 use crate::protocol::{Event, Input, MetadataChange, MetadataOutcome};
 
-/// Who asked for a change of the self-description, and how that ended.
+/// A caller and the result of its change.
 pub(super) type Waiting = (
     oneshot::Sender<Result<Described, DescribeError>>,
     Result<Described, DescribeError>,
 );
 
 impl Driver {
-    /// Nothing else can change the core between the look at its state and the change.
+    /// Checks and applies the change atomically, since the driver owns the core.
     pub(super) fn describe(
         &mut self,
         change: &MetadataChange,
@@ -27,7 +27,7 @@ impl Driver {
             Event::MetadataSet(outcome) => Some(outcome.clone()),
             _ => None,
         });
-        // The core answers every change.
+        // The core always reports a result.
         let outcome = set.unwrap_or(Ok(MetadataOutcome::Unchanged))?;
         Ok(Described {
             outcome,
@@ -39,7 +39,7 @@ impl Driver {
         let offers = match change {
             MetadataChange::PutService(Service { name, .. })
             | MetadataChange::RemoveService(name) => self.offers(name),
-            // There are always tags, and there is always a state of maintenance.
+            // Tags and the maintenance state always exist.
             _ => true,
         };
         match expected {

@@ -1,4 +1,4 @@
-//! What one step of the core has brought: published, told and sent.
+//! Applies the core's output: snapshots, events and transmissions.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,19 +14,18 @@ use crate::protocol::{Event, Transmit};
 use crate::time::Instant;
 
 impl Driver {
-    /// Publishes the table, tells the events, wakes who waits for another table, and sends what is
-    /// to be sent. The table first: who gets an answer finds in it what that speaks of. Events
-    /// second: who is woken by the table finds them in the log, and a raised generation must be
-    /// durable before it is told to anybody.
+    /// Publishes the snapshot, handles events, notifies watchers and transmits, in that order.
+    /// Callers must find their results in the snapshot, watchers must find the events in the log,
+    /// and a raised generation must be durable before it is sent.
     pub(super) fn flush(&mut self) {
         let now = self.clock.now();
-        self.publisher.count_refused(self.sources.refused());
+        self.publisher.count_refused(self.rate_limiter.refused());
         let changed = self
             .publisher
-            .update(&self.core, now, &self.clock, &self.seals);
+            .update(&self.core, now, &self.clock, &self.encryption);
         let publisher = &self.publisher;
         let addresses = || publisher.addresses();
-        self.sources.follow(publisher.index(), now, addresses);
+        self.rate_limiter.follow(publisher.index(), now, addresses);
         let mut outbox = std::mem::take(&mut self.outbox);
         let logged = |event: &Event| matches!(event, Event::Member(_));
         let grown = outbox.events.iter().any(logged);
@@ -48,9 +47,9 @@ impl Driver {
         }
         outbox.clear();
         self.outbox = outbox;
-        // Whoever is told of a change must find it in the snapshot.
+        // Reply only now that the change is in the snapshot.
         for (reply, outcome) in self.described.drain(..) {
-            // An error means that the caller has gone.
+            // The caller may have stopped waiting.
             let _ = reply.send(outcome);
         }
     }
@@ -68,7 +67,7 @@ impl Driver {
                 expected,
             } => {
                 for reply in self.leaving.drain(..) {
-                    // An error means that the caller has gone.
+                    // The caller may have stopped waiting.
                     let _ = reply.send(LeaveReport {
                         acknowledged,
                         expected,
@@ -108,7 +107,7 @@ impl Driver {
     fn transmit(&mut self, transmit: Transmit, now: Instant) {
         match transmit {
             Transmit::Datagram { to, payload } => {
-                let Some(mut payload) = self.seals.seal_datagram(to, payload) else {
+                let Some(mut payload) = self.encryption.encrypt_datagram(to, payload) else {
                     return;
                 };
                 let copy = self.checksums.protect_datagram(to, &mut payload, now);
@@ -123,7 +122,7 @@ impl Driver {
                 frames,
                 timeout,
             } => {
-                let mut frames = self.seals.seal_request(to, frames);
+                let mut frames = self.encryption.encrypt_request(to, frames);
                 self.checksums.protect_request(to, &mut frames, now);
                 self.open(outbound::Request {
                     exchange,
@@ -133,10 +132,10 @@ impl Driver {
                 });
             }
             Transmit::Answer { stream, frames } => {
-                let mut frames = self.seals.seal_answer(stream, frames);
+                let mut frames = self.encryption.encrypt_reply(stream, frames);
                 self.checksums.protect_reply(stream, &mut frames);
                 if let Some(reply) = self.answers.remove(&stream) {
-                    // An error means that the peer has gone.
+                    // The peer may have disconnected.
                     let _ = reply.send(frames);
                 }
             }
@@ -146,10 +145,10 @@ impl Driver {
     fn open(&mut self, request: outbound::Request) {
         while self.opened.try_join_next().is_some() {}
         let inputs = self.stream_sender.clone();
-        let places = Arc::clone(&self.outbound);
+        let permits = Arc::clone(&self.outbound);
         self.opened.spawn(async move {
-            match places.try_acquire_owned() {
-                Ok(_place) => outbound::run(request, inputs).await,
+            match permits.try_acquire_owned() {
+                Ok(_permit) => outbound::run(request, inputs).await,
                 Err(_) => {
                     let exchange = request.exchange;
                     // An error means that the driver has stopped.

@@ -1,4 +1,4 @@
-//! Asking members by every way, for those that wait for how they answer.
+//! Runs path diagnoses for waiting callers.
 
 use tokio::sync::oneshot;
 
@@ -6,17 +6,17 @@ use super::Driver;
 use crate::protocol::{Input, PathsReport};
 
 impl Driver {
-    /// Asks the members by every way; the answer comes with an event.
+    /// Starts a diagnosis. The result arrives as an event.
     pub(super) fn examine(&mut self, reply: oneshot::Sender<PathsReport>) {
-        self.examining.push(reply);
+        self.path_waiters.push(reply);
         self.core
             .handle(self.clock.now(), Input::Examine, &mut self.outbox);
     }
 
-    /// They have answered, or not.
+    /// Sends a finished diagnosis to all waiting callers.
     pub(super) fn report_paths(&mut self, report: &PathsReport) {
-        for reply in self.examining.drain(..) {
-            // An error means that the caller has gone.
+        for reply in self.path_waiters.drain(..) {
+            // The caller may have stopped waiting.
             let _ = reply.send(report.clone());
         }
     }

@@ -1,4 +1,4 @@
-//! Making the snapshots that readers see.
+//! Builds and publishes snapshots.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::clock::Clock;
 use crate::member::{self, Incarnation, NameHash, NodeId, NodeName, Status, Version};
-use crate::node::crypto::encryption::Seals;
+use crate::node::crypto::encryption::Encryption;
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
 use crate::node::events::store::Store;
@@ -24,9 +24,9 @@ use crate::protocol::{
 };
 use crate::time::Instant;
 
-/// Samples (phi, round trips, heartbeats, counters) are renewed this often.
+/// Refresh interval of sampled values: phi, round-trip times, heartbeats and counters.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
-/// Explanations kept beyond this are those of members of which nothing is kept any more.
+/// Above this size the cache is rebuilt, to drop explanations that the core has discarded.
 const EXPLANATIONS_MAX: usize = 1024;
 
 /// Builds a snapshot when the table has changed, and once a second for the samples.
@@ -44,13 +44,13 @@ pub(in crate::node) struct Publisher {
     published_at: Instant,
     store: Arc<dyn Store>,
     explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
-    /// Up to which entry of the core's ledger they go.
+    /// The evidence revision that `explanations` reflects.
     explained: u64,
     record: Record,
     backlog: Backlog,
-    /// The revision of the seals that the newest snapshot shows.
-    sealed: u64,
-    /// Datagrams that the core was not shown.
+    /// The encryption revision in the latest snapshot.
+    encryption_revision: u64,
+    /// Datagrams dropped by the rate limiter.
     refused: u64,
 }
 
@@ -61,7 +61,7 @@ impl Publisher {
         options: &Options,
         bound: SocketAddr,
         clock: &Clock,
-        seals: &Seals,
+        encryption: &Encryption,
     ) -> Self {
         let now = clock.now();
         let base = cursor::base(&options.name, core.state().generation);
@@ -92,7 +92,7 @@ impl Publisher {
                 queues: core.state().queues(),
                 backlog: EventBacklog::default(),
                 store: options.store.condition(),
-                sealing: seals.view(|_| None),
+                sealing: encryption.view(|_| None),
                 quality: Quality::default(),
                 stats: core.stats().clone(),
             },
@@ -114,19 +114,19 @@ impl Publisher {
             explained: 0,
             record: Record::default(),
             backlog: Backlog::default(),
-            sealed: seals.revision(),
+            encryption_revision: encryption.revision(),
             refused: 0,
         };
-        publisher.publish(core, now, clock, seals);
+        publisher.publish(core, now, clock, encryption);
         publisher
     }
 
-    /// What the snapshots show as waiting to be told.
+    /// The event backlog that snapshots report.
     pub(in crate::node) fn backlog(&self) -> &Backlog {
         &self.backlog
     }
 
-    /// Where readers find the newest snapshot.
+    /// The cell that holds the latest snapshot.
     pub(in crate::node) fn slot(&self) -> &Arc<ArcSwap<Snapshot>> {
         &self.slot
     }
@@ -141,13 +141,13 @@ impl Publisher {
         self.index_base + self.revision
     }
 
-    /// Publishes if there is something to show; the index if it has grown.
+    /// Publishes a snapshot if one is due. Returns the index if it has increased.
     pub(in crate::node) fn update(
         &mut self,
         core: &Node,
         now: Instant,
         clock: &Clock,
-        seals: &Seals,
+        encryption: &Encryption,
     ) -> Option<u64> {
         let state = core.state();
         let changed = core.revision() != self.revision;
@@ -155,28 +155,28 @@ impl Publisher {
             || state.isolated != self.shown.isolated
             || state.rival != self.shown.rival;
         let turned = turned || core.has_converged() != *self.converged.borrow();
-        let turned = turned || seals.revision() != self.sealed;
+        let turned = turned || encryption.revision() != self.encryption_revision;
         if !changed && !turned && now.since(self.published_at) < SAMPLE_PERIOD {
             return None;
         }
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
-        self.publish(core, now, clock, seals);
+        self.publish(core, now, clock, encryption);
         changed.then(|| self.index())
     }
 
-    /// Takes note of what happened at `now`, for the next snapshot.
+    /// Updates the detector statistics for the next snapshot.
     pub(in crate::node) fn note(&mut self, event: &Event, now: SystemTime) {
         self.record.note(event, now);
     }
 
-    /// So many datagrams were not shown to the core because their senders send too many.
+    /// Sets the total of datagrams dropped by the rate limiter.
     pub(in crate::node) fn count_refused(&mut self, refused: u64) {
         self.refused = refused;
     }
 
-    /// Where the members of the newest snapshot are.
+    /// The member addresses in the latest snapshot.
     pub(in crate::node) fn addresses(&self) -> Vec<SocketAddr> {
         let snapshot = self.slot.load();
         let members = snapshot.members.iter();
@@ -208,7 +208,7 @@ impl Publisher {
         self.explanations = all.into();
     }
 
-    fn publish(&mut self, core: &Node, now: Instant, clock: &Clock, seals: &Seals) {
+    fn publish(&mut self, core: &Node, now: Instant, clock: &Clock, encryption: &Encryption) {
         self.shown = core.state();
         self.published_at = now;
         self.explain(core, now, clock);
@@ -233,8 +233,8 @@ impl Publisher {
         }
         members.sort_by(|one, other| one.name.cmp(&other.name));
         remembered.sort_by(|one, other| one.name.cmp(&other.name));
-        let sealing = seals.view(|address| name_at(address, &members, &remembered));
-        self.sealed = seals.revision();
+        let sealing = encryption.view(|address| name_at(address, &members, &remembered));
+        self.encryption_revision = encryption.revision();
         self.slot.store(Arc::new(Snapshot {
             cluster: self.cluster.clone(),
             local: self.local.clone(),
@@ -268,15 +268,15 @@ impl Publisher {
                 store: self.store.condition(),
                 sealing,
                 quality: self.record.quality(),
-                stats: seals.complete(self.stats(core)),
+                stats: encryption.complete(self.stats(core)),
             },
         }));
-        // After the picture, so that who is woken sees it.
+        // Notify last, so that watchers see the new snapshot.
         self.converged.send_replace(core.has_converged());
     }
 }
 
-/// Who is listed at `address`, or was.
+/// The member or cached peer at `address`.
 fn name_at(
     address: SocketAddr,
     members: &[MemberView],

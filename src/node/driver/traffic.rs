@@ -1,7 +1,7 @@
-//! What the program reports of other members, on its way to the core.
+//! Buffers the application's reports of successful and failed requests.
 //!
-//! Reports come as often as a program talks to members. They are summed up here until the driver
-//! takes them: a call costs a lock that nobody holds for long, and no number of them fills a queue.
+//! A program may report every request. Reports are summed per member under a brief lock, so no
+//! queue can fill up.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,10 +11,10 @@ use crate::member::NameHash;
 use crate::protocol::TrafficTally;
 use crate::sorted::SortedMap;
 
-/// Members that reports wait of; further ones are dropped.
+/// Maximum members with buffered reports. Reports about further members are dropped.
 const WAITING_MAX: usize = 1024;
 
-/// Reports that the driver has not taken. Clones are the same.
+/// The buffered reports, shared between clones.
 #[derive(Clone, Debug, Default)]
 pub(in crate::node) struct Traffic(Arc<Shared>);
 
@@ -38,12 +38,12 @@ impl Traffic {
         self.0.failed.notify_one();
     }
 
-    /// Is over when a failure was reported. Answers wait until the driver wakes anyway.
+    /// Resolves when a failure is reported. Successes wait for the driver's next wake-up.
     pub(in crate::node) async fn has_failure(&self) {
         self.0.failed.notified().await;
     }
 
-    /// All that waits.
+    /// Drains the buffer.
     pub(in crate::node) fn take(&self) -> SortedMap<NameHash, TrafficTally> {
         std::mem::take(&mut *self.waiting())
     }

@@ -1,55 +1,53 @@
-//! Connections that the system refuses, for want of file descriptors for instance: without a pause
-//! it would refuse again at once, and a line for each would fill the log.
+//! Backoff and log throttling for `accept` errors, such as running out of file descriptors.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// Pause after a refusal.
+/// Delay after an error, which would otherwise recur at once.
 const PAUSE: Duration = Duration::from_millis(50);
-/// At most one line is logged in this time.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+/// Minimum interval between log lines.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Refusals at one listener.
+/// Handles the `accept` errors of one listener.
 #[derive(Debug)]
 pub struct Refusals {
-    /// What is refused, with its article.
     what: &'static str,
     told: Option<Instant>,
-    /// Those that were not told.
-    untold: u64,
+    /// Errors since the last log line.
+    unlogged: u64,
 }
 
 impl Refusals {
-    /// None yet; `what` is refused, such as "a stream".
+    /// `what` names the connection in the log, such as "a gossip connection".
     #[must_use]
     pub const fn new(what: &'static str) -> Self {
         Refusals {
             what,
             told: None,
-            untold: 0,
+            unlogged: 0,
         }
     }
 
-    /// Takes one: logs it, unless one was logged within the last minute, and waits for a moment.
+    /// Logs `error`, at most once a minute, and pauses briefly.
     pub async fn endure(&mut self, error: &io::Error) {
         if let Some(refused) = self.note(Instant::now()) {
             let what = self.what;
-            tracing::warn!(%error, refused, "cannot accept {what}; said once a minute at most");
+            tracing::warn!(%error, refused, "cannot accept {what} (logged at most once a minute)");
         }
         sleep(PAUSE).await;
     }
 
-    /// How many there were since the last that was told, this one included, if it is to be told.
+    /// Counts an error. If a log line is due, returns the number of errors it covers.
     fn note(&mut self, now: Instant) -> Option<u64> {
-        self.untold += 1;
-        let quiet = |told: Instant| now.saturating_duration_since(told) < TOLD_EVERY;
+        self.unlogged += 1;
+        let quiet = |told: Instant| now.saturating_duration_since(told) < LOG_INTERVAL;
         if self.told.is_some_and(quiet) {
             return None;
         }
         self.told = Some(now);
-        Some(std::mem::take(&mut self.untold))
+        Some(std::mem::take(&mut self.unlogged))
     }
 }
 
@@ -58,8 +56,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_a_minute_says_how_many_there_were() {
-        let mut refusals = Refusals::new("a stream");
+    fn errors_are_summarised_once_a_minute() {
+        let mut refusals = Refusals::new("a gossip connection");
         let begun = Instant::now();
         let at = |ms: u64| begun + Duration::from_millis(ms);
         assert_eq!(refusals.note(at(0)), Some(1));

@@ -182,7 +182,12 @@ impl Advertised {
     /// Records that the node now advertises an address proposed by [`review`](Self::review).
     pub(in crate::node) fn adopt(&mut self, address: SocketAddr, reason: Reason) {
         let previous = std::mem::replace(&mut self.address, address);
-        tracing::info!(%address, %previous, reason = reason.to_string(), "advertised address changed");
+        tracing::info!(
+            %address,
+            %previous,
+            reason = reason.to_string(),
+            "advertised address changed"
+        );
         self.is_local = true;
         self.is_guess = reason == Reason::BestInterface;
         self.traffic = match reason {

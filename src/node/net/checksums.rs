@@ -80,7 +80,7 @@ impl Checksums {
         self.members = peers.collect();
     }
 
-    /// Learns from a received datagram. Returns `false` for a version 1 copy, which must be dropped.
+    /// Learns from a received datagram. Returns `false` if it is a version 1 copy to drop.
     pub(in crate::node) fn admit(&mut self, from: SocketAddr, frame: &[u8], now: Instant) -> bool {
         let is_version_1 = frame.get(2) == Some(&wire::VERSION);
         let follows_original = self.original_bytes.get(from, now) == Some(Some(frame.len()));
@@ -140,7 +140,7 @@ impl Checksums {
         }
     }
 
-    /// Adds the checksum if `to` supports it. Returns the version 1 copy to send next, if one is due.
+    /// Adds the checksum if `to` supports it. Returns a version 1 copy to send next, if due.
     pub(in crate::node) fn protect_datagram(
         &mut self,
         to: SocketAddr,

@@ -1,8 +1,7 @@
-//! Streams that peers open: their requests go to the core, its answer goes back.
+//! Serves inbound TCP connections.
 //!
-//! A peer that sends slowly, or takes its answer slowly, costs nobody else anything: each frame
-//! has a deadline, and when all places are taken the stream that has waited longest for its request
-//! is cut. An honest request is there within a round trip.
+//! A slow peer cannot delay others. Every frame has a deadline, and at the connection limit the
+//! oldest incomplete request is evicted. A normal request arrives within one round trip.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,57 +20,55 @@ use super::udp::canonical;
 use crate::protocol::StreamId;
 use crate::sorted::SortedMap;
 
-/// Streams served at a time; a further one takes the place of one whose request is overdue.
+/// Maximum concurrent connections.
 const STREAMS_MAX: usize = 256;
-/// How long one frame of a request may take: slow senders are cut so that others are served.
+/// Timeout for receiving one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a stream may take in all.
+/// Timeout for a whole connection.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
-/// Most frames of one request.
+/// Maximum frames per request.
 const FRAMES_MAX: usize = 4096;
 
-/// The streams whose request is not complete, each with what cuts it: first those of which no
-/// frame has come, in the order of opening.
+/// Connections with an incomplete request, in eviction order: those without any frame first, then
+/// by age.
 #[derive(Debug, Default)]
-struct Unread(Mutex<SortedMap<(bool, StreamId), oneshot::Sender<()>>>);
+struct IncompleteRequests(Mutex<SortedMap<(bool, StreamId), oneshot::Sender<()>>>);
 
-impl Unread {
+impl IncompleteRequests {
     fn lock(&self) -> MutexGuard<'_, SortedMap<(bool, StreamId), oneshot::Sender<()>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Enters a stream; what is returned ends when it is to be cut.
+    /// Registers a connection. The receiver resolves when it is evicted.
     fn enter(&self, stream: StreamId) -> oneshot::Receiver<()> {
-        let (cut, is_cut) = oneshot::channel();
-        self.lock().insert((false, stream), cut);
-        is_cut
+        let (evict, evicted) = oneshot::channel();
+        self.lock().insert((false, stream), evict);
+        evicted
     }
 
-    /// A frame of `stream` has come.
     fn note_frame(&self, stream: StreamId) {
-        let mut unread = self.lock();
-        if let Some(cut) = unread.remove(&(false, stream)) {
-            unread.insert((true, stream), cut);
+        let mut incomplete = self.lock();
+        if let Some(evict) = incomplete.remove(&(false, stream)) {
+            incomplete.insert((true, stream), evict);
         }
     }
 
-    /// The request of `stream` is complete, or never will be.
+    /// Exempts a connection from eviction.
     fn leave(&self, stream: StreamId) {
-        let mut unread = self.lock();
-        unread.remove(&(false, stream));
-        unread.remove(&(true, stream));
+        let mut incomplete = self.lock();
+        incomplete.remove(&(false, stream));
+        incomplete.remove(&(true, stream));
     }
 
-    /// Cuts the stream that has waited longest.
-    fn cut_one(&self) {
-        // To drop the sender ends the receiver.
+    fn evict_oldest(&self) {
+        // Dropping the sender wakes the receiver.
         if let Some(((_, stream), _)) = self.lock().pop_first() {
-            tracing::debug!(?stream, "a stream is cut to make room");
+            tracing::debug!(?stream, "evicting a slow TCP connection");
         }
     }
 }
 
-/// Accepts streams for as long as the driver listens, and then ends them all.
+/// Accepts connections until the driver stops, then closes them all.
 pub(in crate::node) async fn serve(listener: TcpListener, inputs: mpsc::Sender<StreamInput>) {
     let mut streams = JoinSet::new();
     tokio::select! {
@@ -82,32 +79,32 @@ pub(in crate::node) async fn serve(listener: TcpListener, inputs: mpsc::Sender<S
     streams.shutdown().await;
 }
 
-/// Accepts streams for ever, each served in a task of `streams`.
+/// Serves each accepted connection in a task of `streams`.
 async fn accept(
     listener: &TcpListener,
     inputs: &mpsc::Sender<StreamInput>,
     streams: &mut JoinSet<()>,
 ) {
-    let places = Arc::new(Semaphore::new(STREAMS_MAX));
-    let unread = Arc::new(Unread::default());
-    let mut refusals = Refusals::new("a stream");
+    let permits = Arc::new(Semaphore::new(STREAMS_MAX));
+    let incomplete = Arc::new(IncompleteRequests::default());
+    let mut refusals = Refusals::new("a gossip connection");
     let mut next = 0;
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
                 let from = canonical(from);
-                if places.available_permits() == 0 {
-                    unread.cut_one();
+                if permits.available_permits() == 0 {
+                    incomplete.evict_oldest();
                 }
-                let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+                let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
                     return;
                 };
                 while streams.try_join_next().is_some() {}
                 next += 1;
-                let (inputs, unread) = (inputs.clone(), Arc::clone(&unread));
+                let (inputs, incomplete) = (inputs.clone(), Arc::clone(&incomplete));
                 streams.spawn(async move {
-                    serve_stream(StreamId(next), stream, from, &inputs, &unread).await;
-                    drop(place);
+                    serve_stream(StreamId(next), stream, from, &inputs, &incomplete).await;
+                    drop(permit);
                 });
             }
             Err(error) => refusals.endure(&error).await,
@@ -120,26 +117,26 @@ async fn serve_stream(
     socket: TcpStream,
     from: SocketAddr,
     inputs: &mpsc::Sender<StreamInput>,
-    unread: &Unread,
+    incomplete: &IncompleteRequests,
 ) {
-    let is_cut = unread.enter(stream);
-    let served = converse(stream, socket, from, (inputs, unread), is_cut);
+    let evicted = incomplete.enter(stream);
+    let served = transfer(stream, socket, from, (inputs, incomplete), evicted);
     match timeout(STREAM_TIMEOUT, served).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%from, %error, "a peer's stream failed"),
-        Err(_) => tracing::debug!(%from, "a peer's stream took too long"),
+        Ok(Err(error)) => tracing::debug!(%from, %error, "inbound TCP connection failed"),
+        Err(_) => tracing::debug!(%from, "inbound TCP connection timed out"),
     }
-    unread.leave(stream);
+    incomplete.leave(stream);
     // An error means that the driver has stopped.
     let _ = inputs.send(StreamInput::Closed { stream }).await;
 }
 
-async fn converse(
+async fn transfer(
     stream: StreamId,
     socket: TcpStream,
     from: SocketAddr,
-    (inputs, unread): (&mpsc::Sender<StreamInput>, &Unread),
-    is_cut: oneshot::Receiver<()>,
+    (inputs, incomplete): (&mpsc::Sender<StreamInput>, &IncompleteRequests),
+    evicted: oneshot::Receiver<()>,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let (mut reader, mut writer) = socket.into_split();
@@ -154,32 +151,32 @@ async fn converse(
     let frames = tokio::select! {
         biased;
         answer = &mut answer => answer,
-        read = read_requests((stream, from), &mut reader, inputs, unread) => {
+        read = read_requests((stream, from), &mut reader, inputs, incomplete) => {
             match read? {
-                // Who asks nothing waits for nothing: a health check of the port, or a scan.
+                // An empty request is a health check or a port scan.
                 0 => return Ok(()),
                 _ => {
-                    unread.leave(stream);
+                    incomplete.leave(stream);
                     answer.await
                 }
             }
         }
-        _ = is_cut => return Err(io::ErrorKind::TimedOut.into()),
+        _ = evicted => return Err(io::ErrorKind::TimedOut.into()),
     };
-    unread.leave(stream);
+    incomplete.leave(stream);
     match frames {
         Ok(frames) => write_frames(&mut writer, &frames).await,
-        // The core had nothing to say.
+        // The core sent no reply.
         Err(_) => Ok(()),
     }
 }
 
-/// Hands the frames of a request to the core until the peer has sent all; returns how many.
+/// Forwards all request frames to the driver and returns their number.
 async fn read_requests(
     (stream, from): (StreamId, SocketAddr),
     reader: &mut OwnedReadHalf,
     inputs: &mpsc::Sender<StreamInput>,
-    unread: &Unread,
+    incomplete: &IncompleteRequests,
 ) -> io::Result<usize> {
     for count in 0..FRAMES_MAX {
         let frame = match timeout(FRAME_TIMEOUT, read_frame(reader)).await {
@@ -189,7 +186,7 @@ async fn read_requests(
         let Some(frame) = frame else {
             return Ok(count);
         };
-        unread.note_frame(stream);
+        incomplete.note_frame(stream);
         if inputs
             .send(StreamInput::Request {
                 stream,

@@ -1,4 +1,4 @@
-//! Streams that this node opens: one request, the frames that answer it, and its end.
+//! Outbound TCP connections, each carrying one request and its reply.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +11,6 @@ use tokio::time::timeout;
 use super::stream::{StreamInput, read_frame, write_frames};
 use crate::protocol::ExchangeId;
 
-/// A stream to be opened.
 #[derive(Debug)]
 pub(in crate::node) struct Request {
     pub(in crate::node) exchange: ExchangeId,
@@ -20,7 +19,7 @@ pub(in crate::node) struct Request {
     pub(in crate::node) timeout: Duration,
 }
 
-/// Opens the stream, sends the request, hands on every frame that comes back, and reports the end.
+/// Connects, sends the request, forwards the reply frames, and reports the end to the driver.
 pub(in crate::node) async fn run(request: Request, inputs: mpsc::Sender<StreamInput>) {
     let Request {
         exchange,
@@ -28,17 +27,17 @@ pub(in crate::node) async fn run(request: Request, inputs: mpsc::Sender<StreamIn
         frames,
         timeout: limit,
     } = request;
-    let outcome = timeout(limit, converse(exchange, to, &frames, &inputs)).await;
+    let outcome = timeout(limit, transfer(exchange, to, &frames, &inputs)).await;
     match outcome {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%to, %error, "a stream failed"),
-        Err(_) => tracing::debug!(%to, ?limit, "a stream took too long"),
+        Ok(Err(error)) => tracing::debug!(%to, %error, "outbound TCP connection failed"),
+        Err(_) => tracing::debug!(%to, ?limit, "outbound TCP connection timed out"),
     }
-    // An error means that the driver has stopped: nobody waits for this end.
+    // An error means that the driver has stopped.
     let _ = inputs.send(StreamInput::Ended { exchange }).await;
 }
 
-async fn converse(
+async fn transfer(
     exchange: ExchangeId,
     to: SocketAddr,
     frames: &[Vec<u8>],

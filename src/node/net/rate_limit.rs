@@ -1,12 +1,10 @@
-//! Who sends datagrams: members as many as they like, everybody else so many a second.
+//! Rate limit for datagrams from non-members.
 //!
-//! A stranger's bytes cost at least a look at them, and a flood of them must not keep the driver
-//! from the answers of members. Strangers are counted by host, because a host has as many ports as
-//! it likes; a network of IPv6 addresses counts as one host for the same reason. A member that is
-//! seen under another address than its own, behind a port mapping, counts as a stranger: the rate
-//! is far above what even hundreds of members behind one address send.
+//! A flood must not keep the driver from reading members' acks. Sources are counted per IPv4
+//! address or IPv6 /64, because ports and interface ids are free to choose. A member behind NAT may
+//! count as a non-member, but the limit is far above what hundreds of members send.
 //!
-//! A forged source passes for whom it names. Against that only keys help.
+//! A forged member address bypasses the limit. Only encryption protects against forgery.
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -14,33 +12,32 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
-/// Between two datagrams of a host that sends as much as it may: 1,000 a second.
+/// Sustained rate per host: 1,000 datagrams a second.
 const PACE: Duration = Duration::from_millis(1);
-/// What a host that was silent may send at once: 2,000 datagrams.
+/// Burst per host: 2,000 datagrams.
 const BURST: Duration = Duration::from_secs(2);
-/// Hosts that are counted each by itself; those beyond share the rate of one.
+/// Maximum hosts tracked individually. All others share one allowance.
 const HOSTS_MAX: usize = 4096;
-/// How often members are taken over, and hosts that are silent again forgotten, at most: both take
-/// a look at all of them.
+/// Minimum interval between the linear scans that refresh members and expire idle hosts.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(1);
 
-/// Sources of datagrams.
+/// Per-host rate limiter that exempts members.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Sources {
+pub(in crate::node) struct RateLimiter {
     members: HashSet<SocketAddr>,
-    /// Of which state of the table they are, and since when.
+    /// The table index and time of the last refresh of `members`.
     members_of: Option<(u64, Instant)>,
-    /// When a host may send its whole burst again. The hash is keyed at random, so that nobody can
-    /// choose addresses that meet.
+    /// The time at which each host's allowance is full again. The random hasher prevents deliberate
+    /// collisions.
     hosts: HashMap<IpAddr, Instant>,
     forgotten_at: Instant,
-    /// The same of all hosts beyond those.
+    /// The same for all untracked hosts together.
     others: Instant,
     refused: u64,
 }
 
-impl Sources {
-    /// Whether a datagram that came from `from` at `now` is looked at.
+impl RateLimiter {
+    /// Whether to process a datagram from `from`.
     pub(in crate::node) fn admit(&mut self, from: SocketAddr, now: Instant) -> bool {
         if self.has_member(from) {
             return true;
@@ -50,18 +47,18 @@ impl Sources {
         admitted
     }
 
-    /// Whether a member is at `address`, as far as the table was taken over.
+    /// Whether `address` belonged to a member at the last refresh.
     pub(in crate::node) fn has_member(&self, address: SocketAddr) -> bool {
         self.members.contains(&address)
     }
 
-    /// How many were not looked at so far.
+    /// Total datagrams dropped.
     pub(in crate::node) fn refused(&self) -> u64 {
         self.refused
     }
 
-    /// Takes over where members are, if the table has another `index` than before and was not taken
-    /// over just now: who became a member meanwhile waits for a second, with a stranger's rate.
+    /// Refreshes the member addresses if the table `index` changed, at most once a second. Until
+    /// then a new member is rate limited.
     pub(in crate::node) fn follow<A>(
         &mut self,
         index: u64,
@@ -79,7 +76,7 @@ impl Sources {
         self.members_of = Some((index, now));
     }
 
-    /// What is left to the host of `ip`.
+    /// The allowance that applies to `ip`.
     fn host(&mut self, ip: IpAddr, now: Instant) -> &mut Instant {
         let host = host_of(ip);
         if self.hosts.len() >= HOSTS_MAX && !self.hosts.contains_key(&host) {
@@ -94,22 +91,22 @@ impl Sources {
     fn forget_silent(&mut self, now: Instant) {
         if now.since(self.forgotten_at) >= RENEWAL_PERIOD {
             self.forgotten_at = now;
-            self.hosts.retain(|_, whole_at| *whole_at > now);
+            self.hosts.retain(|_, full_at| *full_at > now);
         }
     }
 }
 
-/// Takes one datagram off what is left until `whole_at`, if that is not beyond the burst.
-fn spend(whole_at: &mut Instant, now: Instant) -> bool {
-    let next = (*whole_at).max(now) + PACE;
+/// Charges one datagram to an allowance, unless it is exhausted.
+fn spend(full_at: &mut Instant, now: Instant) -> bool {
+    let next = (*full_at).max(now) + PACE;
     let left = next.since(now) <= BURST;
     if left {
-        *whole_at = next;
+        *full_at = next;
     }
     left
 }
 
-/// An address of IPv4, or the network of one of IPv6.
+/// The IPv4 address, or the /64 of an IPv6 address.
 fn host_of(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(v6) => {
@@ -130,88 +127,100 @@ mod tests {
         text.parse().expect("an address")
     }
 
-    /// How many of `count` are looked at.
-    fn admitted(sources: &mut Sources, from: SocketAddr, now: Instant, count: u32) -> u32 {
+    /// Offers `count` datagrams and returns how many pass.
+    fn admitted(rate_limiter: &mut RateLimiter, from: SocketAddr, now: Instant, count: u32) -> u32 {
         (0..count)
-            .map(|_| u32::from(sources.admit(from, now)))
+            .map(|_| u32::from(rate_limiter.admit(from, now)))
             .sum()
     }
 
     #[test]
     fn a_host_has_its_burst_and_then_its_rate_whatever_its_ports() {
-        let mut sources = Sources::default();
+        let mut rate_limiter = RateLimiter::default();
         let ports = (1..=3000).map(|port| SocketAddr::from(([192, 0, 2, 1], port)));
-        let passed = ports.filter(|from| sources.admit(*from, NOW)).count();
-        assert_eq!((passed, sources.refused()), (2000, 1000));
+        let passed = ports.filter(|from| rate_limiter.admit(*from, NOW)).count();
+        assert_eq!((passed, rate_limiter.refused()), (2000, 1000));
         let later = NOW + Duration::from_millis(500);
-        assert_eq!(admitted(&mut sources, at("192.0.2.1:9"), later, 3000), 500);
-        assert_eq!(admitted(&mut sources, at("192.0.2.2:9"), later, 3000), 2000);
+        assert_eq!(
+            admitted(&mut rate_limiter, at("192.0.2.1:9"), later, 3000),
+            500
+        );
+        assert_eq!(
+            admitted(&mut rate_limiter, at("192.0.2.2:9"), later, 3000),
+            2000
+        );
         let much_later = NOW + Duration::from_secs(3600);
         assert_eq!(
-            admitted(&mut sources, at("192.0.2.1:9"), much_later, 3000),
+            admitted(&mut rate_limiter, at("192.0.2.1:9"), much_later, 3000),
             2000
         );
     }
 
     #[test]
     fn a_network_of_ipv6_is_one_host() {
-        let mut sources = Sources::default();
+        let mut rate_limiter = RateLimiter::default();
         assert_eq!(
-            admitted(&mut sources, at("[2001:db8::1]:9"), NOW, 3000),
+            admitted(&mut rate_limiter, at("[2001:db8::1]:9"), NOW, 3000),
             2000
         );
-        assert_eq!(admitted(&mut sources, at("[2001:db8::2]:9"), NOW, 1), 0);
-        assert_eq!(admitted(&mut sources, at("[2001:db8:0:1::1]:9"), NOW, 1), 1);
+        assert_eq!(
+            admitted(&mut rate_limiter, at("[2001:db8::2]:9"), NOW, 1),
+            0
+        );
+        assert_eq!(
+            admitted(&mut rate_limiter, at("[2001:db8:0:1::1]:9"), NOW, 1),
+            1
+        );
     }
 
     #[test]
     fn members_are_never_refused_and_known_a_second_after_they_joined() {
-        let mut sources = Sources::default();
+        let mut rate_limiter = RateLimiter::default();
         let (first, second) = (at("192.0.2.1:7480"), at("192.0.2.1:7481"));
-        sources.follow(1, NOW, || [first]);
-        assert_eq!(admitted(&mut sources, first, NOW, 9000), 9000);
-        assert_eq!(admitted(&mut sources, second, NOW, 9000), 2000);
+        rate_limiter.follow(1, NOW, || [first]);
+        assert_eq!(admitted(&mut rate_limiter, first, NOW, 9000), 9000);
+        assert_eq!(admitted(&mut rate_limiter, second, NOW, 9000), 2000);
         let soon = NOW + Duration::from_millis(999);
-        sources.follow(2, soon, || -> [SocketAddr; 1] { panic!("asked too often") });
+        rate_limiter.follow(2, soon, || -> [SocketAddr; 1] { panic!("asked too often") });
         let later = NOW + Duration::from_secs(1);
-        sources.follow(2, later, || [second]);
-        assert_eq!(admitted(&mut sources, second, later, 9000), 9000);
-        assert!(admitted(&mut sources, first, later, 9000) < 9000);
+        rate_limiter.follow(2, later, || [second]);
+        assert_eq!(admitted(&mut rate_limiter, second, later, 9000), 9000);
+        assert!(admitted(&mut rate_limiter, first, later, 9000) < 9000);
         let again = NOW + Duration::from_secs(9);
-        sources.follow(2, again, || -> [SocketAddr; 1] {
+        rate_limiter.follow(2, again, || -> [SocketAddr; 1] {
             panic!("nothing has changed")
         });
     }
 
-    /// Sources can be forged: they fill no memory, and of silent ones nothing is left.
+    /// Forged sources must not exhaust memory.
     #[test]
     fn hosts_beyond_the_limit_share_a_rate_and_silent_ones_make_room() {
-        let mut sources = Sources::default();
+        let mut rate_limiter = RateLimiter::default();
         let host = |n: u32| SocketAddr::from((n.to_be_bytes(), 9));
         let all = (1..=20_000).map(host);
-        let passed = all.filter(|from| sources.admit(*from, NOW)).count();
+        let passed = all.filter(|from| rate_limiter.admit(*from, NOW)).count();
         assert_eq!(passed, HOSTS_MAX + 2000);
-        assert_eq!(sources.hosts.len(), HOSTS_MAX);
+        assert_eq!(rate_limiter.hosts.len(), HOSTS_MAX);
         let later = NOW + Duration::from_secs(10);
-        assert_eq!(admitted(&mut sources, host(99_999), later, 3000), 2000);
-        assert_eq!(sources.hosts.len(), 1);
+        assert_eq!(admitted(&mut rate_limiter, host(99_999), later, 3000), 2000);
+        assert_eq!(rate_limiter.hosts.len(), 1);
     }
 
-    /// What a look at the source of a datagram costs, beside what reading it from the socket does.
-    /// `cargo test --release --lib sources -- --ignored --nocapture`
+    /// Measures the cost per datagram: `cargo test --release --lib rate_limit -- --ignored
+    /// --nocapture`
     #[test]
     #[ignore = "a measurement"]
-    fn what_it_costs() {
-        let mut sources = Sources::default();
+    fn cost_per_datagram() {
+        let mut rate_limiter = RateLimiter::default();
         let member = |n: u32| SocketAddr::from((n.to_be_bytes(), 7480));
-        sources.follow(1, NOW, || (0..10_000).map(member).collect::<Vec<_>>());
+        rate_limiter.follow(1, NOW, || (0..10_000).map(member).collect::<Vec<_>>());
         let strangers = 10_000..10_000 + 2 * HOSTS_MAX as u32;
         for (who, hosts) in [("members", 0..10_000), ("strangers", strangers)] {
             let began = std::time::Instant::now();
             let times = 100;
             for _ in 0..times {
                 for n in hosts.clone() {
-                    std::hint::black_box(sources.admit(member(n), NOW));
+                    std::hint::black_box(rate_limiter.admit(member(n), NOW));
                 }
             }
             let each = began.elapsed() / (times * hosts.len() as u32);

@@ -11,7 +11,7 @@ use super::interfaces::wildcard_like;
 use super::udp::Udp;
 use crate::node::error::StartError;
 
-/// Kernel buffer wished for datagrams in each direction; what the system grants is enough.
+/// Requested size of the UDP send and receive buffers.
 const BUFFER_BYTES: usize = 2 * 1024 * 1024;
 /// Connections that may wait to be accepted.
 const BACKLOG: i32 = 256;
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ipv6_is_served_by_itself() {
+    async fn an_ipv6_address_can_be_bound() {
         let any = SocketAddr::from(([0, 0, 0, 0, 0, 0, 0, 1], 0));
         let sockets = Sockets::bind(&any.into()).expect("a free port");
         assert!(sockets.listening.address.is_ipv6());

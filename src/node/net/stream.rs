@@ -12,14 +12,14 @@ use tokio::time::timeout;
 use crate::protocol::{ExchangeId, StreamId};
 use crate::wire::STREAM_FRAME_BYTES_MAX;
 
-/// How long a chunk of a frame may take to be sent: a peer that takes nothing is given up.
+/// Timeout for writing one chunk, in case the peer stops reading.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// What the tasks that serve streams tell the driver.
+/// A message from a connection task to the driver.
 #[derive(Debug)]
 pub(in crate::node) enum StreamInput {
-    /// A peer has opened a stream; its answer goes to `reply`.
+    /// A peer has connected. Its reply goes to `reply`.
     Opened {
         stream: StreamId,
         reply: oneshot::Sender<Vec<Vec<u8>>>,
@@ -30,7 +30,7 @@ pub(in crate::node) enum StreamInput {
         from: SocketAddr,
         frame: Vec<u8>,
     },
-    /// A peer's stream is closed.
+    /// An inbound connection has closed.
     Closed { stream: StreamId },
     /// A frame that answers a request of this node.
     Reply {
@@ -38,11 +38,11 @@ pub(in crate::node) enum StreamInput {
         from: SocketAddr,
         frame: Vec<u8>,
     },
-    /// A stream of this node has ended.
+    /// An outbound connection has ended.
     Ended { exchange: ExchangeId },
 }
 
-/// Sends `frames`, each after its length, and closes the sending side.
+/// Writes length-prefixed `frames` and closes the sending side.
 pub(in crate::node) async fn write_frames(
     writer: &mut OwnedWriteHalf,
     frames: &[Vec<u8>],
@@ -79,7 +79,7 @@ pub(in crate::node) async fn read_frame(
             "a frame exceeds its limit",
         ));
     }
-    // Read as it arrives: a claimed length takes no memory before the bytes are there.
+    // Grow with the data, so that a false length allocates nothing.
     let mut frame = Vec::new();
     reader.take(length as u64).read_to_end(&mut frame).await?;
     if frame.len() < length {
@@ -96,13 +96,13 @@ mod tests {
 
     use super::*;
 
-    /// More than the kernel takes for both ends.
+    /// Enough to fill the kernel buffers at both ends.
     const FRAMES: usize = 96;
 
-    /// grafana/dskit#192, weaveworks/weave#445, #3795, asynkron/protoactor-dotnet#1058: a peer that
-    /// advertises a window of nothing for ever held its sender for ever.
+    /// grafana/dskit#192, weaveworks/weave#445, #3795, asynkron/protoactor-dotnet#1058: a peer with
+    /// a permanent zero window blocked its sender indefinitely.
     #[tokio::test]
-    async fn a_peer_whose_window_stays_closed_is_given_up() {
+    async fn writing_to_a_zero_window_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
         let client = TcpStream::connect(address).await.expect("it listens");

@@ -1,4 +1,4 @@
-//! How well this node's own detector has done since the start.
+//! Failure detector statistics since startup.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,49 +6,48 @@ use crate::member::{NodeName, Status};
 use crate::protocol::{Event, EventKind};
 use crate::sorted::SortedMap;
 
-/// Lengths are kept to this share of themselves.
-const GRAIN: f64 = 1.02;
-/// Shorter ones count as this, longer ones as an hour: 765 counts at most.
+/// Ratio between consecutive histogram buckets.
+const BUCKET_RATIO: f64 = 1.02;
+/// Durations are clamped between this and one hour, which gives at most 765 buckets.
 const SHORTEST: Duration = Duration::from_millis(1);
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// A suspicion, or a death, that was wrong.
+/// A false suspicion or death.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mistake {
-    /// About whom.
+    /// The member concerned.
     pub member: NodeName,
     /// Suspect or dead.
     pub status: Status,
-    /// How long it was shown.
+    /// The duration of the wrong status.
     pub lasted: Duration,
-    /// When it was lifted.
+    /// The time at which it was corrected.
     pub ended: SystemTime,
 }
 
-/// How well this node's detector has done since the start. How many suspicions it raised and how
-/// many deaths were false is in the counters.
+/// Failure detector statistics since startup. The node's counters have the numbers of suspicions
+/// and false deaths.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Quality {
     /// Deaths that this node itself declared.
     pub detections: u64,
-    /// Half of them were declared within this silence; to 2 %.
+    /// Median silence before those deaths were declared, accurate to 2 %.
     pub detection_p50: Option<Duration>,
-    /// 99 in a hundred were.
+    /// The 99th percentile of that silence.
     pub detection_p99: Option<Duration>,
-    /// The latest that was wrong.
+    /// The latest false suspicion or death.
     pub last_mistake: Option<Mistake>,
 }
 
-/// What [`Quality`] is worked out from.
+/// Accumulates the data for [`Quality`].
 #[derive(Debug, Default)]
 pub(in crate::node) struct Record {
-    /// Silences until a death, counted by their grain.
+    /// Histogram of detection times.
     silences: SortedMap<u32, u64>,
     last_mistake: Option<Mistake>,
 }
 
 impl Record {
-    /// Takes note of what happened at `now`.
     pub(in crate::node) fn note(&mut self, event: &Event, now: SystemTime) {
         match event {
             Event::Member(change) if change.kind == EventKind::MemberDead => {
@@ -56,7 +55,7 @@ impl Record {
                 if let Some(evidence) = evidence.filter(|evidence| evidence.rule == "own") {
                     *self
                         .silences
-                        .get_or_insert_with(grain(evidence.silence), Default::default) += 1;
+                        .get_or_insert_with(bucket(evidence.silence), Default::default) += 1;
                 }
             }
             Event::Mistake {
@@ -75,7 +74,6 @@ impl Record {
         }
     }
 
-    /// How it has done by now.
     pub(in crate::node) fn quality(&self) -> Quality {
         Quality {
             detections: self.silences.values().sum(),
@@ -85,7 +83,6 @@ impl Record {
         }
     }
 
-    /// The length that a `share` of the silences does not exceed.
     fn quantile(&self, share: f64) -> Option<Duration> {
         let all: u64 = self.silences.values().sum();
         let rank = ((all as f64 * share).ceil() as u64).max(1);
@@ -95,14 +92,14 @@ impl Record {
             counted += count;
             counted >= rank
         })?;
-        Some(SHORTEST.mul_f64(GRAIN.powi(found.cast_signed())))
+        Some(SHORTEST.mul_f64(BUCKET_RATIO.powi(found.cast_signed())))
     }
 }
 
-/// The number of the smallest grain that is not below `length`.
-fn grain(length: Duration) -> u32 {
+/// The index of the histogram bucket for `length`.
+fn bucket(length: Duration) -> u32 {
     let times = length.clamp(SHORTEST, LONGEST).as_secs_f64() / SHORTEST.as_secs_f64();
-    (times.ln() / GRAIN.ln()).ceil() as u32
+    (times.ln() / BUCKET_RATIO.ln()).ceil() as u32
 }
 
 #[cfg(test)]
@@ -126,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_are_those_of_own_deaths() {
+    fn quantiles_cover_only_local_detections() {
         let mut record = Record::default();
         assert_eq!(record.quality(), Quality::default());
         let now = SystemTime::UNIX_EPOCH;
@@ -138,7 +135,7 @@ mod tests {
         assert_eq!(quality.detections, 100);
         for (found, expected) in [(quality.detection_p50, 5.0), (quality.detection_p99, 9.9)] {
             let ratio = found.expect("some").as_secs_f64() / expected;
-            assert!((1.0..GRAIN).contains(&ratio), "{ratio}");
+            assert!((1.0..BUCKET_RATIO).contains(&ratio), "{ratio}");
         }
         for length in [Duration::ZERO, Duration::MAX] {
             record.note(&death("own", length), now);

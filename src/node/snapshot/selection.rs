@@ -1,10 +1,10 @@
-//! Which members a reader means: by tag and by service.
+//! Filters members by tag and service.
 
 use super::{MemberView, Snapshot};
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
 use crate::member::{NodeName, Service, Status, Tags};
 
-/// Conditions on members; all must hold. Without any, every member is meant.
+/// A member filter. All its conditions must hold; an empty filter matches every member.
 ///
 /// ```
 /// use rumord::node::Selection;
@@ -18,27 +18,27 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Every member.
+    /// Matches every member.
     #[must_use]
     pub fn all() -> Self {
         Self::default()
     }
 
-    /// Those of them whose own tag `key` has this `value`; the labels of a service do not count.
+    /// Requires the member tag `key` to equal `value`. Service tags are not considered.
     #[must_use]
     pub fn with_tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags.push((key.into(), value.into()));
         self
     }
 
-    /// Those of them that offer this service, ignoring case. Given again, the last one counts.
+    /// Requires this service, ignoring case. Replaces an earlier service condition.
     #[must_use]
     pub fn with_service(mut self, name: impl Into<String>) -> Self {
         self.service = Some(name.into());
         self
     }
 
-    /// The service that is meant.
+    /// The required service.
     #[must_use]
     pub fn service(&self) -> Option<&str> {
         self.service.as_deref()
@@ -61,8 +61,8 @@ impl Selection {
         self.tags.iter().all(tagged) && self.service.iter().all(offered)
     }
 
-    /// A member as the ring sees it: the tags of the service that is meant, else those of the
-    /// member, say its weight; the member's say its zone.
+    /// A member's ring entry. The weight comes from the selected service's tags, or else the
+    /// member's. The zone comes from the member's.
     #[must_use]
     pub fn place(&self, name: &NodeName, tags: &Tags, services: &[Service]) -> RingMember {
         let service = self.service().and_then(|name| named(services, name));
@@ -76,7 +76,7 @@ impl Selection {
     }
 }
 
-/// The one of `services` under `name`, ignoring case.
+/// Finds a service by name, ignoring case.
 fn named<'a>(services: &'a [Service], name: &str) -> Option<&'a Service> {
     let called = |service: &&Service| service.name.as_str().eq_ignore_ascii_case(name);
     services.iter().find(called)
@@ -96,15 +96,15 @@ impl MemberView {
         named(&self.metadata.as_deref()?.services, name)
     }
 
-    /// Where it offers the service `name`: its own address with the service's port.
+    /// The member's IP address with the port of its service `name`.
     #[must_use]
     pub fn service_address(&self, name: &str) -> Option<std::net::SocketAddr> {
         let port = self.service(name)?.port;
         Some((self.address?.ip(), port).into())
     }
 
-    /// Whether the cluster counts it as a member that runs: alive, or suspect and not yet judged.
-    /// The verdict of a node that has lost contact with everybody is its own, and does not count.
+    /// Whether the member is alive or suspect, or was declared dead only while this node was
+    /// isolated.
     #[must_use]
     pub fn is_present(&self) -> bool {
         self.status.is_active() || self.isolated_verdict
@@ -112,20 +112,19 @@ impl MemberView {
 }
 
 impl Snapshot {
-    /// The alive members that `selection` means, sorted by name.
+    /// The alive members that match `selection`, sorted by name.
     pub fn alive<'a>(&'a self, selection: &'a Selection) -> impl Iterator<Item = &'a MemberView> {
         let members = self.members.iter();
         members.filter(|member| member.status == Status::Alive && selection.matches(member))
     }
 
-    /// The ring of the members that `selection` means: who owns which key. Nodes with equal
-    /// fingerprints have equal rings.
+    /// The hash ring of the members that match `selection`. Nodes with equal fingerprints have
+    /// equal rings.
     ///
-    /// Suspects keep their keys, and so do members in maintenance: a suspicion is known to few,
-    /// mostly wrong, and over in seconds, and a planned absence moves nothing that comes back. So
-    /// does everybody in the eyes of a node that has lost contact with all others: it does not own
-    /// the world because its cable was pulled. The tag `zone` spreads replicas, the tag `weight`
-    /// shares keys unequally: see [`ring`](crate::member::ring).
+    /// Suspects and members in maintenance keep their keys: suspicions are local, brief and mostly
+    /// false, and a planned absence should move no data. An isolated node keeps all members in its
+    /// ring, so that it does not claim every key. The tag `zone` spreads replicas and `weight` sets
+    /// a member's share; see [`ring`](crate::member::ring).
     #[must_use]
     pub fn ring(&self, selection: &Selection) -> Ring {
         let members = self.members.iter();
@@ -163,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_selection_needs_every_condition_and_says_zone_and_weight() {
+    fn a_selection_applies_all_conditions_and_reads_zone_and_weight() {
         let mut snapshot = empty();
         let mut labelled = member("n1", Status::Alive);
         let mut metadata = (**labelled.metadata.as_ref().expect("it says something")).clone();
