@@ -1,7 +1,7 @@
-# Alerts for the metrics of rumord. Few, and each asks somebody to do something.
+# Prometheus alert rules for rumord. Load them with `rule_files: [alerts.yml]`.
 #
-# Load it with `rule_files: [alerts.yml]`. Where several clusters are scraped, give each a job of its
-# own, or a label `cluster` that you add to every `by (job)` below.
+# To monitor several clusters, give each its own job, or add a `cluster` label to the targets and to
+# every `by (job)` below.
 groups:
   - name: rumord
     rules:
@@ -11,14 +11,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Members of {{ $labels.job }} see different clusters
+          summary: "Members of {{ $labels.job }} disagree about who is alive"
           description: >-
-            For two minutes some member has called {{ $value }} more members alive than another. The
-            cluster is cut apart, or one member cannot hear the news.
+            The alive counts have differed for two minutes, currently by {{ $value }}. The cluster
+            is partitioned, or a member is not receiving gossip.
           runbook: >-
-            Run `rumord members` on both sides, then `rumord reachability` and `rumord doctor`: they
-            name the pairs that do not reach each other, and the cause. A cluster that was cut heals by
-            itself once the network does.
+            Compare `rumord members` on both sides. `rumord reachability` and `rumord doctor` show
+            the unreachable pairs and the cause. A partition heals automatically once the network is
+            repaired.
 
       - alert: RumordMemberDead
         expr: max by (job) (rumord_members{status="dead"}) > 0
@@ -27,24 +27,26 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} members of {{ $labels.job }} are dead"
-          description: Who is dead is listed for 24 hours, until it returns or is forgotten.
+          description: "A dead member stays listed for 24 hours, unless it returns or is forgotten."
           runbook: >-
-            Run `rumord members --status dead`, and `rumord explain NAME` for the evidence. Start the
-            member again; if it is gone for good, run `rumord forget NAME`. Announce what is planned
-            with `rumord maintenance on --for 10m`, and it is no death.
+            Run `rumord members --status dead`, then `rumord explain NAME` for the evidence. Restart
+            the member, or run `rumord forget NAME` if it was decommissioned. Announce planned
+            downtime with `rumord maintenance on --for 10m`.
 
       - alert: RumordFalseDeath
         expr: sum by (job) (increase(rumord_false_deaths_total[1h])) > 0
         labels:
           severity: warning
         annotations:
-          summary: A member of {{ $labels.job }} was declared dead and was not
-          description: It came back in the same life within the last hour, so it was slow or cut off.
+          summary: "A member of {{ $labels.job }} was wrongly declared dead"
+          description: >-
+            Within the last hour a member returned without having restarted, so it was paused or
+            partitioned.
           runbook: >-
-            `rumord info` names the member and how long it was taken for dead; `rumord explain NAME` on
-            the node that decided shows the evidence. Look for pauses of more than pause_tolerance
-            (virtual machines that were moved, swapping, no processor time) on the accused, and for
-            RumordHostStarved and RumordUnreachable at the same time.
+            `rumord info` shows the member and the duration. `rumord explain NAME` on the node that
+            declared it dead shows the evidence. Check the member for pauses longer than
+            pause_tolerance (VM migration, swapping, CPU starvation), and whether RumordHostStarved
+            or RumordUnreachable fired at the same time.
 
       - alert: RumordHostStarved
         expr: rumord_local_health >= 4
@@ -52,13 +54,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} gets too little processor time"
+          summary: "{{ $labels.instance }} is starved of CPU"
           description: >-
-            Its own timers have been late for five minutes (health {{ $value }} of 8). It takes longer
-            to accuse others, and others may accuse it.
+            Its timers have been late for five minutes (local health score {{ $value }}; 0 is best,
+            8 is worst). It detects failures more slowly and may be suspected itself.
           runbook: >-
-            Look at the load of the host, at the limits of the service's control group, and at steal
-            time where it is a virtual machine. rumord_timer_lateness_seconds says how late.
+            Check the host's load, the service's cgroup limits and VM steal time.
+            rumord_timer_lateness_seconds shows the delay.
 
       - alert: RumordUnreachable
         expr: max by (job, transport) (rumord_unreachable_pairs) > 0
@@ -66,9 +68,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} pairs of members of {{ $labels.job }} do not reach each other by {{ $labels.transport }}"
-          description: They live, and others reach them. A firewall, a route or an MTU is in the way.
-          runbook: "`rumord reachability` on any member names the pairs and the likely cause."
+          summary: "{{ $value }} member pairs in {{ $labels.job }} are unreachable by {{ $labels.transport }}"
+          description: >-
+            The members are alive and others can reach them. Check firewalls, routes and the MTU
+            (datagram is UDP, stream is TCP).
+          runbook: "Run `rumord reachability` on any member to see the pairs and the likely cause."
 
       - alert: RumordAlone
         expr: sum by (job, instance) (rumord_members{status="alive"}) == 1 and on (job) count by (job) (rumord_build_info) > 1
@@ -77,10 +81,12 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} sees no other live member"
-          description: Other members of {{ $labels.job }} are scraped, and it has joined none, or lost all.
+          description: >-
+            Other members of {{ $labels.job }} are running, but this one has not joined or has lost
+            contact with all of them.
           runbook: >-
-            `curl -s '127.0.0.1:7481/readyz?verbose'` on the host says why: addresses to join, the clock,
-            the name, keys. `rumord doctor` tries each.
+            On the host, run `curl -s '127.0.0.1:7481/readyz?verbose'` and `rumord doctor`. They
+            check the join addresses, clock, member name and keys.
 
       - alert: RumordNotScraped
         expr: absent(rumord_build_info)
@@ -88,11 +94,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No member of any cluster is scraped
-          description: Every other alert of this group is blind.
+          summary: "No rumord agent is being scraped"
+          description: "The other rumord alerts cannot fire without metrics."
           runbook: >-
-            Look at the targets in Prometheus. The agents serve /metrics where --http says, which is
-            loopback unless told otherwise.
+            Check the Prometheus targets. Agents serve /metrics on the --http address, which is
+            loopback by default.
 
       - alert: RumordRejecting
         expr: sum by (job, instance, reason) (rate(rumord_rejected_total[5m])) > 10
@@ -100,12 +106,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} rejects {{ $value | humanize }} messages a second ({{ $labels.reason }})"
+          summary: "{{ $labels.instance }} rejects {{ $value | humanize }} messages per second ({{ $labels.reason }})"
           description: >-
-            Members with another key or cluster name, an older version, or strangers that reach the port.
+            The senders have a different key, cluster name or protocol version, or are not rumord
+            agents.
           runbook: >-
-            `rumord info` names the addresses whose messages are not taken, and why. Give them the right
-            keys, or keep them away from the port.
+            `rumord info` lists the senders and reasons. Correct their configuration or block them
+            from the gossip port.
 
       - alert: RumordStoreFailing
         expr: rumord_store_failing == 1
@@ -113,9 +120,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} cannot write its data directory"
-          description: It serves from memory; events that clients send are refused meanwhile.
-          runbook: "`/readyz?verbose` says what the system said. Free space or mend the disk; it goes on by itself."
+          summary: "{{ $labels.instance }} cannot write to its data directory"
+          description: "Membership continues in memory, but new user events are refused."
+          runbook: >-
+            `/readyz?verbose` shows the error. Free space or repair the disk; writing resumes
+            automatically.
 
       # Gaps usually appear right after a start, before the first scrape, so `increase` alone would
       # miss them. The second term covers an agent that started within the window.
@@ -136,10 +145,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has given up {{ $value }} calls of handlers or webhooks"
-          description: Every attempt has failed; nothing is lost yet.
+          summary: "{{ $labels.instance }} has {{ $value }} parked handler or webhook deliveries"
+          description: "The deliveries are still stored but will not be retried automatically."
           runbook: >-
-            `rumord outbox list` shows what was not told, and the last error. Mend the handler, then run
+            `rumord outbox list` shows them with their last error. Fix the receiver, then run
             `rumord outbox redrive ID`.
 
       - alert: RumordClockWrong
@@ -148,6 +157,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The clock of {{ $labels.instance }} differs from the others' by {{ $value | humanizeDuration }}
-          description: Nobody is judged by it while it runs, but its next start may be refused.
-          runbook: Set the clock (chrony, systemd-timesyncd) before the next restart.
+          summary: "The clock of {{ $labels.instance }} differs from the cluster's by {{ $value | humanizeDuration }}"
+          description: >-
+            Failure detection is unaffected, but the member may be unable to join after a restart.
+          runbook: "Synchronise the clock (chrony, systemd-timesyncd) before the next restart."

@@ -5,7 +5,7 @@ rule_files:
 evaluation_interval: 30s
 
 tests:
-  - name: two sides of a cut
+  - name: partition
     interval: 30s
     input_series:
       - series: 'rumord_members{job="rumord", instance="a", status="alive"}'
@@ -24,27 +24,28 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rumord}
             exp_annotations:
-              summary: Members of rumord see different clusters
+              summary: "Members of rumord disagree about who is alive"
               description: >-
-                For two minutes some member has called 1 more members alive than another. The cluster is
-                cut apart, or one member cannot hear the news.
+                The alive counts have differed for two minutes, currently by 1. The cluster is
+                partitioned, or a member is not receiving gossip.
               runbook: >-
-                Run `rumord members` on both sides, then `rumord reachability` and `rumord doctor`: they
-                name the pairs that do not reach each other, and the cause. A cluster that was cut heals
-                by itself once the network does.
+                Compare `rumord members` on both sides. `rumord reachability` and `rumord doctor`
+                show the unreachable pairs and the cause. A partition heals automatically once the
+                network is repaired.
       - eval_time: 5m
         alertname: RumordMemberDead
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord}
             exp_annotations:
-              summary: 2 members of rumord are dead
-              description: Who is dead is listed for 24 hours, until it returns or is forgotten.
+              summary: "2 members of rumord are dead"
+              description: >-
+                A dead member stays listed for 24 hours, unless it returns or is forgotten.
               runbook: >-
-                Run `rumord members --status dead`, and `rumord explain NAME` for the evidence. Start the
-                member again; if it is gone for good, run `rumord forget NAME`. Announce what is planned
-                with `rumord maintenance on --for 10m`, and it is no death.
+                Run `rumord members --status dead`, then `rumord explain NAME` for the evidence.
+                Restart the member, or run `rumord forget NAME` if it was decommissioned. Announce
+                planned downtime with `rumord maintenance on --for 10m`.
 
-  - name: a short disagreement is none of it
+  - name: brief disagreement does not alert
     interval: 30s
     input_series:
       - series: 'rumord_members{job="rumord", instance="a", status="alive"}'
@@ -57,7 +58,7 @@ tests:
       - eval_time: 10m
         alertname: RumordViewsDiffer
 
-  - name: a member that is alone, and the others
+  - name: isolated member
     interval: 1m
     input_series:
       - series: 'rumord_members{job="rumord", instance="a", status="alive"}'
@@ -82,11 +83,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rumord, instance: a}
             exp_annotations:
-              summary: a sees no other live member
-              description: Other members of rumord are scraped, and it has joined none, or lost all.
+              summary: "a sees no other live member"
+              description: >-
+                Other members of rumord are running, but this one has not joined or has lost contact
+                with all of them.
               runbook: >-
-                `curl -s '127.0.0.1:7481/readyz?verbose'` on the host says why: addresses to join, the
-                clock, the name, keys. `rumord doctor` tries each.
+                On the host, run `curl -s '127.0.0.1:7481/readyz?verbose'` and `rumord doctor`. They
+                check the join addresses, clock, member name and keys.
 
   - name: nothing is scraped any more
     interval: 1m
@@ -101,13 +104,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: No member of any cluster is scraped
-              description: Every other alert of this group is blind.
+              summary: "No rumord agent is being scraped"
+              description: "The other rumord alerts cannot fire without metrics."
               runbook: >-
-                Look at the targets in Prometheus. The agents serve /metrics where --http says, which is
-                loopback unless told otherwise.
+                Check the Prometheus targets. Agents serve /metrics on the --http address, which is
+                loopback by default.
 
-  - name: a false death is told for an hour
+  - name: a false death alerts for an hour
     interval: 1m
     input_series:
       - series: 'rumord_false_deaths_total{job="rumord", instance="a"}'
@@ -122,15 +125,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord}
             exp_annotations:
-              summary: A member of rumord was declared dead and was not
-              description: It came back in the same life within the last hour, so it was slow or cut off.
+              summary: "A member of rumord was wrongly declared dead"
+              description: >-
+                Within the last hour a member returned without having restarted, so it was paused or
+                partitioned.
               runbook: >-
-                `rumord info` names the member and how long it was taken for dead; `rumord explain NAME` on
-                the node that decided shows the evidence. Look for pauses of more than pause_tolerance
-                (virtual machines that were moved, swapping, no processor time) on the accused, and for
-                RumordHostStarved and RumordUnreachable at the same time.
+                `rumord info` shows the member and the duration. `rumord explain NAME` on the node
+                that declared it dead shows the evidence. Check the member for pauses longer than
+                pause_tolerance (VM migration, swapping, CPU starvation), and whether
+                RumordHostStarved or RumordUnreachable fired at the same time.
 
-  - name: a host without time, a disk without room, a clock that is off
+  - name: CPU starvation, full disk and clock skew
     interval: 1m
     input_series:
       - series: 'rumord_local_health{job="rumord", instance="a"}'
@@ -153,59 +158,66 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord, instance: a}
             exp_annotations:
-              summary: a gets too little processor time
+              summary: "a is starved of CPU"
               description: >-
-                Its own timers have been late for five minutes (health 5 of 8). It takes longer to accuse
-                others, and others may accuse it.
+                Its timers have been late for five minutes (local health score 5; 0 is best, 8 is
+                worst). It detects failures more slowly and may be suspected itself.
               runbook: >-
-                Look at the load of the host, at the limits of the service's control group, and at steal
-                time where it is a virtual machine. rumord_timer_lateness_seconds says how late.
+                Check the host's load, the service's cgroup limits and VM steal time.
+                rumord_timer_lateness_seconds shows the delay.
       - eval_time: 2m
         alertname: RumordStoreFailing
         exp_alerts:
           - exp_labels: {severity: critical, job: rumord, instance: a}
             exp_annotations:
-              summary: a cannot write its data directory
-              description: It serves from memory; events that clients send are refused meanwhile.
-              runbook: "`/readyz?verbose` says what the system said. Free space or mend the disk; it goes on by itself."
+              summary: "a cannot write to its data directory"
+              description: "Membership continues in memory, but new user events are refused."
+              runbook: >-
+                `/readyz?verbose` shows the error. Free space or repair the disk; writing resumes
+                automatically.
       - eval_time: 12m
         alertname: RumordClockWrong
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord, instance: a}
             exp_annotations:
-              summary: The clock of a differs from the others' by 1h 0m 0s
-              description: Nobody is judged by it while it runs, but its next start may be refused.
-              runbook: Set the clock (chrony, systemd-timesyncd) before the next restart.
+              summary: "The clock of a differs from the cluster's by 1h 0m 0s"
+              description: >-
+                Failure detection is unaffected, but the member may be unable to join after a
+                restart.
+              runbook: "Synchronise the clock (chrony, systemd-timesyncd) before the next restart."
       - eval_time: 12m
         alertname: RumordUnreachable
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord, transport: stream}
             exp_annotations:
-              summary: 2 pairs of members of rumord do not reach each other by stream
-              description: They live, and others reach them. A firewall, a route or an MTU is in the way.
-              runbook: "`rumord reachability` on any member names the pairs and the likely cause."
+              summary: "2 member pairs in rumord are unreachable by stream"
+              description: >-
+                The members are alive and others can reach them. Check firewalls, routes and the MTU
+                (datagram is UDP, stream is TCP).
+              runbook: >-
+                Run `rumord reachability` on any member to see the pairs and the likely cause.
       - eval_time: 8m
         alertname: RumordCallsParked
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord, instance: a}
             exp_annotations:
-              summary: a has given up 3 calls of handlers or webhooks
-              description: Every attempt has failed; nothing is lost yet.
+              summary: "a has 3 parked handler or webhook deliveries"
+              description: "The deliveries are still stored but will not be retried automatically."
               runbook: >-
-                `rumord outbox list` shows what was not told, and the last error. Mend the handler, then run
+                `rumord outbox list` shows them with their last error. Fix the receiver, then run
                 `rumord outbox redrive ID`.
       - eval_time: 15m
         alertname: RumordRejecting
         exp_alerts:
           - exp_labels: {severity: warning, job: rumord, instance: a, reason: limit}
             exp_annotations:
-              summary: a rejects 20 messages a second (limit)
+              summary: "a rejects 20 messages per second (limit)"
               description: >-
-                Members with another key or cluster name, an older version, or strangers that reach the
-                port.
+                The senders have a different key, cluster name or protocol version, or are not
+                rumord agents.
               runbook: >-
-                `rumord info` names the addresses whose messages are not taken, and why. Give them the
-                right keys, or keep them away from the port.
+                `rumord info` lists the senders and reasons. Correct their configuration or block
+                them from the gossip port.
 
   # a loses events before its first scrape, b loses none, and c loses some after two hours.
   - interval: 1m
