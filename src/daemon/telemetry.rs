@@ -1,6 +1,7 @@
-//! What the agent tells of itself: log lines on stderr and metrics.
+//! Logging and Prometheus metrics.
 
 mod convergence;
+mod fields;
 mod journal;
 mod logging;
 mod metrics;
@@ -22,13 +23,12 @@ use self::journal::Journal;
 use crate::node::Observer;
 use crate::protocol::Event;
 
-/// How often histograms are folded, so that their memory stays bounded between scrapes.
+/// How often histogram samples are aggregated, which bounds their memory between scrapes.
 const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
 
-/// Counts and logs what the node tells.
+/// An [`Observer`] that records a node's events as metrics and log lines.
 ///
-/// It is called on the protocol's task, so it does no more than count and queue: the lines are
-/// written by a thread of their own.
+/// It runs on the protocol task, so it only counts and queues. A separate thread does the logging.
 pub struct Telemetry {
     metrics: Arc<Metrics>,
     journal: Journal,
@@ -38,7 +38,7 @@ impl Telemetry {
     /// Starts the thread that writes the lines.
     ///
     /// # Errors
-    /// The system gave no thread.
+    /// Fails if the thread cannot be created.
     pub fn start() -> std::io::Result<Self> {
         Ok(Telemetry {
             metrics: Arc::new(Metrics::new()),
@@ -46,7 +46,7 @@ impl Telemetry {
         })
     }
 
-    /// The metrics this feeds.
+    /// Returns the metrics that this observer updates.
     #[must_use]
     pub fn metrics(&self) -> Arc<Metrics> {
         self.metrics.clone()
@@ -60,7 +60,7 @@ impl Observer for Telemetry {
     }
 }
 
-/// Folds histograms for ever; to be run beside the agent.
+/// Aggregates histogram samples periodically. Spawn it alongside the agent; it never returns.
 pub async fn upkeep(metrics: Arc<Metrics>) {
     let mut ticks = tokio::time::interval(UPKEEP_PERIOD);
     loop {

@@ -1,4 +1,4 @@
-//! How long it takes until all members are known to agree after a change.
+//! Measures the time from a membership change to convergence.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -7,8 +7,8 @@ use tokio::sync::watch;
 
 use super::Metrics;
 
-/// Measures for as long as the node runs. Changes that follow before all agree again belong to the
-/// first; before the first agreement there is nothing to measure.
+/// Runs until the node stops. Overlapping changes count as one, and the initial convergence after
+/// startup is not measured.
 pub(in crate::daemon) async fn measure_convergence(
     mut converged: watch::Receiver<bool>,
     metrics: Arc<Metrics>,
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_time_that_agreement_was_lost_counts_once_it_is_back() {
+    async fn each_reconvergence_is_recorded_once() {
         let metrics = Arc::new(Metrics::new());
         let (agree, converged) = watch::channel(false);
         let task = tokio::spawn(measure_convergence(converged, Arc::clone(&metrics)));

@@ -1,4 +1,4 @@
-//! One log line for each thing that happened to a member, and for join addresses that fail.
+//! Logs protocol events: membership changes, joins and clock problems.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use crate::protocol::{Event, EventKind, JoinOutcome, MemberEvent};
 
 /// Events that may wait to be logged; more are dropped and counted.
 const EVENTS_MAX: usize = 8192;
-/// Join addresses whose last failure is remembered; beyond it the memory starts afresh.
+/// Maximum join addresses whose last failure is tracked. The map is cleared when it is full.
 const ADDRESSES_MAX: usize = 1024;
 
 /// Hands events to the thread that logs them.
@@ -28,7 +28,7 @@ impl Journal {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The system gave no thread.
+    /// Fails if the thread cannot be created.
     pub(super) fn start() -> io::Result<Self> {
         let (events, queue) = sync_channel(EVENTS_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
@@ -39,7 +39,7 @@ impl Journal {
         Ok(Journal { events, dropped })
     }
 
-    /// Queues `event` if it makes a line. Never waits.
+    /// Queues `event` for logging without blocking.
     pub(super) fn note(&self, event: &Event) {
         let quiet = matches!(event, Event::ProbeAnswered(_) | Event::Late(_));
         if !quiet && self.events.try_send(event.clone()).is_err() {
@@ -54,17 +54,17 @@ fn write(queue: &Receiver<Event>, dropped: &AtomicU64) {
         match &event {
             Event::Member(change) => log_member(change),
             Event::Join { address, outcome } => {
-                if joins.is_news(*address, outcome) {
+                if joins.should_log(*address, outcome) {
                     log_join(*address, outcome);
                 }
             }
             Event::GenerationRaised(generation) => {
-                tracing::info!(%generation, "took a generation past an earlier life");
+                tracing::info!(%generation, "raised the generation above that of a previous run");
             }
             Event::StartedOver { slept } => {
                 tracing::warn!(
                     ?slept,
-                    "this node did not run for long; it starts with an empty table and joins again"
+                    "resumed after a long suspension; cleared the member table and rejoining"
                 );
             }
             Event::LeaveCompleted {
@@ -91,7 +91,10 @@ fn write(queue: &Receiver<Event>, dropped: &AtomicU64) {
         }
         let lost = dropped.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            tracing::warn!(lost, "more happened than could be logged");
+            tracing::warn!(
+                lost,
+                "dropped events from the log output because its queue was full"
+            );
         }
     }
 }
@@ -100,11 +103,14 @@ fn log_skew(seconds: i32, wrong: bool) {
     if wrong {
         tracing::warn!(
             ahead_seconds = seconds,
-            "the wall clock differs from the other members'; nobody is judged by it, but set it \
-             right before the next start"
+            "the system clock differs from the cluster's; failure detection is unaffected, but \
+             correct it before the next restart"
         );
     } else {
-        tracing::info!(ahead_seconds = seconds, "the wall clock is right again");
+        tracing::info!(
+            ahead_seconds = seconds,
+            "the system clock matches the cluster's again"
+        );
     }
 }
 
@@ -114,15 +120,15 @@ fn log_mistake(member: &NodeName, status: Status, lasted: Duration) {
         tracing::warn!(
             member,
             ?lasted,
-            "was declared dead and is not; `rumord explain {member}` says why"
+            "{member} was wrongly declared dead; see `rumord explain {member}`"
         );
     } else {
-        tracing::debug!(member, ?lasted, "was suspected and is alive");
+        tracing::debug!(member, ?lasted, "{member} was wrongly suspected");
     }
 }
 
 fn log_member(event: &MemberEvent) {
-    // The level is part of a call site, so a line that exists at two levels is written twice here.
+    // tracing needs a constant level at each call site.
     macro_rules! line {
         ($level:ident) => {{
             let evidence = event.evidence.as_ref();
@@ -139,11 +145,12 @@ fn log_member(event: &MemberEvent) {
                 phi = evidence.map(|evidence| evidence.phi),
                 witnesses = evidence.map(|evidence| evidence.witnesses),
                 silence = evidence.map(|evidence| tracing::field::debug(evidence.silence)),
-                "{} {}", event.member, phrase(event.kind)
+                "{} {}", event.member, phrase(event)
             )
         }};
     }
     match event.kind {
+        EventKind::Isolated if regained_contact(event) => line!(info),
         EventKind::MemberSuspect
         | EventKind::MemberDead
         | EventKind::MemberForgotten
@@ -153,42 +160,57 @@ fn log_member(event: &MemberEvent) {
     }
 }
 
-const fn phrase(kind: EventKind) -> &'static str {
-    match kind {
+fn regained_contact(event: &MemberEvent) -> bool {
+    event
+        .evidence
+        .as_ref()
+        .is_some_and(|evidence| evidence.rule == "contact-regained")
+}
+
+fn phrase(event: &MemberEvent) -> &'static str {
+    match event.kind {
         EventKind::MemberUp => "is alive",
         EventKind::MemberSuspect => "is suspected",
         EventKind::MemberDead => "is dead",
         EventKind::MemberLeft => "has left",
-        EventKind::MemberForgotten => "was removed for good",
+        EventKind::MemberForgotten => "was forgotten",
         EventKind::MemberRestarted => "has restarted",
-        EventKind::MemberUpdated => "has changed",
-        EventKind::Conflict => {
-            "is the name of two processes; rename or stop one, /readyz?verbose says more"
+        EventKind::MemberUpdated
+            if (event.from, event.to) == (Some(Status::Suspect), Status::Alive) =>
+        {
+            "is no longer suspected"
         }
-        EventKind::Isolated => "has lost or regained contact with everybody",
+        EventKind::MemberUpdated => "was updated",
+        EventKind::Conflict => {
+            "is the name of two processes; rename or stop one (see /readyz?verbose)"
+        }
+        EventKind::Isolated if regained_contact(event) => "regained contact with the cluster",
+        EventKind::Isolated => "lost contact with all other members",
     }
 }
 
 fn log_join(address: SocketAddr, outcome: &JoinOutcome) {
     match outcome {
         JoinOutcome::Joined { members } => tracing::info!(%address, members, "joined"),
-        JoinOutcome::Itself => tracing::info!(%address, "join address is this node's own"),
+        JoinOutcome::Itself => {
+            tracing::info!(%address, "skipped this node's own address in the join list")
+        }
         JoinOutcome::Refused(reason) => tracing::warn!(
             %address, reason = reason.as_str(), "join refused: {}", refusal(*reason)
         ),
         JoinOutcome::Unreachable => tracing::warn!(
-            %address, "join address does not answer; it is tried again, \
-             check the address and that a node runs there"
+            %address, "join address did not respond; check the address, the firewall and that an agent \
+                 is running there"
         ),
     }
 }
 
-/// The last failure of each join address: a failure is news once, until it changes.
+/// The last failure of each join address, so that repeats are not logged.
 #[derive(Default)]
 struct JoinFailures(BTreeMap<SocketAddr, &'static str>);
 
 impl JoinFailures {
-    fn is_news(&mut self, address: SocketAddr, outcome: &JoinOutcome) -> bool {
+    fn should_log(&mut self, address: SocketAddr, outcome: &JoinOutcome) -> bool {
         let failure = match outcome {
             JoinOutcome::Joined { .. } => {
                 self.0.remove(&address);
@@ -211,16 +233,16 @@ mod tests {
     use crate::protocol::RefusalReason;
 
     #[test]
-    fn a_join_failure_is_news_once_until_it_changes() {
+    fn repeated_join_failure_is_logged_once() {
         let mut joins = JoinFailures::default();
         let address = "127.0.0.1:7480".parse().expect("valid");
-        let mut is_news = |outcome| joins.is_news(address, &outcome);
-        assert!(is_news(JoinOutcome::Unreachable));
-        assert!(!is_news(JoinOutcome::Unreachable));
-        assert!(is_news(JoinOutcome::Refused(RefusalReason::Cluster)));
-        assert!(!is_news(JoinOutcome::Refused(RefusalReason::Cluster)));
-        assert!(is_news(JoinOutcome::Unreachable));
-        assert!(is_news(JoinOutcome::Joined { members: 2 }));
-        assert!(is_news(JoinOutcome::Unreachable));
+        let mut should_log = |outcome| joins.should_log(address, &outcome);
+        assert!(should_log(JoinOutcome::Unreachable));
+        assert!(!should_log(JoinOutcome::Unreachable));
+        assert!(should_log(JoinOutcome::Refused(RefusalReason::Cluster)));
+        assert!(!should_log(JoinOutcome::Refused(RefusalReason::Cluster)));
+        assert!(should_log(JoinOutcome::Unreachable));
+        assert!(should_log(JoinOutcome::Joined { members: 2 }));
+        assert!(should_log(JoinOutcome::Unreachable));
     }
 }

@@ -8,41 +8,42 @@ use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::fmt::SubscriberBuilder;
 use tracing_subscriber::fmt::format::{DefaultFields, Format};
 
+use super::fields::EscapedFields;
 use super::writer::LineWriter;
 use crate::daemon::settings::LogFormat;
 
-/// Words that are a level on their own.
+/// The valid level names.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// Why logging cannot start.
+/// An error from configuring logging.
 #[derive(Debug, Error)]
 pub enum LoggingError {
-    /// The level is neither a level nor a list of `target=level`. The operator's fault.
-    #[error("log_level = {0:?} is not off, error, warn, info, debug or trace; choose one")]
+    /// The value is neither a level nor a list of `target=level` directives.
+    #[error("invalid log level {0:?}; choose one of off, error, warn, info, debug or trace")]
     Level(String),
     /// The embedding program has a logger of its own.
-    #[error("the log belongs to the program around this node; set its level there")]
+    #[error("the embedding program installed its own logger; set the level there")]
     Foreign,
-    /// The system gave no thread to write lines with.
+    /// The writer thread could not be created.
     #[error("cannot start the log writer ({0})")]
     Thread(#[from] std::io::Error),
 }
 
-/// Puts another filter in force; whether it could.
+/// Replaces the log filter and returns whether that succeeded.
 type SetFilter = Arc<dyn Fn(EnvFilter) -> bool + Send + Sync>;
 
-/// Holds the log open: when dropped, the lines so far get a moment to be written.
+/// Flushes the log when dropped, waiting up to half a second.
 #[must_use = "the last lines may be lost when it is dropped early"]
 pub struct LogGuard {
     writer: LineWriter,
     set_filter: SetFilter,
 }
 
-/// What is logged, which can change.
+/// A handle for changing the log level at run time.
 pub struct LogLevel(SetFilter);
 
 impl LogGuard {
-    /// What is logged.
+    /// Returns a handle for changing the log level.
     #[must_use]
     pub fn level(&self) -> LogLevel {
         LogLevel(Arc::clone(&self.set_filter))
@@ -50,10 +51,10 @@ impl LogGuard {
 }
 
 impl LogLevel {
-    /// Logs what `level` says from now on.
+    /// Sets the level or filter directives.
     ///
     /// # Errors
-    /// The level is unknown, or the log is another's.
+    /// Fails if `level` is invalid or the embedding program installed its own logger.
     pub fn set(&self, level: &str) -> Result<(), LoggingError> {
         match (self.0)(filter(level)?) {
             true => Ok(()),
@@ -68,12 +69,12 @@ impl Drop for LogGuard {
     }
 }
 
-/// Starts logging to stderr. A process that logs already keeps its logger.
+/// Starts logging to stderr, unless the process already has a global subscriber.
 ///
 /// Dropping the result waits briefly for the last lines.
 ///
 /// # Errors
-/// The level is unknown, or the system gave no thread.
+/// Fails if `level` is invalid or the writer thread cannot be created.
 pub fn init(format: LogFormat, level: &str) -> Result<LogGuard, LoggingError> {
     let filter = filter(level)?;
     let terminal = std::io::stderr().is_terminal();
@@ -93,6 +94,7 @@ pub fn init(format: LogFormat, level: &str) -> Result<LogGuard, LoggingError> {
 
 fn start_text(filter: EnvFilter, writer: LineWriter, colour: bool) -> SetFilter {
     let builder = builder(filter, writer)
+        .fmt_fields(EscapedFields)
         .with_ansi(colour)
         .with_filter_reloading();
     let handle = builder.reload_handle();

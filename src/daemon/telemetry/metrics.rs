@@ -1,4 +1,5 @@
-//! Metrics: names, help, histograms as they happen, everything else at the scrape.
+//! Prometheus metrics. Histograms are recorded as events occur; most other values are copied from
+//! the node's snapshot at scrape time.
 //!
 //! No label holds a member's name, an address, or anything a peer or client chooses, so the number
 //! of series does not depend on the cluster.
@@ -68,15 +69,15 @@ const RTT_BUCKETS: [f64; 12] = [
 const DETECTION_BUCKETS: [f64; 12] = [
     1.0, 2.0, 2.5, 3.0, 4.0, 5.0, 5.5, 6.0, 7.0, 10.0, 15.0, 30.0,
 ];
-/// From a suspicion that the next answer lifts to a death that a healed partition lifts.
+/// From a quickly refuted suspicion to a long partition.
 const MISTAKE_BUCKETS: [f64; 12] = [
     0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0, 600.0,
 ];
-/// From one push of news to a member that never agrees until it is declared dead.
+/// From one gossip round to the time needed to declare a member dead.
 const CONVERGENCE_BUCKETS: [f64; 12] = [
     0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0,
 ];
-/// From scheduling noise to a process that stood still.
+/// From scheduler jitter to a suspended process.
 const LATENESS_BUCKETS: [f64; 11] = [
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 1.0, 5.0,
 ];
@@ -84,7 +85,7 @@ const LATENESS_BUCKETS: [f64; 11] = [
 const COMMIT_BUCKETS: [f64; 12] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5,
 ];
-/// How requests with an idempotency key end.
+/// Outcome labels for requests with an idempotency key.
 const KEY_OUTCOMES: [&str; 7] = [
     "executed",
     "replayed",
@@ -115,7 +116,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Metrics with nothing counted yet.
+    /// Creates the metrics with all counters at zero.
     #[must_use]
     pub fn new() -> Self {
         let recorder = recorder();
@@ -165,7 +166,7 @@ impl Metrics {
         }
     }
 
-    /// Records what only shows as it happens.
+    /// Updates the metrics that are derived from protocol events.
     pub fn observe(&self, event: &Event) {
         match event {
             Event::ProbeAnswered(rtt) => self.probe_rtt.record(rtt.as_secs_f64()),
@@ -202,7 +203,7 @@ impl Metrics {
         }
     }
 
-    /// The Prometheus text of everything, as of `snapshot`.
+    /// Renders all metrics in the Prometheus text format, as of `snapshot`.
     #[must_use]
     pub fn render(&self, snapshot: &Snapshot) -> String {
         with_local_recorder(&self.recorder, || export(snapshot));
@@ -226,17 +227,17 @@ impl Metrics {
         count(&self.keys, outcome);
     }
 
-    /// How many calls of handlers and webhooks wait, and how many are parked.
+    /// Records the numbers of pending and parked deliveries.
     pub(in crate::daemon) fn measured_calls(&self, (waiting, parked): (u64, u64)) {
         with_local_recorder(&self.recorder, || set_calls((waiting, parked)));
     }
 
-    /// All members are known to agree again, so long after that ended.
+    /// Records the time that the cluster took to converge.
     pub(in crate::daemon) fn converged(&self, after: Duration) {
         self.convergence.record(after.as_secs_f64());
     }
 
-    /// A transaction of the store: how long its work took, and how long its commit.
+    /// Records the statement time and commit time of a store transaction.
     pub(in crate::daemon) fn committed(&self, work: Duration, commit: Duration) {
         self.store_work.record(work.as_secs_f64());
         self.store_commit.record(commit.as_secs_f64());
@@ -273,7 +274,7 @@ fn recorder() -> PrometheusRecorder {
     ];
     let mut builder = PrometheusBuilder::new();
     for (name, bounds) in buckets {
-        // Fails for an empty list only; then the default summary is better than no agent.
+        // This fails only for an empty bucket list, in which case the default summary is used.
         builder = match builder.set_buckets_for_metric(Matcher::Full(name.into()), bounds) {
             Ok(builder) => builder,
             Err(_) => return PrometheusBuilder::new().build_recorder(),
@@ -282,7 +283,7 @@ fn recorder() -> PrometheusRecorder {
     builder.build_recorder()
 }
 
-/// Sets everything that the snapshot holds. Closed label sets show their zeros, so that rates are
+/// Copies values from the snapshot. Fixed label sets are exported even at zero, so that rates are
 /// defined from the start.
 fn export(snapshot: &Snapshot) {
     for status in Status::ALL {
@@ -480,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn two_hundred_members_and_all_that_may_happen_add_no_series() {
+    fn series_count_is_independent_of_members_and_events() {
         let metrics = Metrics::new();
         let series = |snapshot: &Snapshot| {
             let text = metrics.render(snapshot);

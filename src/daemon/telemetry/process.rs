@@ -23,19 +23,19 @@ pub(super) fn render() -> String {
     metric(
         "process_cpu_seconds_total",
         "counter",
-        "User and system CPU time spent.",
+        "Total user and system CPU time in seconds.",
         cpu,
     );
     metric(
         "process_resident_memory_bytes",
         "gauge",
-        "Resident memory.",
+        "Resident memory size in bytes.",
         status_bytes("VmRSS:"),
     );
     metric(
         "process_virtual_memory_bytes",
         "gauge",
-        "Virtual memory.",
+        "Virtual memory size in bytes.",
         status_bytes("VmSize:"),
     );
     metric(
@@ -47,7 +47,7 @@ pub(super) fn render() -> String {
     metric(
         "process_max_fds",
         "gauge",
-        "File descriptors that may be open.",
+        "Maximum number of open file descriptors.",
         open_files_max(),
     );
     metric(
@@ -60,7 +60,7 @@ pub(super) fn render() -> String {
     metric(
         "process_start_time_seconds",
         "gauge",
-        "Start of the process since the epoch.",
+        "Process start time in Unix seconds.",
         start,
     );
     text
@@ -77,7 +77,7 @@ impl Stat {
         Self::parse(&fs::read_to_string("/proc/self/stat").ok()?)
     }
 
-    /// The program's name, in brackets, may hold anything; fields are counted from behind it.
+    /// Fields are counted from the end of the parenthesised name, which may contain any character.
     fn parse(text: &str) -> Option<Self> {
         let (_, rest) = text.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_whitespace().collect();
@@ -111,7 +111,7 @@ fn boot_seconds() -> Option<f64> {
 }
 
 fn open_files() -> Option<f64> {
-    // One of them is the listing itself.
+    // Listing the directory uses one descriptor itself.
     let count = fs::read_dir("/proc/self/fd")
         .ok()?
         .count()
@@ -139,7 +139,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn this_process_is_described() {
+    fn process_metrics_are_rendered() {
         let text = render();
         for name in [
             "cpu_seconds_total",

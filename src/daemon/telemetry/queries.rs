@@ -1,4 +1,4 @@
-//! What became of questions over DNS, by outcome.
+//! Counters of DNS queries by outcome.
 
 use metrics::{Counter, counter, describe_counter};
 
@@ -6,30 +6,30 @@ use super::Metrics;
 
 const QUERIES: &str = "rumord_dns_queries_total";
 
-/// What became of a message to the DNS port.
+/// The outcome of a DNS message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::daemon) enum DnsOutcome {
-    /// Answered with all that there is.
+    /// A complete answer.
     Answered,
-    /// Answered with a part; the rest is to be had over TCP.
+    /// A truncated answer; the client can retry over TCP.
     Truncated,
     /// The name has no data of the type (NOERROR).
     NoData,
     /// There is no such name (NXDOMAIN).
     NoName,
-    /// Of another zone, another class, or a transfer (REFUSED).
+    /// Another zone or class, or a zone transfer (REFUSED).
     Refused,
-    /// This node does not know its cluster (SERVFAIL).
+    /// This node has no reliable view of the cluster (SERVFAIL).
     NotReady,
-    /// Not to be read (FORMERR).
+    /// An unparsable message (FORMERR).
     Malformed,
-    /// No query (NOTIMP).
+    /// An opcode other than QUERY (NOTIMP).
     NotImplemented,
-    /// Of a later version of EDNS (BADVERS).
+    /// An unsupported EDNS version (BADVERS).
     BadVersion,
-    /// An answer, or too short: nothing is said.
+    /// A response or an incomplete header, which gets no reply.
     Ignored,
-    /// The answer could not be sent; counted beside its own outcome.
+    /// The reply could not be sent. Counted in addition to its original outcome.
     Unsent,
 }
 
@@ -69,11 +69,11 @@ impl DnsOutcome {
 pub(super) struct Queries([Counter; DnsOutcome::ALL.len()]);
 
 impl Queries {
-    /// Counters of the current recorder, shown as 0.
+    /// Registers the counters at zero in the current recorder.
     pub(super) fn new() -> Self {
         describe_counter!(
             QUERIES,
-            "Messages to the DNS port, by outcome; unsent answers are counted twice."
+            "DNS messages by outcome. A reply that could not be sent also counts as unsent."
         );
         Queries(DnsOutcome::ALL.map(|outcome| {
             let counter = counter!(QUERIES, "outcome" => outcome.as_str());
@@ -84,7 +84,7 @@ impl Queries {
 }
 
 impl Metrics {
-    /// Counts what became of a message to the DNS port.
+    /// Counts a DNS message.
     pub(in crate::daemon) fn asked(&self, outcome: DnsOutcome) {
         let place = DnsOutcome::ALL.iter().position(|&one| one == outcome);
         if let Some(counter) = place.and_then(|place| self.queries.0.get(place)) {

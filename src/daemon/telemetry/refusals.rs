@@ -1,4 +1,4 @@
-//! What the HTTP interface refused, by reason.
+//! Counters of refused HTTP connections and requests.
 
 use metrics::{Counter, counter, describe_counter};
 
@@ -9,23 +9,23 @@ const REFUSED: &str = "rumord_http_refused_total";
 /// Why a connection or a request was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::daemon) enum Refusal {
-    /// The connection waited longest for its request when another needed its place.
+    /// The longest-idle connection was evicted to free a slot.
     Slow,
-    /// Its source held its share of the connections already.
+    /// The source address reached its connection limit.
     Share,
     /// The TLS handshake failed, or took too long.
     Handshake,
     /// The Host header names another server.
     Host,
-    /// A page of another origin wanted to change something.
+    /// A cross-origin write.
     Origin,
-    /// Changes are off.
+    /// Writes are disabled.
     Writes,
-    /// It came without the token that it needs.
+    /// A required token is missing.
     NoToken,
-    /// Its token is none.
+    /// The token is invalid.
     WrongToken,
-    /// It came without the certificate that it needs.
+    /// A required client certificate is missing.
     NoCertificate,
 }
 
@@ -61,7 +61,7 @@ impl Refusal {
 pub(super) struct Refusals([Counter; Refusal::ALL.len()]);
 
 impl Refusals {
-    /// Counters of the current recorder, shown as 0.
+    /// Registers the counters at zero in the current recorder.
     pub(super) fn new() -> Self {
         describe_counter!(
             REFUSED,
@@ -83,7 +83,7 @@ impl Refusals {
 }
 
 impl Metrics {
-    /// Counts what the HTTP interface refused.
+    /// Counts a refused connection or request.
     pub(in crate::daemon) fn refused(&self, reason: Refusal) {
         self.refusals.count(reason);
     }

@@ -1,7 +1,6 @@
-//! A writer that never makes its callers wait: a thread writes, a full queue drops and counts.
+//! A non-blocking log writer. Lines are queued for a thread, and dropped and counted on overflow.
 //!
-//! Whoever reads stderr (a pipe, a container runtime) may stop reading. Without this the next log
-//! line would stop the protocol.
+//! The reader of stderr may stall, and a blocking write would then stop the protocol.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -19,7 +18,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause before a full queue is tried again while flushing.
 const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 
-/// What the writing thread is told.
+/// A message to the writer thread.
 enum Message {
     Line(Vec<u8>),
     /// Answer when everything before this is written.
@@ -43,7 +42,7 @@ impl LineWriter {
     /// Starts the thread that writes to `sink`.
     ///
     /// # Errors
-    /// The system gave no thread.
+    /// Fails if the thread cannot be created.
     pub(super) fn start(sink: impl Write + Send + 'static) -> io::Result<Self> {
         Self::with_capacity(sink, LINES_MAX)
     }
@@ -76,7 +75,7 @@ impl LineWriter {
     }
 }
 
-/// Writes until all writers are gone. A sink that fails is not worth failing for.
+/// Writes queued lines until all senders are dropped, ignoring write errors.
 fn write(queue: Receiver<Message>, mut sink: impl Write, dropped: &AtomicU64) {
     for message in queue {
         let _ = match message {
@@ -130,7 +129,7 @@ mod tests {
 
     use super::*;
 
-    /// Blocks in every write until a token arrives, then tells what was written.
+    /// Blocks each write until a token arrives, then reports the written text.
     struct Gate {
         tokens: Receiver<()>,
         written: Sender<String>,
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stops_costs_lines_not_time() {
+    fn stalled_reader_drops_lines_without_blocking() {
         let (open, tokens) = channel();
         let (written, seen) = channel();
         let writer = LineWriter::with_capacity(Gate { tokens, written }, 2).expect("thread");

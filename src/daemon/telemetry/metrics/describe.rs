@@ -1,4 +1,4 @@
-//! What the metrics are, in words.
+//! Help texts of the metrics.
 
 use metrics::Unit;
 
@@ -15,30 +15,27 @@ fn describe_mistakes() {
     describe_histogram!(
         MISTAKE,
         Unit::Seconds,
-        "How long a member was shown as suspect or dead that then proved to be alive."
+        "Time for which a live member was wrongly listed as suspect or dead."
     );
     describe_counter!(
         FALSE_DEATHS,
-        "Members shown as dead that came back in the same life."
+        "Members declared dead that returned without having restarted."
     );
 }
 
 fn describe_store() {
     use metrics::{describe_counter, describe_gauge, describe_histogram};
-    describe_counter!(
-        IDEMPOTENCY,
-        "Requests with an idempotency key, by how they ended."
-    );
-    describe_gauge!(IDEMPOTENCY_KEYS, "Idempotency keys that are remembered.");
+    describe_counter!(IDEMPOTENCY, "Requests with an idempotency key, by outcome.");
+    describe_gauge!(IDEMPOTENCY_KEYS, "Stored idempotency keys.");
     describe_histogram!(
         STORE_WORK,
         Unit::Seconds,
-        "Statements of a transaction that answers clients or takes events, before its commit."
+        "Time spent executing the statements of an event or request transaction."
     );
     describe_histogram!(
         STORE_COMMIT,
         Unit::Seconds,
-        "Commits of such transactions: with a data directory, the wait for the disk."
+        "Time spent committing an event or request transaction, including the disk sync."
     );
     describe_gauge!(STORE_FAILING, "1 while the store cannot be written.");
     describe_counter!(STORE_FAILURES, "Writes to the store that failed.");
@@ -46,84 +43,92 @@ fn describe_store() {
 
 fn describe_exchanges() {
     use metrics::describe_counter;
-    describe_counter!(EXCHANGES, "Exchanges of tables this node began.");
-    describe_counter!(NEEDLESS, "Those that found nothing to move.");
-    describe_counter!(FAILED, "Those that were given up.");
-    describe_counter!(EXCHANGED, "Records that exchanges moved, either way.");
+    describe_counter!(EXCHANGES, "Anti-entropy syncs started by this node.");
+    describe_counter!(NEEDLESS, "Anti-entropy syncs that found no differences.");
+    describe_counter!(FAILED, "Anti-entropy syncs that failed.");
+    describe_counter!(
+        EXCHANGED,
+        "Member records sent or received in anti-entropy syncs."
+    );
     describe_counter!(
         BUSY,
-        "Joins and exchanges sent elsewhere: too many were served."
+        "Join and sync requests declined because too many were in progress."
     );
 }
 
-/// Says what every metric is.
+/// Registers the help texts with the current recorder.
 pub(super) fn all() {
     use metrics::{describe_counter, describe_gauge, describe_histogram};
     describe_mistakes();
     describe_store();
     describe_exchanges();
     describe_gauge!(MEMBERS, "Listed members by status, this node included.");
-    describe_counter!(PROBES, "Probes ended, by kind and outcome.");
-    describe_histogram!(PROBE_RTT, Unit::Seconds, "Round trips of answered probes.");
-    describe_counter!(
-        SUSPICIONS,
-        "Suspicions this node raised, by what became of them."
+    describe_counter!(PROBES, "Completed probes by kind and outcome.");
+    describe_histogram!(
+        PROBE_RTT,
+        Unit::Seconds,
+        "Round-trip time of acknowledged probes."
     );
+    describe_counter!(SUSPICIONS, "Suspicions raised by this node, by outcome.");
     describe_counter!(
         REFUTATIONS,
-        "Accusations against this node that it refuted."
+        "Claims that this node is suspect or dead that it refuted."
     );
     describe_counter!(
         EVICTIONS,
-        "Members that this node evicted because they lose most packets."
+        "Members evicted by this node for sustained packet loss."
     );
     describe_histogram!(
         DETECTION,
         Unit::Seconds,
-        "Silence until this node declared a death."
+        "Time for which a member was silent before this node declared it dead."
     );
     describe_histogram!(
         CONVERGENCE,
         Unit::Seconds,
-        "From a change of this node's table until all members were known to hold it."
+        "Time from a member table change until all members were known to have it."
     );
     describe_counter!(MESSAGES, "Messages by direction, kind and transport.");
     describe_counter!(BYTES, "Payload bytes by direction and transport.");
-    describe_counter!(REJECTED, "Received input dropped, by reason.");
-    describe_counter!(DROPPED, "What found no room, by what was full.");
+    describe_counter!(REJECTED, "Received messages that were rejected, by reason.");
+    describe_counter!(DROPPED, "Items dropped because a queue was full, by queue.");
     describe_counter!(
         PLAIN_ACCEPTED,
-        "Messages accepted unsealed although there are keys: sealing is being switched on."
+        "Unencrypted messages accepted while encryption is configured but not required."
     );
     describe_counter!(
         STREAMS_FAILED,
-        "Streams this node opened that ended without an answer."
+        "Outgoing TCP exchanges that ended without a response."
     );
     describe_gauge!(
         STREAM_ANSWERED,
         Unit::Seconds,
-        "When a stream this node opened was last answered, since the unix epoch; 0 before."
+        "Unix time of the last response to an outgoing TCP exchange, or 0 if there was none."
     );
-    describe_histogram!(LATENESS, Unit::Seconds, "How late own timers were handled.");
+    describe_histogram!(
+        LATENESS,
+        Unit::Seconds,
+        "Delay in handling this node's protocol timers."
+    );
     describe_gauge!(
         LOCAL_HEALTH,
-        "0 is healthy, 8 is a node whose timers are always late."
+        "Local health score, from 0 (healthy) to 8 (timers are always late)."
     );
     describe_gauge!(
         CLOCK_SKEW,
         Unit::Seconds,
-        "How far the wall clock is ahead of the middle one of the members' heard of."
+        "Offset of the system clock from the cluster median; positive means ahead."
     );
     describe_gauge!(
         AGREEMENT_RATIO,
-        "Share of the live members that are known to have held this node's table."
+        "Fraction of live members known to have this node's member table."
     );
     describe_gauge!(
         UNREACHED,
-        "Pairs of members of which one does not reach the other, by transport."
+        "Pairs of members in which one cannot reach the other, by transport."
     );
     describe_gauge!(QUEUE_LENGTH, "Entries waiting, by queue.");
-    describe_counter!(EVENTS, "Entries of the log, by kind.");
+    describe_counter!(EVENTS, "Event log entries by kind.");
     describe_counter!(
         EVENTS_LOST,
         "At-least-once events that this node could not obtain and logged as gaps."
