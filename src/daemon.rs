@@ -1,4 +1,4 @@
-//! The agent: one node with its HTTP API, log and metrics, from start to orderly end.
+//! The agent: one node with its HTTP API, DNS server, store, handlers and telemetry.
 
 mod catalog;
 pub mod credentials;
@@ -14,16 +14,18 @@ pub mod store;
 pub mod telemetry;
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use rustix::io::Errno;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
 pub use self::handlers as outbox;
+pub(crate) use self::process::children::reap_orphans;
 pub use self::process::ready;
 pub use self::process::reload::Reread;
 pub use self::process::signals::{Hangups, StdinRole};
@@ -43,7 +45,7 @@ use self::telemetry::{LoggingError, Metrics, Telemetry};
 use crate::member::{Generation, Keyring, NodeId};
 use crate::node::{self, Fault, Node, Options, StartError, Store};
 
-/// Why an agent ended otherwise than by leaving.
+/// The reason why an agent failed to start or to shut down gracefully.
 #[derive(Debug, Error)]
 pub enum RunError {
     /// Logging cannot start.
@@ -52,31 +54,31 @@ pub enum RunError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The HTTP address is taken or not of this host.
+    /// The HTTP address is in use or is not local.
     #[error(
         "cannot serve HTTP on {address} ({source}); free the port or choose another with --http"
     )]
     HttpBind {
-        /// The address asked for.
+        /// The configured address.
         address: SocketAddr,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The DNS address is taken, not of this host, or needs a privilege.
+    /// The DNS address is in use, is not local, or needs privileges.
     #[error(
         "cannot serve DNS on {address} ({source}); free the port or choose another with --dns; \
          ports below 1024 need CAP_NET_BIND_SERVICE"
     )]
     DnsBind {
-        /// The address asked for.
+        /// The configured address.
         address: SocketAddr,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Anybody who reaches the address could change the node.
+    /// Writes are enabled without authentication on a non-loopback address.
     #[error(
-        "--http-writes on needs a loopback --http, not {0}, or --http-token-file or \
-         --tls-client-ca; give one, use auto, or bind 127.0.0.1"
+        "--http-writes on would allow unauthenticated writes on {0}; set --http-token-file or \
+         --tls-client-ca, use --http-writes auto, or listen on loopback (127.0.0.1)"
     )]
     OpenWrites(SocketAddr),
     /// The keys cannot be used.
@@ -88,14 +90,14 @@ pub enum RunError {
     /// The node did not start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The system refused a thread or a signal handler.
-    #[error("cannot start ({0}); check the process's limits")]
+    /// A thread, signal handler or random number was unavailable.
+    #[error("cannot start ({0}); check the process's resource limits")]
     System(io::Error),
     /// The node stopped without having been asked to.
-    #[error("the node stopped unexpectedly; see the log, and start it again")]
+    #[error("the node stopped unexpectedly; check the log and restart the agent")]
     NodeStopped,
-    /// A second signal cut the orderly end short.
-    #[error("ended at once by {cause}; members may take this node for dead")]
+    /// A second signal interrupted the graceful shutdown.
+    #[error("shutdown forced by {cause}; other members may declare this node dead")]
     Cut {
         /// The signal.
         cause: &'static str,
@@ -127,11 +129,11 @@ impl RunError {
     }
 }
 
-/// Runs an agent until it has left: asked by a signal, over HTTP or by the end of its stdin. On
-/// SIGHUP, which `hangups` listens to, the settings are read again by `reread`.
+/// Runs an agent until it leaves the cluster because of a signal, an HTTP request or the end of
+/// stdin. When `hangups` reports SIGHUP, the settings are reloaded with `reread`.
 ///
 /// # Errors
-/// Why it did not start, or did not end in order.
+/// See [`RunError`].
 pub async fn run(
     settings: Settings,
     stdin: StdinRole,
@@ -161,7 +163,7 @@ pub(crate) async fn run_configured(
     };
     let listener = bind_http(settings.http).await?;
     let names = bind_dns(settings.dns).await?;
-    warn_of_clear_tokens(&settings);
+    warn_about_plaintext_tokens(&settings);
     let telemetry = Arc::new(Telemetry::start().map_err(RunError::System)?);
     let metrics = telemetry.metrics();
     store.count_in(&metrics);
@@ -180,11 +182,11 @@ pub(crate) async fn run_configured(
         dns: names.as_ref().map(|sockets| sockets.address),
     };
     let dns = state.dns;
-    let names = names.map(|sockets| answer_names(sockets, &state, &settings.dns_zone));
+    let names = names.map(|sockets| serve_dns(sockets, &state, &settings.dns_zone));
     let server = listener.map(|(listener, address)| Server::start(listener, address, state));
     announce(&node, server.as_ref().map(|server| server.address), dns);
     supervisor.ready();
-    let _beside = Beside {
+    let _background = Background {
         node: &node,
         metrics,
         supervisor: &supervisor,
@@ -197,7 +199,7 @@ pub(crate) async fn run_configured(
         log: log.level(),
         store: Arc::clone(&store),
         credentials,
-        callers: Callers::start(&settings.targets, store.clone()),
+        callers: Callers::start_signed(&settings.targets, &settings.signing, store.clone()),
         supervisor: Arc::clone(&supervisor),
     };
     let mut reloads = JoinSet::new();
@@ -209,18 +211,18 @@ pub(crate) async fn run_configured(
         supervisor,
         leave_timeout,
     };
-    serving.until_the_end(&node, &mut requests).await
+    serving.until_shutdown(&node, &mut requests).await
 }
 
-/// What runs beside the node and its interface, as long as they do.
-struct Beside<'a> {
+/// Background tasks for metrics and the service manager.
+struct Background<'a> {
     node: &'a Node,
     metrics: Arc<Metrics>,
     supervisor: &'a Arc<Supervisor>,
 }
 
-impl Beside<'_> {
-    /// Its tasks, which end when they are dropped.
+impl Background<'_> {
+    /// Spawns the tasks. Dropping the set stops them.
     fn start(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         let (node, supervisor) = (self.node, self.supervisor);
@@ -255,7 +257,7 @@ impl Server {
         }
     }
 
-    /// Ends blocked reads, and waits briefly for the answers under way.
+    /// Ends blocking queries and waits briefly for responses in progress.
     async fn stop(self) {
         let _ = self.stop.send(());
         if let Err(error) = self.task.await {
@@ -272,8 +274,8 @@ fn decide_writes(settings: &Settings) -> Result<Writes, RunError> {
     decided.ok_or(RunError::OpenWrites(address))
 }
 
-/// A token that crosses a network in clear is everybody's on the way.
-fn warn_of_clear_tokens(settings: &Settings) {
+/// Warns if bearer tokens could be intercepted on the network.
+fn warn_about_plaintext_tokens(settings: &Settings) {
     let security = &settings.http_security;
     if let Some(address) = settings.http.filter(|address| !address.ip().is_loopback())
         && security.tokens.is_some()
@@ -281,7 +283,7 @@ fn warn_of_clear_tokens(settings: &Settings) {
     {
         tracing::warn!(
             %address,
-            "HTTP tokens cross the network in clear; give --tls-cert and --tls-key"
+            "HTTP tokens are sent unencrypted; set --tls-cert and --tls-key"
         );
     }
 }
@@ -293,7 +295,17 @@ async fn bind_http(
         return Ok(None);
     };
     let refuse = |source| RunError::HttpBind { address, source };
-    let listener = TcpListener::bind(address).await.map_err(refuse)?;
+    let listener = match TcpListener::bind(address).await {
+        // `[::]` means every address, also on a kernel without IPv6.
+        Err(error)
+            if address.ip().is_unspecified()
+                && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>
+        {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+        }
+        result => result,
+    };
+    let listener = listener.map_err(refuse)?;
     let bound = listener.local_addr().map_err(refuse)?;
     Ok(Some((listener, bound)))
 }
@@ -309,7 +321,7 @@ async fn bind_dns(address: Option<SocketAddr>) -> Result<Option<dns::Sockets>, R
 }
 
 /// Serves DNS until the set is dropped.
-fn answer_names(sockets: dns::Sockets, state: &State, zone: &dns::Zone) -> JoinSet<()> {
+fn serve_dns(sockets: dns::Sockets, state: &State, zone: &dns::Zone) -> JoinSet<()> {
     let node = Arc::clone(&state.node);
     let served = dns::Served {
         table: Arc::new(move || node.snapshot()),
@@ -321,7 +333,7 @@ fn answer_names(sockets: dns::Sockets, state: &State, zone: &dns::Zone) -> JoinS
     server
 }
 
-/// Everything of the node but its observer.
+/// Builds the node's options, except for the keyring and the observer.
 fn options(settings: &Settings, store: &Arc<SqliteStore>) -> Options {
     Options {
         cluster: settings.cluster.clone(),
@@ -338,8 +350,7 @@ fn options(settings: &Settings, store: &Arc<SqliteStore>) -> Options {
     }
 }
 
-/// The keys of the file, or those that the cluster has made of them since; the store keeps further
-/// changes.
+/// Loads the gossip keys and has the store save later changes to them.
 fn load_keys(
     settings: &Settings,
     store: &SqliteStore,
@@ -381,7 +392,7 @@ fn no_random(error: getrandom::Error) -> RunError {
     RunError::System(io::Error::other(error.to_string()))
 }
 
-/// Prints the ready line. A stdout that nobody reads is no reason to stop.
+/// Prints the ready line. A closed stdout is not fatal.
 fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
     let snapshot = node.snapshot();
     let ready = Ready {
@@ -397,6 +408,6 @@ fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"), name = %ready.name, cluster = %snapshot.cluster,
         gossip = %ready.gossip, http = ready.http.map(tracing::field::display),
-        dns = ready.dns.map(tracing::field::display), "serving"
+        dns = ready.dns.map(tracing::field::display), "agent started"
     );
 }

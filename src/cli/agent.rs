@@ -44,6 +44,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let load = move |phase| AgentConfig::load(phase, &flags, |name| std::env::var_os(name));
     let config = load(Phase::Startup)?;
     let reload = Arc::new(move || load(Phase::Reload));
+    runtime.spawn(daemon::reap_orphans());
     let outcome = runtime.block_on(daemon::run_configured(config, stdin, hangups, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     Ok(outcome?)

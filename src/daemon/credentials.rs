@@ -1,7 +1,6 @@
-//! What clients of the HTTP interface prove who they are with: tokens and certificates, read from
-//! files and read again on SIGHUP.
+//! Bearer tokens and TLS certificates for the HTTP API, loaded from files and reloaded on SIGHUP.
 //!
-//! A new file counts as a whole or not at all: with an error in it the old content stays in force.
+//! Each file is reloaded atomically: if it is invalid, its previous contents stay in use.
 
 pub(crate) mod identity;
 pub(crate) mod secret;
@@ -18,8 +17,7 @@ use rustls::ServerConfig;
 use self::tokens::Tokens;
 use super::settings::HttpSecurity;
 
-/// A file that cannot be used, by the operator's mistake. Displays as one line with the remedy,
-/// and never holds any part of a secret.
+/// An unusable credentials file. Displays as one line with a remedy, and never includes a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CredentialError {
     path: PathBuf,
@@ -28,7 +26,7 @@ pub struct CredentialError {
     problem: String,
 }
 
-/// What is demanded of clients now.
+/// The current tokens and TLS configuration.
 pub struct Credentials {
     files: HttpSecurity,
     tokens: ArcSwapOption<Tokens>,
@@ -36,7 +34,7 @@ pub struct Credentials {
 }
 
 impl CredentialError {
-    /// Something wrong with the file at `path`; `problem` says what, and the remedy.
+    /// Creates an error for `path`. `problem` states the cause and the remedy.
     pub(crate) fn new(path: &Path, problem: impl Into<String>) -> Self {
         CredentialError {
             path: path.into(),
@@ -45,7 +43,7 @@ impl CredentialError {
         }
     }
 
-    /// The same at a line, counted from 1.
+    /// Adds a 1-based line number.
     pub(crate) fn at(self, line: usize) -> Self {
         CredentialError {
             line: Some(line),
@@ -66,7 +64,7 @@ impl fmt::Display for CredentialError {
 
 impl std::error::Error for CredentialError {}
 
-/// Says how many there are of what, and nothing else.
+/// Shows paths and counts, but no secrets.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials")
@@ -78,7 +76,7 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Reads the files that the settings name.
+    /// Loads the configured files.
     ///
     /// # Errors
     /// The first file that cannot be used.
@@ -92,23 +90,27 @@ impl Credentials {
         })
     }
 
-    /// Reads the files again. One that cannot be used changes nothing, and is logged.
+    /// Reloads the files. An unusable file is logged and its previous contents are kept.
     pub fn reload(&self) {
         match read_tokens(&self.files) {
             Ok(Some(tokens)) => {
-                tracing::info!(count = tokens.len(), "the HTTP tokens were read again");
+                tracing::info!(count = tokens.len(), "reloaded the HTTP tokens");
                 self.tokens.store(Some(tokens));
             }
             Ok(None) => {}
-            Err(error) => tracing::error!(%error, "the old HTTP tokens stay in force"),
+            Err(error) => {
+                tracing::error!(%error, "cannot reload the HTTP tokens; keeping the previous ones")
+            }
         }
         match tls::server(&self.files) {
             Ok(Some(config)) => {
-                tracing::info!("the TLS certificates were read again; new connections use them");
+                tracing::info!("reloaded the TLS certificates for new connections");
                 self.tls.store(Some(config));
             }
             Ok(None) => {}
-            Err(error) => tracing::error!(%error, "the old TLS certificates stay in force"),
+            Err(error) => {
+                tracing::error!(%error, "cannot reload the TLS certificates; keeping the previous ones")
+            }
         }
     }
 
@@ -117,17 +119,17 @@ impl Credentials {
         self.tokens.load().is_some() || self.tls.load().is_some()
     }
 
-    /// The tokens of which a client must have one; `None` where none are demanded.
+    /// Returns the accepted tokens, or `None` if token authentication is off.
     pub fn tokens(&self) -> Option<Arc<Tokens>> {
         self.tokens.load_full()
     }
 
-    /// How connections are encrypted; `None` where they are not.
+    /// Returns the TLS configuration, or `None` if TLS is off.
     pub fn tls(&self) -> Option<Arc<ServerConfig>> {
         self.tls.load_full()
     }
 
-    /// Whether clients may show certificates.
+    /// Returns whether client certificates are accepted.
     pub fn takes_certificates(&self) -> bool {
         self.files.client_ca.is_some()
     }

@@ -1,18 +1,18 @@
-//! What requests, keys and events are recognized by.
+//! Hashes that identify requests, events and deliveries.
 
 use sha2::{Digest, Sha256};
 
-use crate::member::{Delivery, EventKey, EventName, UserEvent};
+use crate::member::{Delivery, EventKey, EventName, NodeId, UserEvent};
 
 /// A SHA-256.
 pub(super) type Sum = [u8; 32];
 
-/// What a request is, whenever it is sent again: its method, its path with the query, its body.
+/// Returns the fingerprint of a request: its method, path and query, and body.
 pub(super) fn fingerprint(method: &str, target: &str, body: &[u8]) -> Sum {
     sum(&[method.as_bytes(), target.as_bytes(), body])
 }
 
-/// What a key of a principal is in a cluster, on every node: the first 16 bytes of the sum.
+/// Derives the cluster-wide event key from a principal's idempotency key.
 pub(super) fn event_key(cluster: &str, principal: &str, key: &str) -> EventKey {
     let sum = sum(&[cluster.as_bytes(), principal.as_bytes(), key.as_bytes()]);
     let mut bytes = [0; 16];
@@ -20,18 +20,25 @@ pub(super) fn event_key(cluster: &str, principal: &str, key: &str) -> EventKey {
     EventKey(bytes)
 }
 
-/// What an event says, whoever took it.
+/// Hashes an event's content, which does not depend on the node that accepted it.
 pub(super) fn content(delivery: Delivery, name: &EventName, payload: &[u8]) -> Sum {
     let delivery = delivery.as_str().as_bytes();
     sum(&[delivery, name.as_str().as_bytes(), payload])
 }
 
-/// What `event` says.
+/// Returns the [`content`] hash of `event`.
 pub(super) fn content_of(event: &UserEvent) -> Sum {
     content(event.delivery, &event.name, &event.payload)
 }
 
-/// Each part after its length, so that no two lists of parts are the same bytes.
+/// Returns the idempotency key of a handler or webhook delivery, as 32 hex digits. It covers the
+/// content as well as the node id, so that it is unique even among clones of one data directory.
+pub(super) fn delivery_key(node_id: NodeId, target: &str, content: &[u8]) -> String {
+    let sum = sum(&[&node_id.0.to_be_bytes(), target.as_bytes(), content]);
+    sum[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Hashes length-prefixed parts, so that part boundaries are unambiguous.
 fn sum(parts: &[&[u8]]) -> Sum {
     let mut digest = Sha256::new();
     for part in parts {
@@ -46,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_do_not_run_into_each_other() {
+    fn part_boundaries_affect_the_hash() {
         let one = fingerprint("POST", "/v1/events", b"{}");
         assert_eq!(one, fingerprint("POST", "/v1/events", b"{}"));
         assert_ne!(one, fingerprint("POST", "/v1/event", b"s{}"));

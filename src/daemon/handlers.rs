@@ -1,20 +1,24 @@
-//! Programs and HTTP targets that are told of events.
+//! Delivers events to handler programs and webhooks.
 //!
-//! A call is written in the transaction that logs its event, so neither is without the other. One
-//! task for each target makes its calls, one after the other, each at least once: a call is struck
-//! off after it has succeeded, so one that succeeded just before a crash is made again. A call that
-//! fails is tried again after a growing pause while later ones go on; after its last attempt it is
-//! parked, where an operator sees it and can have it made again. No target waits for another, and
-//! the protocol waits for none.
+//! A delivery (a [`Call`]) is added to the outbox in the transaction that logs its event. One task
+//! per target performs the deliveries sequentially. A delivery is deleted only after it succeeds,
+//! so a crash can repeat it but cannot lose it. Failed deliveries are retried with backoff while
+//! later ones proceed, and are parked for an operator after the last attempt. A slow target delays
+//! neither other targets nor the protocol.
 
 mod call;
+mod failure;
+mod payload;
 mod program;
 mod runner;
+mod signing;
 mod target;
 mod webhook;
 
 pub use call::{Call, CallCursor, CallView, Calls, NextCall, Redriven, Settled};
+pub(super) use payload::Payload;
 pub use runner::Callers;
+pub(crate) use signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys};
 pub use target::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, Subject, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };

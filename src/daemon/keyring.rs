@@ -1,5 +1,4 @@
-//! Where a node's keys come from: a file of the operator, and the ring that the cluster has since
-//! made of it.
+//! Loads gossip encryption keys from the operator's key file and from the saved keyring.
 
 mod key_file;
 mod ring_file;
@@ -17,56 +16,57 @@ pub(in crate::daemon) use key_file::read_keys;
 pub use ring_file::RingFile;
 pub use text::{KeyTextError, key_name, key_text, new_key, read_key};
 
-/// Why a node has no usable keys. The operator's to repair; nothing was changed.
+/// An error from loading gossip keys. No keys were changed.
 #[derive(Debug, Error)]
 pub enum KeyringError {
-    /// A file cannot be read, or others may read it.
+    /// A file is unreadable or accessible to other users.
     #[error(transparent)]
     Unread(#[from] CredentialError),
-    /// A file is no text.
-    #[error("{}: cannot be read ({source}); check --key-file and its permissions", path.display())]
+    /// A file is not valid UTF-8.
+    #[error("{}: not a text file ({source}); check --key-file", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A line is no key.
+    /// A line is not a valid key.
     #[error("{}: line {line} {problem}", path.display())]
     Line {
         /// The file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
-        /// What is wrong, and the remedy.
+        /// The reason why the key is invalid.
         problem: KeyTextError,
     },
     /// There are no keys, or too many.
     #[error(
-        "{}: holds {count} keys; give 1 to {KEYS_MAX}, one a line, the one that seals first",
+        "{}: contains {count} keys; expected 1 to {KEYS_MAX}, one per line, with the primary key \
+         first",
         path.display()
     )]
     Count {
         /// The file.
         path: PathBuf,
-        /// How many keys it holds.
+        /// The number of keys found.
         count: usize,
     },
-    /// The ring of an earlier run cannot be understood.
+    /// The saved keyring is invalid.
     #[error(
-        "{}: is no ring of keys ({reason}); move it away to begin with --key-file again",
+        "{}: invalid keyring ({reason}); move it away to start from --key-file",
         path.display()
     )]
     Ring {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The reason why it is invalid.
         reason: String,
     },
-    /// The file of the operator and the ring of the cluster seal with different keys.
+    /// The key file and the saved keyring have different primary keys.
     #[error(
-        "{}: its first key is {given}, but the ring in {} seals with {kept}; put that key first, \
-         or move the ring away to begin with the file again",
+        "{}: the first key is {given}, but the primary key in {} is {kept}; put that key first, \
+         or move the saved keyring away to start from the key file",
         path.display(), ring.display()
     )]
     Conflict {
@@ -74,15 +74,15 @@ pub enum KeyringError {
         path: PathBuf,
         /// Its first key.
         given: KeyId,
-        /// The file of the ring.
+        /// The saved keyring's file.
         ring: PathBuf,
-        /// The ring's primary key.
+        /// The saved keyring's primary key.
         kept: KeyId,
     },
 }
 
-/// The keys to start with: the ring of an earlier run if there is one, else those of the file. It
-/// is logged which, and which key seals.
+/// Returns the saved keyring if there is one, otherwise the keys in `key_file`. Logs the source and
+/// the primary key's id.
 ///
 /// # Errors
 /// A file cannot be used, or the two contradict each other.
@@ -115,7 +115,7 @@ pub fn load(
         (None, None) => return Ok(None),
     };
     let (keys, primary) = (ring.keys().count(), ring.primary().0);
-    tracing::info!(source = %source.display(), keys, %primary, "messages are sealed");
+    tracing::info!(source = %source.display(), keys, %primary, "loaded the gossip encryption keys");
     Ok(Some(ring))
 }
 

@@ -1,5 +1,6 @@
 //! The agent as a Unix process: signals, readiness, reload, shutdown and the service manager.
 
+pub(super) mod children;
 pub mod ready;
 pub(super) mod reload;
 pub(super) mod shutdown;

@@ -35,7 +35,7 @@ use crate::node::DEFAULT_GOSSIP_PORT;
 use crate::protocol::Config;
 
 use super::dns::Zone;
-use super::outbox::Target;
+use super::handlers::{Signing, Target};
 
 pub(crate) use addresses::{DEFAULT_HTTP_PORT, http_listen_address, join_addresses};
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
@@ -174,6 +174,8 @@ pub(crate) struct AgentConfig {
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
     pub(crate) warnings: Vec<String>,
+    /// The keys that sign webhook requests.
+    pub(crate) signing: Signing,
 }
 
 /// Loads the configuration again from the sources used at startup.
@@ -192,6 +194,7 @@ impl From<Settings> for AgentConfig {
             settings,
             event_retention_size: None,
             warnings: Vec::new(),
+            signing: Signing::new(),
         }
     }
 }
@@ -221,12 +224,17 @@ impl AgentConfig {
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, SettingsError> {
+        // The systemd unit and the image set this. Unlike RUMORD_DATA_DIR, files override it.
+        let default_data_dir = env("RUMORD_DEFAULT_DATA_DIR").filter(|dir| !dir.is_empty());
         let overrides = environment::read(env)?.overridden_by(flags.raw()?);
         let paths = overrides.all("config").iter().map(|path| &path.text);
         let raw = file::read(paths, phase)?.overridden_by(overrides);
         let mut config = raw.apply()?;
         addresses::resolve_listeners(&mut config, &raw)?;
         let mut config = config.validated(&raw)?;
+        if raw.last("data_dir").is_none() {
+            config.data_dir = default_data_dir.map(PathBuf::from);
+        }
         if raw.last("name").is_none() {
             let host = rustix::system::uname();
             config

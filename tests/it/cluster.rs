@@ -9,6 +9,7 @@ mod forget;
 mod handlers;
 mod hostile;
 mod join;
+mod logging;
 mod membership;
 mod metadata;
 mod reload;

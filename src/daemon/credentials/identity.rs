@@ -1,4 +1,4 @@
-//! Who a client's certificate says that it is.
+//! Derives a principal from a client certificate.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use webpki::EndEntityCert;
 
 /// Longest name that is taken from a certificate, in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// What DER calls a common name (2.5.4.3), and the kinds of text that it may be.
+/// The common name OID (2.5.4.3) and the DER string types accepted for it.
 const COMMON_NAME: [u8; 3] = [0x55, 0x04, 0x03];
 const TEXTS: [u8; 3] = [0x0c, 0x13, 0x16];
 const SEQUENCE: u8 = 0x30;
@@ -60,8 +60,8 @@ fn common_name(mut subject: &[u8]) -> Option<&str> {
     None
 }
 
-/// The first element of `bytes`: its kind, its content, and what is behind it. Names have no
-/// element of 64 KiB or more.
+/// Splits the first DER element into tag, content and remaining input. Elements of 64 KiB or more
+/// are not supported.
 fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&kind, bytes) = bytes.split_first()?;
     let (&first, bytes) = bytes.split_first()?;
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_known_by_its_uri_host_or_common_name() {
+    fn principal_is_the_uri_dns_name_or_common_name() {
         let text = |text: &str| text.try_into().expect("ASCII");
         let host = || SanType::DnsName(text("deploy.example"));
         let uri = || SanType::URI(text("spiffe://example/deploy"));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn one_without_a_name_is_known_by_its_fingerprint() {
+    fn principal_falls_back_to_the_fingerprint() {
         for common in [None, Some("two\nlines")] {
             let anonymous = certificate(common, vec![]);
             let name = principal_of(&anonymous);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_that_is_cut_anywhere_has_no_name() {
+    fn truncated_subject_has_no_name() {
         let whole = [
             &[SET, 0x0a, SEQUENCE, 0x08, 0x06, 3][..],
             &COMMON_NAME,
@@ -146,7 +146,7 @@ mod tests {
         for wrong in 0..whole.len() {
             let mut bytes = whole.clone();
             bytes[wrong] = 0xff;
-            // Whatever it is taken for, reading it ends.
+            // Parsing must terminate without a panic.
             let _ = common_name(&bytes);
         }
     }

@@ -1,4 +1,4 @@
-//! Text that is kept out of every output, and wiped when it is no longer needed.
+//! Reads secrets from files, checks their permissions, and keeps them out of debug output.
 
 use std::fmt;
 use std::fs::{self, Metadata, OpenOptions, Permissions};
@@ -13,22 +13,24 @@ use super::CredentialError;
 
 /// Largest file with tokens or certificates, in bytes.
 pub(crate) const FILE_BYTES_MAX: usize = 1024 * 1024;
+/// Some editors start UTF-8 files with this.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// The permission bits of group and others.
 const OTHERS: u32 = 0o077;
-/// Those but the one that lets the group read.
+/// The same bits, except group read.
 const OTHERS_BUT_GROUP_READS: u32 = 0o037;
 
-/// A secret as text.
+/// A secret string, zeroed on drop.
 pub(crate) struct Secret(Zeroizing<String>);
 
-/// Whose file it must be.
+/// The permissions and file type required of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
-    /// The owner's alone, and a regular file, which can be read again.
+    /// A regular file that only its owner can access.
     Owner,
-    /// The owner's alone, also a pipe.
+    /// A file or pipe that only its owner can access.
     OwnerOnce,
-    /// Anybody's, also a pipe.
+    /// Any readable file or pipe.
     Any,
 }
 
@@ -52,7 +54,7 @@ impl fmt::Debug for Secret {
 /// Reads a whole file of at most `bytes_max` bytes.
 ///
 /// # Errors
-/// It cannot be read, is too large, or is not kept as `access` wants.
+/// Fails if the file is unreadable, too large, or does not satisfy `access`.
 pub(crate) fn read(
     path: &Path,
     access: Access,
@@ -64,19 +66,22 @@ pub(crate) fn read(
     };
     let mut options = OpenOptions::new();
     if access == Access::Owner {
-        // Nobody may ever write to a pipe, and to open it waits for that.
+        // Opening a FIFO would otherwise block until it has a writer.
         options.custom_flags(OFlags::NONBLOCK.bits().cast_signed());
     }
     let file = options.read(true).open(path).map_err(unread)?;
-    // Of the open file: the name may stand for another one by now.
+    // Check the open file, because the path may have been replaced since.
     check(path, access, &file.metadata().map_err(unread)?)?;
-    // Of full size from the start: a buffer that grows leaves copies behind.
+    // Allocate once: a growing buffer would leave copies of the secret in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     let limit = bytes_max as u64 + 1;
     file.take(limit).read_to_end(&mut bytes).map_err(unread)?;
     if bytes.len() > bytes_max {
-        let problem = format!("is larger than {bytes_max} bytes; name the right file");
+        let problem = format!("file is larger than {bytes_max} bytes; check the path");
         return Err(CredentialError::new(path, problem));
+    }
+    if bytes.starts_with(BYTE_ORDER_MARK) {
+        bytes.drain(..BYTE_ORDER_MARK.len());
     }
     Ok(bytes)
 }
@@ -118,10 +123,10 @@ fn forbidden(owner: u32, user: u32) -> u32 {
 fn check(path: &Path, access: Access, metadata: &Metadata) -> Result<(), CredentialError> {
     let mode = metadata.mode() & 0o777;
     let problem = if access == Access::Owner && !metadata.is_file() {
-        "is no regular file; name a file that can be read again".to_owned()
+        "not a regular file; pipes and devices cannot be reloaded".to_owned()
     } else if access != Access::Any && mode & forbidden(metadata.uid(), own_user()) != 0 {
         let shown = path.display();
-        format!("has mode {mode:03o}, so that others can use it; run: chmod 600 {shown}")
+        format!("has mode {mode:03o}, which gives other users access; run: chmod 600 {shown}")
     } else {
         return Ok(());
     };
@@ -134,15 +139,15 @@ mod tests {
 
     use super::*;
 
-    /// Nobody ever writes to it: a start, or a reload, must not hang.
+    /// A FIFO without a writer must not block startup or a reload.
     #[test]
-    fn a_pipe_is_refused_where_it_is_to_be_read_again() {
+    fn pipe_is_refused_for_a_reloadable_file() {
         let name = format!("rumord-pipe-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
         mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).expect("made");
         let error = read(&path, Access::Owner, 100).expect_err("a pipe");
         fs::remove_file(&path).expect("removed");
-        assert!(error.to_string().contains("no regular file"), "{error}");
+        assert!(error.to_string().contains("not a regular file"), "{error}");
     }
 
     #[test]

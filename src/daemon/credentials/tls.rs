@@ -14,15 +14,15 @@ use super::CredentialError;
 use super::secret::{Access, FILE_BYTES_MAX, read};
 use crate::daemon::settings::{HttpSecurity, TlsClientAuth};
 
-/// Where systems keep the authorities that they trust.
+/// The usual location of the system's CA certificates.
 const SYSTEM: &str = "/etc/ssl/certs";
 
-/// What a client of HTTPS believes, and what it shows of itself.
+/// The files that configure an HTTPS client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClientFiles<'a> {
-    /// The authorities that servers' certificates may be of; those of the system unless given.
+    /// The trusted CA certificates; `None` uses the system's.
     pub(crate) ca: Option<&'a Path>,
-    /// Its own certificate, with the key of it.
+    /// The client certificate and its private key.
     pub(crate) own: Option<(&'a Path, &'a Path)>,
 }
 
@@ -30,7 +30,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// How the server encrypts connections; `None` where it does not.
+/// Builds the server's TLS configuration, or `None` if TLS is off.
 ///
 /// # Errors
 /// A file that cannot be used.
@@ -63,10 +63,10 @@ pub(super) fn server(files: &HttpSecurity) -> Result<Option<Arc<ServerConfig>>, 
     Ok(Some(Arc::new(config)))
 }
 
-/// How a client encrypts connections.
+/// Builds a client's TLS configuration.
 ///
 /// # Errors
-/// A file that cannot be used; or the system has no authorities and none are given.
+/// Fails if a file is unusable or no CA certificates are available.
 pub(crate) fn client(files: ClientFiles<'_>) -> Result<TlsConfig, CredentialError> {
     let roots = match files.ca {
         Some(path) => certificates(path)?,
@@ -83,18 +83,18 @@ pub(crate) fn client(files: ClientFiles<'_>) -> Result<TlsConfig, CredentialErro
     Ok(config.build())
 }
 
-/// The authorities that the system trusts, or those of the file that `SSL_CERT_FILE` names.
+/// Loads the system's CA certificates, or those in `SSL_CERT_FILE`.
 fn of_system() -> Result<Vec<CertificateDer<'static>>, CredentialError> {
     let found = rustls_native_certs::load_native_certs().certs;
     if found.is_empty() {
-        let problem = "holds no certificate authorities, nor does SSL_CERT_FILE name any; install \
-                       ca-certificates, or name a file (rumord --ca-file FILE)";
+        let problem = "no CA certificates found; install ca-certificates, set SSL_CERT_FILE, or pass \
+             --ca-file to client commands";
         return Err(CredentialError::new(Path::new(SYSTEM), problem));
     }
     Ok(found)
 }
 
-/// A client's own certificate, of which the key must be.
+/// Loads a client certificate and checks that the key matches it.
 fn own(certificate: &Path, key: &Path) -> Result<ClientCert, CredentialError> {
     let chain = certificates(certificate)?;
     let private = private_key(key)?;
@@ -105,7 +105,7 @@ fn own(certificate: &Path, key: &Path) -> Result<ClientCert, CredentialError> {
         .with_root_certificates(RootCertStore::empty())
         .with_client_auth_cert(chain.clone(), private)
         .map_err(|error| mismatch(key, certificate, &error))?;
-    // The client reads the same again, in its own terms.
+    // ureq needs the key in its own type.
     let private =
         PrivateKey::from_pem(&read(key, Access::Any, FILE_BYTES_MAX)?).map_err(|_| no_key(key))?;
     let chain: Vec<_> = chain
@@ -131,7 +131,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialE
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let found = found.map_err(|error| unusable(path, &error.to_string()))?;
     if found.is_empty() {
-        let problem = "holds no certificate; name a PEM file with BEGIN CERTIFICATE in it";
+        let problem = "contains no certificate; expected a PEM file with BEGIN CERTIFICATE";
         return Err(CredentialError::new(path, problem));
     }
     Ok(found)
@@ -143,20 +143,21 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, CredentialError> {
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| no_key(path))
 }
 
-/// What is wrong with it is not said: it would be a part of a key.
+/// Omits the parser's error, which could quote part of the key.
 fn no_key(path: &Path) -> CredentialError {
-    let problem = "holds no private key that can be used; name a PEM file with BEGIN PRIVATE KEY \
-                   in it, which has no passphrase";
+    let problem = "contains no usable private key; expected a PEM file with BEGIN PRIVATE KEY and no \
+         passphrase";
     CredentialError::new(path, problem)
 }
 
 fn unusable(path: &Path, reason: &str) -> CredentialError {
-    let problem = format!("cannot be used ({reason}); name a PEM file with certificates");
+    let problem = format!("cannot be used ({reason}); expected a PEM file of certificates");
     CredentialError::new(path, problem)
 }
 
 fn mismatch(key: &Path, certificate: &Path, error: &rustls::Error) -> CredentialError {
     let certificate = certificate.display();
-    let problem = format!("does not go with {certificate} ({error}); give both of one pair");
+    let problem =
+        format!("does not match {certificate} ({error}); use the private key of that certificate");
     CredentialError::new(key, problem)
 }

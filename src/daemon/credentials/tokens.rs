@@ -1,4 +1,4 @@
-//! Bearer tokens: a name and a token on each line of a file, the name being who asks.
+//! Bearer tokens, read from a file of `NAME:TOKEN` lines. The name is the client's principal.
 
 use std::fmt;
 use std::path::Path;
@@ -13,25 +13,25 @@ use crate::member::NodeName;
 
 /// Longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 1024;
-/// A token of fewer bytes can be guessed.
+/// Shorter tokens cause a warning, because they can be guessed.
 const TOKEN_BYTES_GOOD: usize = 16;
-/// Most tokens of a file: each request is compared with all.
+/// Maximum tokens per file. Every request is compared with all of them.
 const TOKENS_MAX: usize = 1024;
 
-/// Whose token it is, and the digest that it is known by.
+/// A principal and the hash of its token.
 struct Entry {
     principal: String,
     digest: Zeroizing<[u8; 32]>,
 }
 
-/// The tokens that are accepted. The tokens themselves are not kept.
+/// The accepted tokens, stored as hashes.
 pub struct Tokens(Vec<Entry>);
 
 impl Tokens {
-    /// Reads a token file, which only its owner may be able to read.
+    /// Reads a token file, which must be private to its owner.
     ///
     /// # Errors
-    /// The file's mode, or the first line that cannot be used, without what it says.
+    /// Reports unsafe permissions or the first invalid line, without quoting it.
     pub fn read(path: &Path) -> Result<Self, CredentialError> {
         let bytes = read(path, Access::Owner, FILE_BYTES_MAX)?;
         let (tokens, weak) = parse(path, &bytes)?;
@@ -46,7 +46,7 @@ impl Tokens {
         Ok(tokens)
     }
 
-    /// Whose `token` is. How long this takes does not depend on how much of it is right.
+    /// Returns the principal of `token`, comparing in constant time.
     pub fn principal_of(&self, token: &[u8]) -> Option<&str> {
         let digest = digest(token);
         let mut found = 0;
@@ -58,12 +58,12 @@ impl Tokens {
         self.0.get(place).map(|entry| entry.principal.as_str())
     }
 
-    /// How many there are.
+    /// Returns the number of tokens.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no tokens.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -75,7 +75,7 @@ impl fmt::Debug for Tokens {
     }
 }
 
-/// Reads the token that a client shows: that of the first line, which may have a name before it.
+/// Reads a client's token from the first line of a file, as `TOKEN` or `NAME:TOKEN`.
 ///
 /// # Errors
 /// The file cannot be read, or holds no token.
@@ -92,9 +92,10 @@ pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
     Ok(Secret::new(token))
 }
 
-const EMPTY: &str = "holds no token; write a line NAME:TOKEN, such as one of openssl rand -hex 32";
+const EMPTY: &str =
+    "contains no token; add a NAME:TOKEN line (generate a token with: openssl rand -hex 32)";
 
-/// The tokens, and the line of the first that can be guessed.
+/// Returns the tokens and the line number of the first weak one.
 fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), CredentialError> {
     let mut entries: Vec<Entry> = Vec::new();
     let mut weak = None;
@@ -103,12 +104,10 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
         let (principal, token) = entry(line).map_err(wrong)?;
         let digest = digest(token.as_bytes());
         if entries.iter().any(|entry| entry.digest == digest) {
-            return Err(wrong(
-                "repeats the token of a line above; give each its own",
-            ));
+            return Err(wrong("duplicate token; each line needs a different one"));
         }
         if entries.len() >= TOKENS_MAX {
-            return Err(wrong("is one token too many; keep at most 1024"));
+            return Err(wrong("too many tokens; the limit is 1024"));
         }
         if token.len() < TOKEN_BYTES_GOOD {
             weak = weak.or(Some(number));
@@ -124,7 +123,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
     Ok((Tokens(entries), weak))
 }
 
-/// The lines that say something, with their numbers from 1: neither blank nor comments.
+/// Returns the numbered lines that are neither blank nor comments.
 fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     let lines = (1..).zip(bytes.split(|&byte| byte == b'\n'));
     lines
@@ -135,32 +134,31 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 /// The name and the token of a line. Errors quote nothing: any part of it may be a secret.
 fn entry(line: &[u8]) -> Result<(&str, &str), &'static str> {
     let colon = line.iter().position(|&byte| byte == b':');
-    let colon = colon.ok_or("has no colon; write NAME:TOKEN")?;
+    let colon = colon.ok_or("missing colon; expected NAME:TOKEN")?;
     let (name, token) = (&line[..colon], &line[colon + 1..]);
     if NodeName::from_bytes(name).is_err() {
         return Err(
-            "has no name before its first colon; write NAME:TOKEN with a name of 1-63 of \
-                    A-Z a-z 0-9 . _ -",
+            "invalid name; expected NAME:TOKEN, where NAME is 1-63 characters from A-Z a-z 0-9 . \
+             _ -",
         );
     }
-    let name = std::str::from_utf8(name).map_err(|_| "has a name that is not ASCII")?;
+    let name = std::str::from_utf8(name).map_err(|_| "the name is not ASCII")?;
     Ok((name, check(token)?))
 }
 
 fn check(token: &[u8]) -> Result<&str, &'static str> {
     if token.is_empty() {
-        return Err("has no token after the colon; write NAME:TOKEN");
+        return Err("missing token after the colon; expected NAME:TOKEN");
     }
     if token.len() > TOKEN_BYTES_MAX {
-        return Err("has a token of more than 1024 bytes; shorten it");
+        return Err("the token is longer than 1024 bytes; shorten it");
     }
     if !token.iter().all(u8::is_ascii_graphic) {
         return Err(
-            "has a token with a space, or another character that is not visible ASCII; \
-                    leave it out",
+            "the token contains a space or another character that is not visible ASCII; remove it",
         );
     }
-    std::str::from_utf8(token).map_err(|_| "has a token that is not ASCII")
+    std::str::from_utf8(token).map_err(|_| "the token is not ASCII")
 }
 
 fn digest(token: &[u8]) -> Zeroizing<[u8; 32]> {
@@ -197,15 +195,15 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_line_is_named_and_never_quoted() {
+    fn invalid_line_is_reported_without_its_contents() {
         for (text, line, problem) in [
-            ("hunter2", "1", "has no colon"),
-            ("\n# c\n:hunter2", "3", "no name before"),
-            ("hunter2 x:y", "1", "no name before"),
-            ("alice:", "1", "no token after"),
+            ("hunter2", "1", "missing colon"),
+            ("\n# c\n:hunter2", "3", "invalid name"),
+            ("hunter2 x:y", "1", "invalid name"),
+            ("alice:", "1", "missing token"),
             ("alice:hunter2 hunter2", "1", "not visible ASCII"),
             ("alice:hunter2\u{e9}", "1", "not visible ASCII"),
-            ("alice:hunter2\nbob:hunter2", "2", "repeats the token"),
+            ("alice:hunter2\nbob:hunter2", "2", "duplicate token"),
         ] {
             let error = parsed(text).expect_err(text);
             assert!(
@@ -227,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_can_be_guessed_is_noticed() {
+    fn weak_token_is_detected() {
         let weak = |text: &str| parse(Path::new("t"), text.as_bytes()).expect("right").1;
         assert_eq!(weak("a:0123456789abcdef\nb:short\nc:brief"), Some(2));
         assert_eq!(weak("a:0123456789abcdef"), None);

@@ -1,110 +1,110 @@
-//! One call of a target, and where calls are kept.
+//! Deliveries and the outbox that stores them.
 
 use std::time::SystemTime;
 
 use tokio::sync::{oneshot, watch};
 
-/// One event that one target is to be told of.
+/// The delivery of one event to one target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// Its number in the outbox.
+    /// The delivery's id in the outbox.
     pub id: u64,
     /// The event's id in the log of this node.
     pub event: u64,
-    /// The event as the API shows it, in JSON.
+    /// The JSON payload.
     pub body: String,
     /// Attempts that have failed.
     pub attempts: u32,
 }
 
-/// What a target is to do next.
+/// The next step for a target's delivery task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NextCall {
-    /// Make this call.
+    /// Perform this delivery.
     Now(Call),
-    /// Wait until then, unless the outbox grows before.
+    /// Wait until this time, or until the outbox changes.
     At(SystemTime),
-    /// Wait until the outbox grows.
+    /// Wait until the outbox changes.
     Later,
 }
 
-/// How a call has ended.
+/// The result of a delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// Well: it is struck off.
+    /// The delivery succeeded and is deleted.
     Done,
-    /// Badly, and it is tried again.
+    /// The attempt failed and will be retried.
     Retry {
-        /// When.
+        /// The time of the next attempt.
         at: SystemTime,
-        /// What went wrong.
+        /// The reason for the failure.
         error: String,
     },
-    /// Badly, and it is not tried again unless an operator says so.
+    /// The attempt failed, and only an operator can retry it.
     Parked {
-        /// What went wrong.
+        /// The reason for the failure.
         error: String,
     },
 }
 
-/// A call as an operator sees it.
+/// A delivery as shown in the outbox listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallView {
-    /// Its number in the outbox.
+    /// The delivery's id in the outbox.
     pub id: u64,
-    /// Who is to be told.
+    /// The name of the handler or webhook.
     pub target: String,
     /// The event's id in the log of this node.
     pub event: u64,
     /// Attempts that have failed.
     pub attempts: u32,
-    /// Whether it is not tried again by itself.
+    /// Whether automatic retries have stopped.
     pub parked: bool,
-    /// When it is, or was, due.
+    /// The time of the next attempt.
     pub due: SystemTime,
-    /// What went wrong last.
+    /// The error of the last attempt.
     pub error: Option<String>,
     /// When its event was logged.
     pub created: SystemTime,
 }
 
-/// The place behind a call in the list of them all: parked ones come first, then by number.
+/// A position in the outbox listing, which is ordered parked first, then by id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CallCursor {
-    /// Whether that call is parked.
+    /// Whether the last listed delivery is parked.
     pub parked: bool,
-    /// Its number in the outbox.
+    /// The id of the last listed delivery.
     pub id: u64,
 }
 
-/// What became of the wish to have a call made again.
+/// The result of a request to retry a delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Redriven {
-    /// It is made again, with all its attempts.
+    /// The delivery is pending again, with its attempt count reset.
     Again(CallView),
-    /// There is no such call: it was made, or dropped.
+    /// No such delivery exists. It may have succeeded or been discarded.
     Unknown,
-    /// The configuration does not have its target any more.
+    /// The named target is no longer configured.
     NoTarget(String),
 }
 
-/// Where calls are kept until they have been made. The answer of a request whose receiver closes
-/// without one is that the store cannot be used now.
+/// Storage for deliveries. If the store is unavailable, a method's receiver closes without a value.
 pub trait Calls: Send + Sync + 'static {
-    /// What `target` is to do next at `now`: of the calls that are due the one made first.
+    /// Returns the oldest delivery that is due for `target` at `now`, or how long to wait.
     fn next_call(&self, target: &str, now: SystemTime) -> oneshot::Receiver<NextCall>;
-    /// Keeps how a call has ended; answers once that is durable.
+    /// Records the result of an attempt, and replies once it is durable.
     fn settle_call(&self, id: u64, settled: Settled) -> oneshot::Receiver<()>;
-    /// Up to `limit` calls, those that are parked first: from the beginning, or behind `after`.
+    /// Lists up to `limit` deliveries after the cursor, parked ones first.
     fn list_calls(
         &self,
         after: Option<CallCursor>,
         limit: usize,
     ) -> oneshot::Receiver<Vec<CallView>>;
-    /// Has a call made again.
+    /// Makes a delivery due immediately and resets its attempts.
     fn redrive_call(&self, id: u64) -> oneshot::Receiver<Redriven>;
-    /// Drops a call; false when there is none. One that is being made is not tried again.
+    /// Deletes a delivery, or returns false if it does not exist. A running attempt is not
+    /// interrupted.
     fn discard_call(&self, id: u64) -> oneshot::Receiver<bool>;
-    /// Wakes when there are new calls, or parked ones are to be made again.
+    /// Returns a channel that changes when deliveries are added or redriven.
     fn calls_changed(&self) -> watch::Receiver<u64>;
 }

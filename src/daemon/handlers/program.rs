@@ -1,133 +1,122 @@
-//! Running a program for an event.
+//! Runs a handler program for an event.
 
-use std::io;
-use std::process::{ExitStatus, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Map, Value};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::{ChildStderr, ChildStdin, Command};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::Call;
+use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
+use crate::daemon::process::children::Child;
 use crate::daemon::process::supervisor::MANAGER_VARIABLES;
 
-/// What is kept of a program's output, in bytes: enough to say what went wrong.
-const OUTPUT_BYTES_MAX: usize = 1024;
-/// How long the output of a program that has ended may still come from others that hold its pipes.
+/// How long to wait for the rest of a failed handler's stderr. A process that has left the
+/// handler's process group can keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
-/// A field longer than this is on standard input only: the system bounds an environment.
+/// Longer fields are passed on stdin only, because the kernel limits the environment's size.
 const VARIABLE_BYTES_MAX: usize = 32 * 1024;
 
-/// Kills a program with all that it started, unless it has been seen to end.
-struct Group(Option<Pid>);
+/// Kills a process group when dropped, unless it is set to `None` first.
+struct KillOnDrop(Option<Pid>);
 
-impl Group {
-    fn of(child: &Child) -> Self {
-        let id = child.id().and_then(|id| i32::try_from(id).ok());
-        Group(id.and_then(Pid::from_raw))
-    }
-}
-
-impl Drop for Group {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
-            // It may have ended meanwhile.
+            // The group may already be empty.
             let _ = kill_process_group(group, Signal::KILL);
         }
     }
 }
 
-/// Runs `command` with the event of `call`; within `timeout` it must end well.
+/// Runs `command` for `call`. It must exit with status 0 within `timeout`.
 pub(super) async fn run(command: &[String], call: &Call, timeout: Duration) -> Result<(), String> {
-    let Some((program, arguments)) = command.split_first() else {
-        return Err("no program is named".into());
+    let mut child = spawn(command, &call.body)?;
+    let mut group = KillOnDrop(Some(child.pid()));
+    let (stdin, stderr) = child.take_pipes();
+    // Cancelled on return: the handler does not have to read its input.
+    let mut input = JoinSet::new();
+    input.spawn(write_input(stdin, format!("{}\n", call.body)));
+    // Outlives this function, so that the handler's background jobs do not get SIGPIPE.
+    let (sender, tail) = watch::channel(Vec::new());
+    let reader = tokio::spawn(read_tail(stderr, sender));
+
+    let summary = match tokio::time::timeout(timeout, child.wait()).await {
+        Ok(Ok(status)) if status.success() => {
+            group.0 = None;
+            return Ok(());
+        }
+        Ok(Ok(status)) => status.to_string(),
+        Ok(Err(error)) => format!("cannot wait for the handler ({error})"),
+        Err(_) => format!("timed out after {timeout:?} and was killed"),
     };
-    let mut told = Command::new(program);
-    // Between the service manager and this process only.
-    MANAGER_VARIABLES.iter().for_each(|variable| {
-        told.env_remove(variable);
-    });
-    let mut child = told
+    drop(group);
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, reader).await;
+    Err(with_excerpt(summary, &tail.borrow()))
+}
+
+fn spawn(words: &[String], body: &str) -> Result<Child, String> {
+    let (program, arguments) = words.split_first().ok_or("the command is empty")?;
+    let mut command = Command::new(program);
+    for variable in MANAGER_VARIABLES {
+        command.env_remove(variable);
+    }
+    command
         .args(arguments)
-        .envs(variables(&call.body))
+        .envs(variables(body))
         .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
+        .stdout(Stdio::null())
         .stderr(Stdio::piped())
-        .process_group(0)
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|error| format!("cannot run {program:?} ({error})"))?;
-    let mut group = Group::of(&child);
-    let work = attend(&mut child, &call.body);
-    let Ok(ended) = tokio::time::timeout(timeout, work).await else {
-        return Err(format!("did not end within {timeout:?}, and was killed"));
-    };
-    let (status, output) = ended.map_err(|error| format!("cannot be waited for ({error})"))?;
-    if status.success() {
-        // What it left running is its own affair.
-        group.0 = None;
-        return Ok(());
-    }
-    Err(failure(status, &output))
+        .process_group(0);
+    Child::spawn(&mut command).map_err(|error| format!("cannot run {program:?} ({error})"))
 }
 
-/// Feeds the program, takes its output and waits for its end.
-async fn attend(child: &mut Child, body: &str) -> io::Result<(ExitStatus, Vec<u8>)> {
-    let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let feed = tokio::spawn(feed(stdin, body.to_owned()));
-    let told = tokio::spawn(drain(stderr));
-    let said = tokio::spawn(drain(stdout));
-    let status = child.wait().await;
-    // It may have ended without having read everything.
-    feed.abort();
-    said.abort();
-    let output = tokio::time::timeout(DRAIN_TIMEOUT, told).await;
-    let output = output.ok().and_then(Result::ok).unwrap_or_default();
-    Ok((status?, output))
-}
-
-async fn feed(stdin: Option<ChildStdin>, body: String) {
+async fn write_input(stdin: Option<ChildStdin>, line: String) {
     if let Some(mut stdin) = stdin {
-        // A program need not read it.
-        let _ = stdin.write_all(body.as_bytes()).await;
+        let _ = stdin.write_all(line.as_bytes()).await;
     }
 }
 
-/// Reads to the end, and keeps the beginning.
-async fn drain(source: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
-    let mut kept = Vec::new();
-    let mut buffer = [0; 4096];
-    let Some(mut source) = source else {
-        return kept;
+/// Reads `stderr` to its end and keeps the last bytes in `tail`.
+async fn read_tail(stderr: Option<ChildStderr>, tail: watch::Sender<Vec<u8>>) {
+    let Some(mut stderr) = stderr else {
+        return;
     };
-    while let Ok(read @ 1..) = source.read(&mut buffer).await {
-        let room = OUTPUT_BYTES_MAX - kept.len();
-        kept.extend_from_slice(&buffer[..read.min(room)]);
-    }
-    kept
-}
-
-fn failure(status: ExitStatus, output: &[u8]) -> String {
-    let text = String::from_utf8_lossy(output);
-    match text.lines().map(str::trim).find(|line| !line.is_empty()) {
-        Some(line) => format!("{status}: {line}"),
-        None => status.to_string(),
+    let mut buffer = [0; 4096];
+    while let Ok(read @ 1..) = stderr.read(&mut buffer).await {
+        tail.send_modify(|tail| {
+            tail.extend_from_slice(&buffer[..read]);
+            if tail.len() > EXCERPT_BYTES_MAX {
+                tail.splice(..tail.len() - EXCERPT_BYTES_MAX, *b"...");
+            }
+        });
     }
 }
 
-/// The event's plain fields as variables, such as `RUMORD_EVENT_KIND`.
+/// Converts the event's scalar fields and tags to variables such as `RUMORD_EVENT_KIND` and
+/// `RUMORD_EVENT_TAG_ROLE`.
 fn variables(body: &str) -> Vec<(String, String)> {
-    let fields: Map<String, Value> = serde_json::from_str(body).unwrap_or_default();
+    let mut fields: Map<String, Value> = serde_json::from_str(body).unwrap_or_default();
+    if let Some(Value::Object(tags)) = fields.remove("tags") {
+        fields.extend(
+            tags.into_iter()
+                .map(|(key, value)| (format!("tag_{key}"), value)),
+        );
+    }
     let variable = |(field, value): (String, Value)| {
         let text = match value {
             Value::String(text) => text,
             Value::Number(number) => number.to_string(),
-            Value::Bool(yes) => yes.to_string(),
+            Value::Bool(flag) => flag.to_string(),
             Value::Null | Value::Array(_) | Value::Object(_) => return None,
         };
+        let name = field.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         let fits = text.len() <= VARIABLE_BYTES_MAX && !text.contains('\0');
-        fits.then(|| (format!("RUMORD_EVENT_{}", field.to_ascii_uppercase()), text))
+        fits.then(|| (format!("RUMORD_EVENT_{}", name.to_ascii_uppercase()), text))
     };
     fields.into_iter().filter_map(variable).collect()
 }
@@ -155,31 +144,44 @@ mod tests {
     async fn a_program_has_the_event_on_its_input_and_in_its_environment() {
         let script = r#"test "$(cat)" = '{"id":17,"kind":"user"}' && \
                         test "$RUMORD_EVENT_KIND/$RUMORD_EVENT_ID" = user/17"#;
-        let told = call(r#"{"id":17,"kind":"user"}"#);
-        assert_eq!(run(&shell(script), &told, LONG).await, Ok(()));
+        let event = call(r#"{"id":17,"kind":"user"}"#);
+        assert_eq!(run(&shell(script), &event, LONG).await, Ok(()));
     }
 
     #[tokio::test]
-    async fn a_failure_tells_what_the_program_said() {
+    async fn failure_includes_the_exit_status_and_stderr() {
         let failed = run(&shell("echo no disk >&2; exit 3"), &call("{}"), LONG).await;
         assert_eq!(failed, Err("exit status: 3: no disk".into()));
         let absent = run(&["/no/such/program".into()], &call("{}"), LONG).await;
         assert!(absent.is_err_and(|error| error.contains("/no/such/program")));
     }
 
-    /// hashicorp/serf#369: a handler that never ends, and one whose output nobody wants.
     #[tokio::test]
-    async fn a_program_that_never_ends_is_killed_with_all_it_started() {
+    async fn failure_keeps_the_tail_of_stderr() {
+        let script = "seq 5000 >&2; echo KeyError >&2; exit 1";
+        let error = run(&shell(script), &call("{}"), LONG)
+            .await
+            .expect_err("exit 1");
+        assert!(error.starts_with("exit status: 1: ..."), "{error}");
+        assert!(error.ends_with("4999 | 5000 | KeyError"), "{error}");
+    }
+
+    /// See hashicorp/serf#369.
+    #[tokio::test]
+    async fn timeout_kills_the_process_group() {
         let dir = std::env::temp_dir().join(format!("rumord-handler-{}", std::process::id()));
-        let script = format!("sleep 1000 & echo $! > {}; wait", dir.display());
-        // Long enough for it to begin.
+        let script = format!(
+            "echo stuck >&2; sleep 1000 & echo $! > {}; wait",
+            dir.display()
+        );
+        // The timeout leaves time to start on a busy machine.
         let ended = run(&shell(&script), &call("{}"), Duration::from_secs(5)).await;
-        assert!(ended.is_err_and(|error| error.contains("was killed")));
+        assert!(ended.is_err_and(|error| error.contains("was killed: stuck")));
         let child = std::fs::read_to_string(&dir).expect("it began");
         let child = child.trim().to_owned();
         let gone = || {
             let status = std::fs::read_to_string(format!("/proc/{child}/stat"));
-            // Dead, though perhaps not yet collected by whoever adopted it.
+            // A zombie counts as dead: init may not have reaped it yet.
             status.map_or(true, |stat| stat.contains(") Z "))
         };
         for _ in 0..1000 {
@@ -193,13 +195,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn output_that_nobody_wants_is_read_and_dropped() {
+    async fn large_output_does_not_block_the_handler() {
         let script = "head -c 20000000 /dev/zero; head -c 20000000 /dev/zero >&2";
         assert_eq!(run(&shell(script), &call("{}"), LONG).await, Ok(()));
     }
 
     #[test]
-    fn only_what_a_variable_can_hold_becomes_one() {
+    fn tags_become_variables_with_shell_safe_names() {
+        let expected = [("RUMORD_EVENT_TAG_APP_ROLE".to_owned(), "db".to_owned())];
+        assert_eq!(variables(r#"{"tags":{"app.role":"db"}}"#), expected);
+    }
+
+    #[test]
+    fn oversized_binary_and_nested_fields_are_not_exported() {
         let long = "x".repeat(VARIABLE_BYTES_MAX + 1);
         let body = format!(r#"{{"payload":"{long}","name":"a\u0000b","evidence":{{}},"id":3}}"#);
         let expected = vec![("RUMORD_EVENT_ID".to_owned(), "3".to_owned())];

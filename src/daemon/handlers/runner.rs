@@ -1,4 +1,4 @@
-//! One task for each target: makes its calls, one after the other.
+//! One task per target, which performs that target's deliveries sequentially.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,53 +7,81 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::program;
-use super::webhook;
-use super::{Action, Call, Calls, NextCall, Settled, Target};
+use super::failure::{Failure, Retry};
+use super::{
+    Action, Call, Calls, NextCall, Settled, Signing, SigningKeys, Target, program, webhook,
+};
 
-/// Pause before a store that cannot be used is asked again.
+/// Delay before retrying after a store error.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
 
-/// A task for each target. They end when this is dropped; programs under way are killed then, and
-/// their calls made again by the next run.
+/// The delivery tasks. Dropping this stops them and kills running handlers, whose deliveries stay
+/// in the outbox for the next run.
 pub struct Callers {
     calls: Arc<dyn Calls>,
-    running: BTreeMap<String, (Target, JoinSet<()>)>,
+    running: BTreeMap<String, Worker>,
+}
+
+/// A running task and the configuration that it was started with.
+struct Worker {
+    target: Target,
+    keys: Option<SigningKeys>,
+    _task: JoinSet<()>,
 }
 
 impl Callers {
-    /// Starts the task of each target.
+    /// Starts a task for each target.
     #[must_use]
     pub fn start(targets: &[Target], calls: Arc<dyn Calls>) -> Self {
+        Self::start_signed(targets, &Signing::new(), calls)
+    }
+
+    /// Like [`Self::start`], with webhook signatures.
+    pub(crate) fn start_signed(
+        targets: &[Target],
+        signing: &Signing,
+        calls: Arc<dyn Calls>,
+    ) -> Self {
         let mut callers = Callers {
             calls,
             running: BTreeMap::new(),
         };
-        callers.serve(targets);
+        callers.serve_signed(targets, signing);
         callers
     }
 
-    /// From now on these are the targets. One that is still among them goes on undisturbed; the
-    /// task of one that has changed begins anew, and makes a call that was under way again.
+    /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task
+    /// is restarted and repeats any delivery that was in progress.
     pub fn serve(&mut self, targets: &[Target]) {
-        self.running
-            .retain(|_, (target, _)| targets.contains(target));
+        self.serve_signed(targets, &Signing::new());
+    }
+
+    /// Like [`Self::serve`], with webhook signatures.
+    pub(crate) fn serve_signed(&mut self, targets: &[Target], signing: &Signing) {
+        self.running.retain(|name, worker| {
+            targets.contains(&worker.target) && signing.get(name) == worker.keys.as_ref()
+        });
         for target in targets {
             self.running.entry(target.name.clone()).or_insert_with(|| {
+                let keys = signing.get(&target.name).cloned();
                 let mut task = JoinSet::new();
-                task.spawn(serve(target.clone(), Arc::clone(&self.calls)));
-                (target.clone(), task)
+                task.spawn(serve(target.clone(), keys.clone(), Arc::clone(&self.calls)));
+                Worker {
+                    target: target.clone(),
+                    keys,
+                    _task: task,
+                }
             });
         }
     }
 }
 
-async fn serve(target: Target, calls: Arc<dyn Calls>) {
+async fn serve(target: Target, keys: Option<SigningKeys>, calls: Arc<dyn Calls>) {
     let mut changed = calls.calls_changed();
     loop {
         changed.mark_unchanged();
         match calls.next_call(&target.name, SystemTime::now()).await {
-            Ok(NextCall::Now(call)) => make(&target, &call, calls.as_ref()).await,
+            Ok(NextCall::Now(call)) => deliver(&target, keys.as_ref(), &call, calls.as_ref()).await,
             Ok(NextCall::At(time)) => {
                 let left = time.duration_since(SystemTime::now());
                 wait(&mut changed, Some(left.unwrap_or_default())).await;
@@ -64,11 +92,10 @@ async fn serve(target: Target, calls: Arc<dyn Calls>) {
     }
 }
 
-/// Until the outbox has changed, or for so long.
+/// Waits for a change in the outbox, for at most `limit`.
 async fn wait(changed: &mut watch::Receiver<u64>, limit: Option<Duration>) {
     let woken = changed.changed();
     match limit {
-        // Both ends mean to look again.
         Some(limit) => drop(tokio::time::timeout(limit, woken).await),
         None => {
             if woken.await.is_err() {
@@ -78,54 +105,69 @@ async fn wait(changed: &mut watch::Receiver<u64>, limit: Option<Duration>) {
     }
 }
 
-async fn make(target: &Target, call: &Call, calls: &dyn Calls) {
-    let settled = match perform(target, call).await {
-        Ok(()) => Settled::Done,
-        Err((error, is_final)) => after_failure(target, call, error, is_final),
+async fn deliver(target: &Target, keys: Option<&SigningKeys>, call: &Call, calls: &dyn Calls) {
+    let (settled, pause) = match attempt(target, keys, call).await {
+        Ok(()) => {
+            tracing::debug!(name = target.name, event = call.event, "delivered an event");
+            (Settled::Done, None)
+        }
+        Err(failure) => (after_failure(target, call, &failure), failure.retry_after()),
     };
-    tell(target, call, &settled);
-    // Until it is kept it would be made again at once.
+    // Until the result is stored, the same delivery would be due again immediately.
     while calls.settle_call(call.id, settled.clone()).await.is_err() {
         tokio::time::sleep(STORE_PAUSE).await;
     }
+    // `Retry-After` applies to the receiver, so later deliveries wait as well.
+    if let Some(pause) = pause {
+        tokio::time::sleep(pause).await;
+    }
 }
 
-async fn perform(target: &Target, call: &Call) -> Result<(), (String, bool)> {
+async fn attempt(target: &Target, keys: Option<&SigningKeys>, call: &Call) -> Result<(), Failure> {
+    let timeout = target.timeout;
     match &target.action {
-        Action::Program { command } => program::run(command, call, target.timeout)
+        Action::Program { command } => program::run(command, call, timeout)
             .await
-            .map_err(|error| (error, false)),
-        Action::Webhook { url, headers } => webhook::post(url, headers, call, target.timeout)
-            .await
-            .map_err(|refusal| (refusal.error, refusal.is_final)),
-    }
-}
-
-fn after_failure(target: &Target, call: &Call, error: String, is_final: bool) -> Settled {
-    match target.pause_after(call.attempts + 1) {
-        Some(pause) if !is_final => Settled::Retry {
-            at: SystemTime::now() + pause,
-            error,
-        },
-        _ => Settled::Parked { error },
-    }
-}
-
-fn tell(target: &Target, call: &Call, settled: &Settled) {
-    // Not called a target here: log lines have one of their own.
-    let (name, event) = (target.name.as_str(), call.event);
-    match settled {
-        Settled::Done => tracing::debug!(name, event, "told of an event"),
-        Settled::Retry { error, .. } => {
-            tracing::info!(name, event, error, "not told of an event yet; tried again");
+            .map_err(Failure::retryable),
+        Action::Webhook { url, headers } => {
+            let request = webhook::Request {
+                url: url.clone(),
+                headers: headers.clone(),
+                keys: keys.cloned(),
+                call: call.clone(),
+                timeout,
+            };
+            request.send().await
         }
-        Settled::Parked { error } => tracing::warn!(
-            name,
-            event,
-            error,
-            call = call.id,
-            "given up telling of an event; see rumord outbox list"
-        ),
+    }
+}
+
+/// Decides whether to retry or park a failed delivery, and logs the decision.
+fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
+    // The log field is `name` because tracing already uses `target`.
+    let (name, event) = (target.name.as_str(), call.event);
+    let (attempts, error) = (call.attempts + 1, failure.error.clone());
+    match target.pause_after(attempts) {
+        Some(backoff) if failure.retry != Retry::Never => {
+            let retry_in = backoff.max(failure.retry_after().unwrap_or_default());
+            tracing::info!(name, event, attempts, ?retry_in, error, "delivery failed");
+            Settled::Retry {
+                at: SystemTime::now() + retry_in,
+                error,
+            }
+        }
+        _ => {
+            tracing::warn!(
+                name,
+                event,
+                attempts,
+                error,
+                call = call.id,
+                "delivery failed and was parked; retry it with `rumord outbox redrive {}`",
+                call.id
+            );
+            Settled::Parked { error }
+        }
     }
 }
 
@@ -138,7 +180,7 @@ mod tests {
     use super::super::{CallCursor, CallView, Filter, Redriven, TIMEOUT_DEFAULT};
     use super::*;
 
-    /// Calls in memory: those that are due, and how each attempt ended.
+    /// An in-memory outbox that records the result of each attempt.
     struct Memory {
         due: Mutex<Vec<(String, Call)>>,
         settled: Mutex<Vec<(u64, Settled)>>,
@@ -204,9 +246,9 @@ mod tests {
         }
     }
 
-    /// hashicorp/serf#369: one handler sleeps, and the others are served.
+    /// See hashicorp/serf#369.
     #[tokio::test]
-    async fn a_target_that_sleeps_delays_no_other() {
+    async fn blocked_target_does_not_delay_others() {
         let calls = Arc::new(Memory {
             due: Mutex::new(vec![
                 ("slow".into(), call(1, 0)),
@@ -239,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_targets_take_the_place_of_those_before_and_the_rest_goes_on() {
+    async fn replacing_targets_leaves_unchanged_ones_running() {
         let calls = Arc::new(Memory {
             due: Mutex::new(vec![
                 ("stays".into(), call(1, 0)),

@@ -1,4 +1,4 @@
-//! Whom to tell of which events, and how.
+//! Configuration of handlers and webhooks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use crate::member::Tags;
 
-/// How often a call is tried unless told otherwise.
+/// Default number of attempts per delivery.
 pub const ATTEMPTS_DEFAULT: u32 = 8;
-/// Most attempts of a call.
+/// Maximum number of attempts per delivery.
 pub const ATTEMPTS_MAX: u32 = 100;
-/// How long one attempt may take unless told otherwise.
+/// Default timeout of one attempt.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-/// Longest time that one attempt may take.
+/// Maximum timeout of one attempt.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
 /// Pause after the first failed attempt; it doubles with each.
@@ -20,53 +20,53 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 /// Longest pause between two attempts.
 const RETRY_MAX: Duration = Duration::from_secs(300);
 
-/// Somebody who is told of events.
+/// A handler or webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// What it is called, by the rules of member names.
+    /// A unique name, which follows the rules for member names.
     pub name: String,
-    /// How it is told.
+    /// The program to run or the URL to post to.
     pub action: Action,
-    /// Which events it is told of.
+    /// Selects the events to deliver.
     pub filter: Filter,
-    /// How long one attempt may take.
+    /// Timeout of one attempt.
     pub timeout: Duration,
-    /// After how many failed attempts a call is parked.
+    /// Number of failed attempts after which a delivery is parked.
     pub attempts: u32,
 }
 
-/// How a target is told.
+/// The way in which events are delivered to a target.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Action {
-    /// A program is run: the event is on its standard input, and in its environment.
+    /// Run a program with the event on its stdin and in its environment.
     Program {
-        /// The program and its arguments; no shell takes part.
+        /// The program and its arguments, run without a shell.
         command: Vec<String>,
     },
-    /// The event is posted.
+    /// Send the event in an HTTP POST request.
     Webhook {
-        /// Where to: an `http://` or `https://` URL.
+        /// An `http://` or `https://` URL.
         url: String,
-        /// Headers beside those that every call has.
+        /// Additional request headers.
         headers: BTreeMap<String, String>,
     },
 }
 
-/// Which events are wanted: those that pass every list; an empty one lets all through.
+/// Selects the events that match all three fields. An empty field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Kinds, as the log calls them.
+    /// Event kinds, such as `member-dead` or `user`.
     pub kinds: Vec<String>,
-    /// Names of members for their changes, names of events for those that clients sent.
+    /// Member names for member events, and event names for user events.
     pub names: Vec<String>,
-    /// Tags that the member has: the one that changed, or the one that an event came from.
+    /// Tags required of the affected member, or of a user event's origin.
     pub tags: Tags,
 }
 
-/// What a filter looks at in an event.
+/// The properties of an event that a [`Filter`] examines.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// Its kind.
+    /// The event kind.
     pub kind: &'a str,
     /// The member's name, or the event's.
     pub name: &'a str,
@@ -74,7 +74,7 @@ pub struct Subject<'a> {
     pub tags: Option<&'a Tags>,
 }
 
-/// Without what may be secret: values of headers, and of a URL all but the host.
+/// Omits possible secrets: header values and the URL's credentials, path and query.
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -83,7 +83,7 @@ impl fmt::Debug for Action {
             }
             Action::Webhook { url, headers } => f
                 .debug_struct("Webhook")
-                .field("url", &place_of(url))
+                .field("url", &origin_of(url))
                 .field("headers", &headers.keys().collect::<Vec<_>>())
                 .finish(),
         }
@@ -91,7 +91,7 @@ impl fmt::Debug for Action {
 }
 
 /// Scheme, host and port of a URL.
-fn place_of(url: &str) -> String {
+fn origin_of(url: &str) -> String {
     let parsed = url.parse::<ureq::http::Uri>().ok();
     let part = |uri: &ureq::http::Uri| {
         let port = uri.port().map(|port| format!(":{port}"));
@@ -102,7 +102,7 @@ fn place_of(url: &str) -> String {
 }
 
 impl Filter {
-    /// Whether an event is wanted.
+    /// Returns whether the event matches.
     #[must_use]
     pub fn takes(&self, subject: &Subject<'_>) -> bool {
         let among = |list: &[String], word: &str| {
@@ -119,7 +119,7 @@ impl Filter {
 }
 
 impl Target {
-    /// How long to wait after so many failed attempts; `None` after the last.
+    /// Returns the backoff after `attempts` failures, or `None` if no attempts remain.
     #[must_use]
     pub fn pause_after(&self, attempts: u32) -> Option<Duration> {
         if attempts >= self.attempts {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_wants_what_passes_all_its_lists() {
+    fn filter_requires_every_field_to_match() {
         let have = tags(&[("role", "db"), ("zone", "a")]);
         let subject = Subject {
             kind: "member-dead",
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_a_limit_and_end_with_the_attempts() {
+    fn backoff_doubles_up_to_a_limit_until_attempts_run_out() {
         let target = Target {
             name: "pager".into(),
             action: Action::Program {

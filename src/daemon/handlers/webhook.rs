@@ -1,170 +1,296 @@
-//! Posting an event to an HTTP target.
+//! Posts an event to a webhook.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::io::Read;
+use std::time::{Duration, SystemTime};
 
-use ureq::Agent;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use percent_encoding::percent_decode_str;
+use ureq::http::header::{AUTHORIZATION, DATE, LOCATION, RETRY_AFTER};
 use ureq::http::uri::Scheme;
-use ureq::http::{StatusCode, Uri};
+use ureq::http::{HeaderMap, Response, StatusCode, Uri};
+use ureq::{Agent, Body};
 
-use super::Call;
+use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
+use super::{Call, SIGNATURE_HEADERS, SigningKeys, payload};
 use crate::daemon::credentials::tls;
 
-/// What is kept of an answer that refuses, in bytes.
-const ANSWER_BYTES_MAX: u64 = 1024;
+/// Upper bound for `Retry-After`, so that one wrong response cannot stop a webhook for days.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
-/// Why a post has failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
-    /// What the target said, or the system.
-    pub(super) error: String,
-    /// Whether it would say the same again.
-    pub(super) is_final: bool,
+/// One delivery attempt.
+pub(super) struct Request {
+    pub(super) url: String,
+    pub(super) headers: BTreeMap<String, String>,
+    pub(super) keys: Option<SigningKeys>,
+    pub(super) call: Call,
+    pub(super) timeout: Duration,
 }
 
-/// Posts the event of `call` to `url`, from a thread that may wait.
-pub(super) async fn post(
-    url: &str,
-    headers: &BTreeMap<String, String>,
-    call: &Call,
-    timeout: Duration,
-) -> Result<(), Refusal> {
-    let (url, headers, call) = (url.to_owned(), headers.clone(), call.clone());
-    let work = move || post_blocking(&url, &headers, &call, timeout);
-    let posted = tokio::task::spawn_blocking(work).await;
-    posted.unwrap_or_else(|error| Err(again(error.to_string())))
+impl Request {
+    pub(super) async fn send(self) -> Result<(), Failure> {
+        let sent = tokio::task::spawn_blocking(move || self.send_blocking()).await;
+        sent.map_err(Failure::retryable)?
+    }
+
+    fn send_blocking(&self) -> Result<(), Failure> {
+        let uri = self.url.parse::<Uri>().map_err(Failure::retryable)?;
+        let id = payload::idempotency_key(&self.call);
+        let mut request = client(&uri, self.timeout)?
+            .post(&uri)
+            .header("Content-Type", "application/json")
+            .header("Idempotency-Key", &id);
+        for (name, value) in &self.headers {
+            request = request.header(name, value);
+        }
+        let has_authorization = self
+            .headers
+            .keys()
+            .any(|name| AUTHORIZATION == name.as_str());
+        if let Some(value) = basic_auth(&uri).filter(|_| !has_authorization) {
+            request = request.header(AUTHORIZATION, value);
+        }
+        if let Some(keys) = &self.keys {
+            let values = keys
+                .sign(&id, SystemTime::now(), &self.call.body)
+                .map_err(Failure::retryable)?;
+            for (name, value) in SIGNATURE_HEADERS.into_iter().zip(values) {
+                request = request.header(name, value);
+            }
+        }
+        let response = request
+            .send(self.call.body.as_bytes())
+            .map_err(Failure::retryable)?;
+        if response.status().is_success() {
+            return Ok(());
+        }
+        Err(Failure {
+            retry: retry_policy(response.status(), response.headers()),
+            error: describe(response),
+        })
+    }
 }
 
-fn post_blocking(
-    url: &str,
-    headers: &BTreeMap<String, String>,
-    call: &Call,
-    timeout: Duration,
-) -> Result<(), Refusal> {
+fn client(uri: &Uri, timeout: Duration) -> Result<Agent, Failure> {
     let mut config = Agent::config_builder();
-    if is_https(url) {
-        // Read each time: authorities are replaced while the agent runs.
+    if uri.scheme() == Some(&Scheme::HTTPS) {
+        // Loaded for each request, because CA certificates change while the agent runs.
         let tls = tls::client(tls::ClientFiles::default());
-        config = config.tls_config(tls.map_err(|error| again(error.to_string()))?);
+        config = config.tls_config(tls.map_err(Failure::retryable)?);
     }
     let config = config
         .http_status_as_error(false)
         .max_redirects(0)
-        // The target is what the settings name, whatever the environment says about the web.
+        // Connect to the configured URL directly, ignoring proxy variables.
         .proxy(None)
         .timeout_global(Some(timeout))
-        .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")))
-        .build();
-    let mut request = Agent::from(config)
-        .post(url)
-        .header("Content-Type", "application/json")
-        .header("Idempotency-Key", call.event.to_string());
-    for (name, value) in headers {
-        request = request.header(name, value);
-    }
-    let mut answer = request
-        .send(call.body.as_bytes())
-        .map_err(|error| again(error.to_string()))?;
-    let status = answer.status();
-    if status.is_success() {
-        return Ok(());
-    }
-    let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-    let text = body.read_to_string().unwrap_or_default();
-    let line = text.lines().next().unwrap_or_default().trim();
-    Err(Refusal {
-        error: format!("answered {status} {line}").trim_end().to_owned(),
-        is_final: is_final(status),
-    })
+        .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")));
+    Ok(config.build().into())
 }
 
-fn is_https(url: &str) -> bool {
-    let uri = url.parse::<Uri>().ok();
-    uri.is_some_and(|uri| uri.scheme() == Some(&Scheme::HTTPS))
-}
-
-fn again(error: String) -> Refusal {
-    Refusal {
-        error,
-        is_final: false,
+/// Builds the `Authorization` value for credentials in the URL. ureq would not percent-decode them.
+fn basic_auth(uri: &Uri) -> Option<String> {
+    let (userinfo, _) = uri.authority()?.as_str().rsplit_once('@')?;
+    let mut credentials: Vec<u8> = percent_decode_str(userinfo).collect();
+    if !userinfo.contains(':') {
+        credentials.push(b':');
     }
+    Some(format!("Basic {}", BASE64_STANDARD.encode(credentials)))
 }
 
-/// Whether the request itself is what the target does not like.
-fn is_final(status: StatusCode) -> bool {
-    let passing = matches!(
+/// Summarises an unsuccessful response in one line.
+fn describe(response: Response<Body>) -> String {
+    let status = response.status();
+    let summary = match status.canonical_reason() {
+        Some(_) => format!("HTTP {status}"),
+        None => format!("HTTP {}", status.as_u16()),
+    };
+    if let Some(location) = response
+        .headers()
+        .get(LOCATION)
+        .filter(|_| status.is_redirection())
+    {
+        // A redirect often repeats the request's query, which may contain a token.
+        let location = location.as_bytes();
+        let end = location
+            .iter()
+            .take(EXCERPT_BYTES_MAX)
+            .take_while(|&&byte| byte != b'?')
+            .count();
+        let summary = with_excerpt(format!("{summary}, Location"), &location[..end]);
+        return format!("{summary} (redirects are not followed; update the webhook's url)");
+    }
+    let mut body = Vec::new();
+    let mut reader = response
+        .into_body()
+        .into_reader()
+        .take(EXCERPT_BYTES_MAX as u64 + 1);
+    if reader.read_to_end(&mut body).is_err() || body.len() > EXCERPT_BYTES_MAX {
+        body.truncate(EXCERPT_BYTES_MAX);
+        body.extend(b"...");
+    }
+    with_excerpt(summary, &body)
+}
+
+fn retry_policy(status: StatusCode, headers: &HeaderMap) -> Retry {
+    let temporary = matches!(
         status,
         StatusCode::REQUEST_TIMEOUT
             | StatusCode::CONFLICT
             | StatusCode::TOO_EARLY
             | StatusCode::TOO_MANY_REQUESTS
     );
-    status.is_client_error() && !passing
+    match retry_after(headers) {
+        // Some services rate-limit with 403, so the header counts with any status.
+        Some(delay) => Retry::After(delay.min(RETRY_AFTER_MAX)),
+        None if status.is_client_error() && !temporary => Retry::Never,
+        None => Retry::Backoff,
+    }
+}
+
+/// Parses `Retry-After` as seconds or as a date. A date is compared with the response's own `Date`
+/// if there is one, so that clock skew does not matter.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    if let Ok(seconds) = text(RETRY_AFTER)?.parse::<f64>() {
+        return Duration::try_from_secs_f64(seconds).ok();
+    }
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    let now = date(DATE).unwrap_or_else(SystemTime::now);
+    Some(date(RETRY_AFTER)?.duration_since(now).unwrap_or_default())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
+    use std::io::Write;
     use std::net::TcpListener;
-    use std::thread::{self, JoinHandle};
+    use std::thread;
 
     use super::*;
 
-    /// A server that gives one answer, and what it was asked.
-    fn answering(answer: &'static str) -> (String, JoinHandle<String>) {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("loopback");
-        let url = format!("http://{}/hook", listener.local_addr().expect("bound"));
-        let server = thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("somebody comes");
-            let (mut asked, mut buffer) = (Vec::new(), [0; 4096]);
-            while !asked.ends_with(b"}") {
-                let read = stream.read(&mut buffer).expect("it is sent");
-                assert_ne!(read, 0, "the body is whole");
-                asked.extend_from_slice(&buffer[..read]);
-            }
-            stream.write_all(answer.as_bytes()).expect("it is read");
-            String::from_utf8(asked).expect("text")
-        });
-        (url, server)
-    }
-
-    async fn posted(answer: &'static str) -> (Result<(), Refusal>, String) {
-        let (url, server) = answering(answer);
-        let call = Call {
-            id: 1,
-            event: 17,
-            body: r#"{"id":17}"#.into(),
-            attempts: 0,
+    /// Posts to a server that sends `response`. Returns the result and the request it received.
+    fn post(
+        userinfo: &str,
+        headers: &[(&str, &str)],
+        response: &str,
+    ) -> (Result<(), Failure>, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+        let request = Request {
+            url: format!(
+                "http://{userinfo}{}/hook",
+                listener.local_addr().expect("bound")
+            ),
+            headers: headers
+                .iter()
+                .map(|&(name, value)| (name.into(), value.into()))
+                .collect(),
+            keys: None,
+            call: Call {
+                id: 1,
+                event: 17,
+                body: r#"{"id":17}"#.into(),
+                attempts: 0,
+            },
+            timeout: Duration::from_secs(30),
         };
-        let headers = BTreeMap::from([("Authorization".to_owned(), "Bearer t".to_owned())]);
-        let outcome = post(&url, &headers, &call, Duration::from_secs(30)).await;
-        (outcome, server.join().expect("it has answered"))
+        let client = thread::spawn(move || request.send_blocking());
+        let (mut stream, _) = listener.accept().expect("accept");
+        let (mut received, mut buffer) = (Vec::new(), [0; 4096]);
+        while !received.ends_with(b"}") {
+            let read = stream.read(&mut buffer).expect("read");
+            assert_ne!(read, 0, "incomplete request");
+            received.extend_from_slice(&buffer[..read]);
+        }
+        stream.write_all(response.as_bytes()).expect("write");
+        (
+            client.join().expect("no panic"),
+            String::from_utf8(received).expect("text"),
+        )
     }
 
-    #[tokio::test]
-    async fn an_event_is_posted_with_its_id_as_key() {
-        let (outcome, asked) = posted("HTTP/1.1 204 No Content\r\n\r\n").await;
-        assert_eq!(outcome, Ok(()));
-        let asked = asked.to_ascii_lowercase();
+    fn failure(head: &str, body: &str) -> Failure {
+        let response = format!(
+            "HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        post("", &[], &response).0.expect_err(head)
+    }
+
+    const NO_CONTENT: &str = "HTTP/1.1 204 No Content\r\n\r\n";
+
+    #[test]
+    fn request_has_the_body_and_the_configured_headers() {
+        let (result, request) = post("u:p@", &[("Authorization", "Bearer t")], NO_CONTENT);
+        assert_eq!(result, Ok(()));
         for part in [
-            "post /hook http/1.1",
-            "idempotency-key: 17\r\n",
+            "POST /hook HTTP/1.1",
             "content-type: application/json\r\n",
-            "authorization: bearer t\r\n",
+            "authorization: Bearer t\r\n",
             "\r\n\r\n{\"id\":17}",
         ] {
-            assert!(asked.contains(part), "{part} in {asked}");
+            assert!(request.contains(part), "{part} in {request}");
+        }
+        assert!(!request.contains("Basic"), "{request}");
+    }
+
+    #[test]
+    fn delivery_queued_before_an_upgrade_keeps_its_event_id_as_key() {
+        let (_, request) = post("", &[], NO_CONTENT);
+        assert!(request.contains("idempotency-key: 17\r\n"), "{request}");
+    }
+
+    #[test]
+    fn url_credentials_are_percent_decoded() {
+        for (userinfo, decoded) in [("a%40b:p%2F%3A+%C3%A9@", "a@b:p/:+é"), ("token@", "token:")] {
+            let (_, request) = post(userinfo, &[], NO_CONTENT);
+            let expected = format!("Basic {}\r\n", BASE64_STANDARD.encode(decoded));
+            assert!(request.contains(&expected), "{request}");
+            assert_eq!(request.matches("authorization").count(), 1);
         }
     }
 
-    #[tokio::test]
-    async fn what_the_target_would_say_again_is_told_from_what_passes() {
-        let busy = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\nbusy";
-        let (outcome, _) = posted(busy).await;
-        let refusal = outcome.expect_err("it refused");
-        assert_eq!(refusal.error, "answered 503 Service Unavailable busy");
-        assert!(!refusal.is_final);
-        let (outcome, _) = posted("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n").await;
-        assert!(outcome.is_err_and(|refusal| refusal.is_final));
+    #[test]
+    fn status_and_retry_after_decide_the_retry() {
+        let after = |seconds| Retry::After(Duration::from_secs(seconds));
+        for (head, expected) in [
+            ("503 X", Retry::Backoff),
+            ("429 X", Retry::Backoff),
+            ("404 X", Retry::Never),
+            ("429 X\r\nRetry-After: 120", after(120)),
+            ("403 X\r\nRetry-After: 5", after(5)),
+            ("503 X\r\nRetry-After: 99999999999", after(3600)),
+            ("503 X\r\nRetry-After: soon", Retry::Backoff),
+            ("503 X\r\nRetry-After: -1", Retry::Backoff),
+            (
+                "503 X\r\nRetry-After: Sun, 06 Nov 1994 08:49:37 GMT",
+                after(0),
+            ),
+            (
+                "503 X\r\nRetry-After: Sun, 06 Nov 1994 08:49:37 GMT\r\n\
+                 Date: Sun, 06 Nov 1994 08:49:07 GMT",
+                after(30),
+            ),
+        ] {
+            assert_eq!(failure(head, "").retry, expected, "{head}");
+        }
+    }
+
+    #[test]
+    fn error_body_is_shown_on_one_line_and_truncated() {
+        let error = failure("503 X", "{\n  \"error\": \"busy\"\n}").error;
+        assert_eq!(
+            error,
+            r#"HTTP 503 Service Unavailable: { | "error": "busy" | }"#
+        );
+        let error = failure("599 X", &format!("bad\x1b {}", "é".repeat(3000))).error;
+        assert!(error.starts_with("HTTP 599: bad  éé"), "{error}");
+        assert!(error.ends_with("...") && error.len() < 1100, "{error}");
+    }
+
+    #[test]
+    fn redirect_shows_its_location_without_the_query() {
+        let error = failure("308 X\r\nLocation: /new/hook?token=hunter2", "").error;
+        assert!(error.contains("Location: /new/hook (redirects"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! The operator's file: a key a line, the one that seals first.
+//! The operator's key file: one key per line, primary key first.
 
 use std::io;
 use std::path::Path;
@@ -10,12 +10,12 @@ use crate::member::{Key, Keyring};
 /// Largest file that is read.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// The ring of the file at `path`. Empty lines and those that begin with `#` mean nothing.
+/// Reads a key file, skipping blank lines and `#` comments.
 pub(in crate::daemon) fn read_keys(path: &Path) -> Result<Keyring, KeyringError> {
     with_text(path, |text| parse(path, text))
 }
 
-/// What `use_text` makes of a file that nobody else may read or write; its text is wiped then.
+/// Passes the contents of a private file to `use_text`, then zeroes them.
 pub(super) fn with_text<T>(
     path: &Path,
     use_text: impl FnOnce(&str) -> Result<T, KeyringError>,

@@ -1,4 +1,4 @@
-//! The ring of the cluster, beside the database: kept from the first change of the keys on.
+//! The saved keyring in the data directory. It is written whenever the cluster's keys change.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -14,12 +14,12 @@ use super::{KeyringError, key_text, read_key};
 use crate::daemon::credentials::secret::restrict_permissions;
 use crate::member::{KeyId, Keyring, KeyringEntry, NameHash, Stamp};
 
-/// Its name in the data directory.
+/// File name in the data directory.
 const FILE: &str = "keyring.json";
-/// What a new one is called until it is complete.
+/// Temporary name used while writing.
 const NEW_FILE: &str = "keyring.json.new";
 
-/// The file of a ring.
+/// The location of a saved keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingFile {
     path: PathBuf,
@@ -31,7 +31,7 @@ pub struct RingFile {
 struct RingJson {
     primary: String,
     primary_at: StampJson,
-    /// Up to which count removals may be missing.
+    /// Records of removals up to this counter value may have been discarded.
     forgotten: u64,
     keys: Vec<KeyJson>,
 }
@@ -40,7 +40,7 @@ struct RingJson {
 #[serde(deny_unknown_fields)]
 struct KeyJson {
     id: String,
-    /// Absent once it was removed.
+    /// Absent for a removed key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key: Option<Zeroizing<String>>,
     removed: bool,
@@ -64,21 +64,22 @@ impl RingFile {
         }
     }
 
-    /// Where it is.
+    /// Returns the file's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The ring in it; none where there is no file.
+    /// Reads the keyring, or returns `None` if there is no file. Group and world access is first
+    /// removed from a file that this user owns.
     ///
     /// # Errors
-    /// It cannot be read, others may read it, or it is no ring.
+    /// Fails if the file is unreadable, invalid, or remains accessible to other users.
     pub fn read(&self) -> Result<Option<Keyring>, KeyringError> {
         restrict_permissions(&self.path);
         match self.path.try_exists() {
             Ok(false) => Ok(None),
-            // Where that cannot be told, reading says why.
+            // If the existence check failed, the read reports the cause.
             _ => with_text(&self.path, |text| self.parse(text)).map(Some),
         }
     }
@@ -88,20 +89,20 @@ impl RingFile {
             path: self.path.clone(),
             reason,
         };
-        // The text of an error of this parser may hold part of a key.
+        // Report only the position: serde's message could quote part of a key.
         let place =
             |error: serde_json::Error| format!("line {}, column {}", error.line(), error.column());
         let json: RingJson = serde_json::from_str(text).map_err(|error| wrong(place(error)))?;
         ring(json).map_err(|reason| wrong(reason.into()))
     }
 
-    /// Replaces the file: who reads it finds the old ring or the new one, also after a crash.
+    /// Replaces the file atomically and durably.
     ///
     /// # Errors
-    /// What the system said; the old file is as it was.
+    /// Returns any I/O error. The file is never left partly written.
     pub fn write(&self, ring: &Keyring) -> io::Result<()> {
         let text = Zeroizing::new(serde_json::to_vec_pretty(&json(ring))?);
-        // One that a crash has left could be anybody's to read.
+        // Do not reuse a leftover file, whose permissions are unknown.
         match fs::remove_file(&self.new_path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -145,7 +146,7 @@ fn json(ring: &Keyring) -> RingJson {
 fn ring(json: RingJson) -> Result<Keyring, &'static str> {
     let id = |text: &str| {
         text.parse::<KeyId>()
-            .map_err(|()| "an id has 16 hex digits")
+            .map_err(|()| "a key id is not 16 hex digits")
     };
     let stamp = |at: &StampJson| {
         let author = NameHash::from_wire(id(&at.author)?.0);
@@ -168,5 +169,5 @@ fn ring(json: RingJson) -> Result<Keyring, &'static str> {
     }
     let primary = (id(&json.primary)?, stamp(&json.primary_at)?);
     Keyring::from_entries(entries, primary, json.forgotten)
-        .map_err(|_| "its keys do not fit their ids")
+        .map_err(|_| "the keys do not match their ids")
 }

@@ -1,4 +1,4 @@
-//! Key files, rings that are kept, and what happens when the two differ.
+//! Key files, saved keyrings and conflicts between them.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::*;
 use crate::member::{Key, KeyringChange, NameHash};
 
-/// A directory of its own, removed with it.
+/// A temporary directory, removed on drop.
 struct Dir(PathBuf);
 
 impl Dir {
@@ -30,7 +30,7 @@ impl Dir {
 
 impl Drop for Dir {
     fn drop(&mut self) {
-        // What is left of it harms nobody.
+        // Cleanup is best effort.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -50,7 +50,7 @@ fn read(path: &Path) -> Result<Keyring, String> {
 }
 
 #[test]
-fn the_first_key_of_a_file_seals() {
+fn first_key_is_primary() {
     let dir = Dir::new();
     let (one, two) = (made(), made());
     let ring = read(&dir.file(&lines(&[&two, &one]), 0o600)).expect("two keys");
@@ -75,10 +75,10 @@ fn unusable_files_are_refused() {
     let many: Vec<Key> = (0..9).map(|_| made()).collect();
     let many = lines(&many.iter().collect::<Vec<_>>());
     for (text, expected) in [
-        ("", "holds 0 keys"),
-        ("# nothing\n", "holds 0 keys"),
-        (&many, "holds 9 keys"),
-        ("AAAA\n", "line 1 holds 3 bytes"),
+        ("", "contains 0 keys"),
+        ("# nothing\n", "contains 0 keys"),
+        (&many, "contains 9 keys"),
+        ("AAAA\n", "line 1 decodes to 3 bytes"),
         (
             &format!("#\n{secret}\n{}\n", &secret[1..]),
             "line 3 is not base64",
@@ -99,7 +99,7 @@ fn unusable_files_are_refused() {
 }
 
 #[test]
-fn a_ring_is_kept_for_its_owner_alone_and_comes_back() {
+fn saved_keyring_is_private_and_round_trips() {
     let dir = Dir::new();
     let kept = RingFile::of(&dir.0);
     assert_eq!(kept.read().expect("no file"), None);
@@ -125,7 +125,7 @@ fn a_ring_is_kept_for_its_owner_alone_and_comes_back() {
         !text.contains(key_text(&old).as_str()),
         "a removed key is gone"
     );
-    // Damage is reported without what stands there.
+    // Errors do not quote the file.
     fs::write(
         kept.path(),
         text.replace(key_text(&new).as_str(), "c2VjcmV0"),
@@ -133,7 +133,7 @@ fn a_ring_is_kept_for_its_owner_alone_and_comes_back() {
     .expect("written");
     let error = kept.read().expect_err("no key").to_string();
     assert!(
-        error.contains("no ring of keys") && !error.contains("c2VjcmV0"),
+        error.contains("invalid keyring") && !error.contains("c2VjcmV0"),
         "{error}"
     );
     fs::write(kept.path(), "{\"primary\": c2VjcmV0}").expect("written");
@@ -144,10 +144,10 @@ fn a_ring_is_kept_for_its_owner_alone_and_comes_back() {
     );
 }
 
-/// hashicorp/consul#719, #8129, #4163: a ring written before the first successful join won silently
-/// over the configured key, and the node could never join with the right one.
+/// A saved keyring must not silently override the configured key. See hashicorp/consul#719, #8129
+/// and #4163.
 #[test]
-fn a_file_and_a_ring_that_seal_differently_are_an_error() {
+fn different_primary_keys_are_an_error() {
     let dir = Dir::new();
     let kept = RingFile::of(&dir.0);
     let (old, new) = (made(), made());
@@ -184,4 +184,12 @@ fn a_key_is_named_by_its_id_or_by_itself() {
     assert_eq!(key_name(&key.id().to_string()), Ok(key.id()));
     assert_eq!(key_name(&key_text(&key)), Ok(key.id()));
     assert_eq!(key_name("no key"), Err(KeyTextError::Encoding));
+}
+
+#[test]
+fn key_file_may_have_a_byte_order_mark_and_crlf() {
+    let (dir, key) = (Dir::new(), made());
+    let text = format!("\u{feff}{}\r\n", *key_text(&key));
+    let ring = read(&dir.file(&text, 0o600)).expect("one key");
+    assert_eq!(ring.primary().0, key.id());
 }

@@ -7,21 +7,21 @@ use zeroize::Zeroizing;
 
 use crate::member::{KEY_BYTES, Key, KeyId};
 
-/// Why a text is no key. It never repeats the text.
+/// An error from parsing a key. It never includes the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum KeyTextError {
     /// Not base64.
-    #[error("is not base64; `rumord keygen` makes a key")]
+    #[error("is not base64; generate a key with `rumord keygen`")]
     Encoding,
-    /// Base64 of something else.
-    #[error("holds {0} bytes, and a key has {KEY_BYTES}; `rumord keygen` makes a key")]
+    /// The decoded key has this incorrect length.
+    #[error("decodes to {0} bytes instead of {KEY_BYTES}; generate a key with `rumord keygen`")]
     Length(usize),
 }
 
-/// The key that `text` holds.
+/// Parses a base64 key.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails unless `text` is 32 bytes in base64.
 pub fn read_key(text: &str) -> Result<Key, KeyTextError> {
     let decoded = STANDARD.decode(text.trim());
     let decoded = Zeroizing::new(decoded.map_err(|_| KeyTextError::Encoding)?);
@@ -33,26 +33,26 @@ pub fn read_key(text: &str) -> Result<Key, KeyTextError> {
     Ok(Key::new(bytes))
 }
 
-/// `key` as text.
+/// Encodes a key as base64.
 #[must_use]
 pub fn key_text(key: &Key) -> Zeroizing<String> {
     Zeroizing::new(STANDARD.encode(key.secret()))
 }
 
-/// A key that nobody else has.
+/// Generates a random key.
 ///
 /// # Errors
-/// The system gave no random numbers.
+/// Fails if the system's random number generator does.
 pub fn new_key() -> Result<Key, getrandom::Error> {
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
     getrandom::fill(&mut *bytes)?;
     Ok(Key::new(bytes))
 }
 
-/// The key that `text` names: by its id, or by the key itself.
+/// Parses a key id, or a key whose id is then returned.
 ///
 /// # Errors
-/// It is neither.
+/// Fails if `text` is neither.
 pub fn key_name(text: &str) -> Result<KeyId, KeyTextError> {
     match text.trim().parse() {
         Ok(id) => Ok(id),

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use crate::member::NodeName;
 
-/// Says that an agent serves, and where.
+/// The ready line: an agent's name and listen addresses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ready {
     /// The member's name.
@@ -21,7 +21,7 @@ pub struct Ready {
     pub dns: Option<SocketAddr>,
 }
 
-/// A line that is no ready line.
+/// The error for text that is not a ready line.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0:?} is not `ready name=.. gossip=.. http=..`")]
 pub struct NotReady(String);
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_reads_back() {
+    fn ready_line_round_trips() {
         for line in [
             "ready name=n1 gossip=127.0.0.1:7480 http=127.0.0.1:7481",
             "ready name=n1 gossip=[::1]:7480 http=off",

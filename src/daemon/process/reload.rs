@@ -1,8 +1,7 @@
-//! What SIGHUP does: the settings, and the files that they name, are read again, and what can
-//! change in a running agent does.
+//! Reloads the configuration and the files that it names on SIGHUP.
 //!
-//! Settings count as a whole or not at all: with an error in them nothing is read again. Files of
-//! tokens, certificates and keys count one by one.
+//! An invalid configuration aborts the whole reload. Token, certificate and key files are then
+//! reloaded independently of each other.
 
 mod keys;
 mod metadata;
@@ -20,13 +19,13 @@ use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::LogLevel;
 use crate::node::Node;
 
-/// Reads the settings from where they were read at the start.
+/// A function that loads the settings again from their original sources.
 pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>;
 
-/// The keys of settings that a running agent takes over. Handlers and webhooks come beside.
-const TAKEN_OVER: [&str; 5] = ["join", "tag", "service", "sealing", "log_level"];
+/// Settings that can change at run time, in addition to handlers and webhooks.
+const RELOADABLE: [&str; 5] = ["join", "tag", "service", "sealing", "log_level"];
 
-/// What a reload deals with.
+/// The components that a reload updates.
 pub(in crate::daemon) struct Reloader {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) node: Node,
@@ -38,7 +37,7 @@ pub(in crate::daemon) struct Reloader {
 }
 
 impl Reloader {
-    /// Reloads each time that it is `asked`; `settings` are those in force.
+    /// Reloads whenever `asked` is notified, starting from the current `settings`.
     pub(in crate::daemon) async fn serve(mut self, settings: AgentConfig, asked: Arc<Notify>) {
         let mut settings = settings;
         let mut keys = KeyFile::of(&settings, &self.node);
@@ -46,46 +45,35 @@ impl Reloader {
             asked.notified().await;
             self.supervisor.reloading();
             match self.read().await {
-                Some(read) => {
-                    self.take_over(&mut settings, read).await;
+                Ok(read) => {
+                    self.apply(&mut settings, read).await;
                     self.reread_credentials().await;
                     keys.reread(&self.node).await;
                 }
-                None => tracing::error!("SIGHUP: nothing was changed"),
+                Err(error) => tracing::error!(error, "reload failed; nothing was changed"),
             }
             self.supervisor.ready();
         }
     }
 
-    /// None, and logged, where they cannot be used.
-    async fn read(&self) -> Option<AgentConfig> {
+    async fn read(&self) -> Result<AgentConfig, String> {
         let reread = Arc::clone(&self.reread);
-        // A file system may hang.
-        match tokio::task::spawn_blocking(move || reread()).await {
-            Ok(Ok(settings)) => Some(settings),
-            Ok(Err(error)) => {
-                tracing::error!(%error, "the old settings stay in force");
-                None
-            }
-            Err(error) => {
-                tracing::error!(%error, "the old settings stay in force");
-                None
-            }
-        }
+        let task = tokio::task::spawn_blocking(move || reread().map_err(|error| error.to_string()));
+        task.await.map_err(|error| error.to_string())?
     }
 
-    /// Puts in force what can change, and says what has changed and cannot.
-    async fn take_over(&mut self, settings: &mut AgentConfig, read: AgentConfig) {
+    /// Applies the reloadable settings and logs the changed ones that need a restart.
+    async fn apply(&mut self, settings: &mut AgentConfig, read: AgentConfig) {
         read.log_warnings();
         let differing = settings.differing(&read);
         let (changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
-            .partition(|key| TAKEN_OVER.contains(key));
-        let targets = settings.targets != read.targets;
+            .partition(|key| RELOADABLE.contains(key));
+        let targets = settings.targets != read.targets || settings.signing != read.signing;
         tracing::info!(
             changed = changed.join(" "),
             handlers_and_webhooks_changed = targets,
-            "SIGHUP: the settings were read again"
+            "reloaded the configuration"
         );
         if !restart.is_empty() {
             let settings = restart.join(" ");
@@ -93,38 +81,43 @@ impl Reloader {
         }
         if targets {
             self.store.tell(read.targets.clone());
-            self.callers.serve(&read.targets);
+            self.callers.serve_signed(&read.targets, &read.signing);
+            settings.signing.clone_from(&read.signing);
             settings.targets.clone_from(&read.targets);
         }
         for key in changed {
-            let taken = match key {
-                "join" => self.take_join(settings, &read).await,
-                "tag" => metadata::take_tags(&self.node, settings, &read).await,
-                "service" => metadata::take_services(&self.node, settings, &read).await,
-                "sealing" => self.take_sealing(settings, &read).await,
-                _ => self.take_log_level(settings, &read),
+            let result = match key {
+                "join" => self.apply_join(settings, &read).await,
+                "tag" => metadata::apply_tags(&self.node, settings, &read).await,
+                "service" => metadata::apply_services(&self.node, settings, &read).await,
+                "sealing" => self.apply_sealing(settings, &read).await,
+                _ => self.apply_log_level(settings, &read),
             };
-            if let Err(error) = taken {
-                tracing::error!(key, error, "the old value stays in force");
+            if let Err(error) = result {
+                tracing::error!(
+                    key,
+                    error,
+                    "cannot apply a setting; keeping its previous value"
+                );
             }
         }
     }
 
-    async fn take_join(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
+    async fn apply_join(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
         let set = self.node.set_join(read.join.clone()).await;
         set.map_err(|error| error.to_string())?;
         settings.join.clone_from(&read.join);
         Ok(())
     }
 
-    async fn take_sealing(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
+    async fn apply_sealing(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
         let set = self.node.set_sealing(read.sealing.mode()).await;
         set.map_err(|error| error.to_string())?;
         settings.sealing = read.sealing;
         Ok(())
     }
 
-    fn take_log_level(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
+    fn apply_log_level(&self, settings: &mut Settings, read: &Settings) -> Result<(), String> {
         let set = self.log.set(&read.log_level);
         set.map_err(|error| error.to_string())?;
         settings.log_level.clone_from(&read.log_level);
@@ -133,7 +126,7 @@ impl Reloader {
 
     async fn reread_credentials(&self) {
         let credentials = Arc::clone(&self.credentials);
-        // A file system may hang. An error means that the agent ends.
+        // File reads can block. An error means that the runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || credentials.reload()).await;
     }
 }

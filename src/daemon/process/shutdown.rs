@@ -1,4 +1,4 @@
-//! The end of an agent: in order, or cut short by a second signal.
+//! Graceful shutdown, and forced shutdown on a second signal.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,15 @@ use crate::daemon::store::SqliteStore;
 use crate::daemon::{RunError, Server};
 use crate::node::{Node, Readiness};
 
-/// How much longer than its own bound a leave is waited for.
+/// Extra time allowed beyond the node's own leave timeout.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
+/// How long a forced shutdown waits for the node's tasks to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is to be ended with the node.
+/// The services that stop with the node.
 pub(in crate::daemon) struct Serving {
     pub(in crate::daemon) server: Option<Server>,
-    /// DNS.
+    /// The DNS server.
     pub(in crate::daemon) names: Option<JoinSet<()>>,
     pub(in crate::daemon) store: Arc<SqliteStore>,
     pub(in crate::daemon) supervisor: Arc<Supervisor>,
@@ -26,8 +28,8 @@ pub(in crate::daemon) struct Serving {
 }
 
 impl Serving {
-    /// Waits until the agent is asked to end, or its node was left over HTTP, and ends it.
-    pub(in crate::daemon) async fn until_the_end(
+    /// Waits for a shutdown request, or for a leave over HTTP, and then shuts down.
+    pub(in crate::daemon) async fn until_shutdown(
         self,
         node: &Node,
         requests: &mut Requests,
@@ -40,14 +42,17 @@ impl Serving {
         let store = Arc::clone(&self.store);
         tokio::select! {
             outcome = self.end(node, asked) => outcome,
-            second = requests.cut() => {
+            second = requests.forced() => {
                 store.give_up();
+                // Tasks that are still running when the runtime shuts down would report their
+                // cancellation as errors.
+                let _ = tokio::time::timeout(STOP_TIMEOUT, node.stop()).await;
                 Err(RunError::Cut { cause: second.as_str(), code: second.exit_code() })
             }
         }
     }
 
-    /// Leaves, ends what is served, and writes what is to be kept.
+    /// Leaves the cluster, stops the servers and flushes the store.
     async fn end(self, node: &Node, asked: Option<Request>) -> Result<(), RunError> {
         let outcome = match asked {
             Some(request) => {
@@ -62,7 +67,7 @@ impl Serving {
         }
         drop(self.names);
         let store = self.store;
-        // A disk may hang. An error means that it has panicked, which its thread has told.
+        // Closing blocks on the disk. A panic has already been printed by its thread.
         let _ = tokio::task::spawn_blocking(move || store.close()).await;
         outcome
     }
@@ -80,9 +85,9 @@ async fn leave(node: &Node, limit: Duration) {
         Ok(Ok(report)) if report.acknowledged < report.expected => tracing::warn!(
             acknowledged = report.acknowledged,
             expected = report.expected,
-            "left before all members knew"
+            "not all members acknowledged the leave"
         ),
         Ok(_) => {}
-        Err(_) => tracing::warn!("leaving took too long; members will take this node for dead"),
+        Err(_) => tracing::warn!("the leave timed out; other members may declare this node dead"),
     }
 }

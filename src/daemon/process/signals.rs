@@ -1,5 +1,4 @@
-//! What ends an agent: signals, and for a child of `rumord dev` the end of its stdin. SIGHUP does
-//! not: it has the settings read again.
+//! Shutdown and reload requests: signals and, under `rumord dev`, the end of stdin.
 
 use std::io;
 use std::sync::Arc;
@@ -8,16 +7,16 @@ use std::thread;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, oneshot};
 
-/// Whether the agent also ends when its stdin does.
+/// Whether the agent shuts down when its stdin closes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StdinRole {
-    /// Stdin means nothing.
+    /// Stdin is not read.
     Ignored,
-    /// Its end asks the agent to leave, so that it never outlives whoever started it.
+    /// The agent leaves when stdin closes, so that it does not outlive its parent.
     Leash,
 }
 
-/// Why the agent was asked to end.
+/// The cause of a shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::daemon) enum Request {
     /// SIGINT.
@@ -28,35 +27,35 @@ pub(in crate::daemon) enum Request {
     StdinEnded,
 }
 
-/// SIGHUP, which would end a process that does not listen to it: it is listened to before anything
-/// else happens, and means a reload as soon as there is something to reload.
+/// A SIGHUP listener. Create it first: until then SIGHUP terminates the process. A signal received
+/// during startup causes a reload once the agent is running.
 pub struct Hangups(Signal);
 
 impl Hangups {
-    /// Starts listening, within a runtime.
+    /// Installs the signal handler. Must be called inside a Tokio runtime.
     ///
     /// # Errors
-    /// The system refused a signal handler.
+    /// Fails if the handler cannot be installed.
     pub fn listen() -> io::Result<Self> {
         signal(SignalKind::hangup()).map(Hangups)
     }
 }
 
-/// Listens for requests to end.
+/// Listens for shutdown and reload requests.
 pub(in crate::daemon) struct Requests {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
-    /// Whether somebody has asked it to end.
+    /// Whether a shutdown has been requested.
     asked: bool,
-    /// Listened to so that a limit on the size of files is an error of the write, not an end.
+    /// SIGXFSZ is handled so that a file size limit fails the write instead of killing the process.
     _file_size: Signal,
-    leash: Option<oneshot::Receiver<()>>,
+    stdin_closed: Option<oneshot::Receiver<()>>,
     reloads: Arc<Notify>,
 }
 
 impl Request {
-    /// The process's exit code when this cuts an orderly end short.
+    /// Returns the exit code for a shutdown forced by this request.
     pub(in crate::daemon) const fn exit_code(self) -> u8 {
         match self {
             Request::Interrupt => 128 + 2,
@@ -65,7 +64,7 @@ impl Request {
         }
     }
 
-    /// The word for log lines.
+    /// Returns the name used in log lines.
     pub(in crate::daemon) const fn as_str(self) -> &'static str {
         match self {
             Request::Interrupt => "SIGINT",
@@ -79,12 +78,12 @@ impl Requests {
     /// Starts listening; from here on signals no longer kill the process.
     ///
     /// # Errors
-    /// The system refused a signal handler or a thread.
+    /// Fails if a signal handler or the stdin thread cannot be created.
     pub(in crate::daemon) fn listen(
         stdin: StdinRole,
         Hangups(hangup): Hangups,
     ) -> io::Result<Self> {
-        let leash = match stdin {
+        let stdin_closed = match stdin {
             StdinRole::Ignored => None,
             StdinRole::Leash => Some(watch_stdin()?),
         };
@@ -94,7 +93,7 @@ impl Requests {
             hangup,
             asked: false,
             _file_size: signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?,
-            leash,
+            stdin_closed,
             reloads: Arc::default(),
         })
     }
@@ -104,20 +103,19 @@ impl Requests {
         Arc::clone(&self.reloads)
     }
 
-    /// Waits for the next request to end.
+    /// Waits for the next shutdown request.
     pub(in crate::daemon) async fn next(&mut self) -> Request {
-        let request = self.heard().await;
+        let request = self.receive().await;
         self.asked = true;
         request
     }
 
-    /// Waits for a signal that comes after the first request: whoever sends it does not want to
-    /// wait for an orderly end.
-    pub(in crate::daemon) async fn cut(&mut self) -> Request {
+    /// Waits for a signal that follows an earlier request, which forces the shutdown.
+    pub(in crate::daemon) async fn forced(&mut self) -> Request {
         loop {
             let again = self.asked;
             match self.next().await {
-                // The end of stdin beside a signal asks for nothing more.
+                // A closed stdin never forces a shutdown.
                 Request::StdinEnded => {}
                 signal if again => return signal,
                 _ => {}
@@ -125,34 +123,34 @@ impl Requests {
         }
     }
 
-    async fn heard(&mut self) -> Request {
+    async fn receive(&mut self) -> Request {
         loop {
             tokio::select! {
                 Some(()) = self.interrupt.recv() => return Request::Interrupt,
                 Some(()) = self.terminate.recv() => return Request::Terminate,
-                () = ended(&mut self.leash) => return Request::StdinEnded,
+                () = ended(&mut self.stdin_closed) => return Request::StdinEnded,
                 Some(()) = self.hangup.recv() => self.reloads.notify_one(),
             }
         }
     }
 }
 
-/// Waits for the leash's end, which is told once.
-async fn ended(leash: &mut Option<oneshot::Receiver<()>>) {
-    match leash {
+/// Completes once, when stdin closes.
+async fn ended(stdin_closed: &mut Option<oneshot::Receiver<()>>) {
+    match stdin_closed {
         Some(receiver) => {
             let _ = receiver.await;
-            *leash = None;
+            *stdin_closed = None;
         }
         None => std::future::pending().await,
     }
 }
 
-/// On a thread of its own: a runtime cannot be shut down while one of its threads reads stdin.
+/// Reads stdin on a dedicated thread, because a blocked runtime thread would prevent shutdown.
 fn watch_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (end, ended) = oneshot::channel();
     thread::Builder::new().name("stdin".into()).spawn(move || {
-        // An error ends it as well: nobody holds the other side any more.
+        // A read error also counts as the end of input.
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         drop(end);
     })?;

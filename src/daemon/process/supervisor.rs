@@ -1,6 +1,5 @@
-//! What the service manager is told: that the agent serves, reads its settings again, stops, and
-//! that its protocol still turns. By the protocol of `sd_notify(3)`; without a manager that listens
-//! nothing is sent.
+//! Reports readiness, reloads, shutdown and liveness to a service manager, using the `sd_notify(3)`
+//! protocol. Nothing is sent if `NOTIFY_SOCKET` is unset.
 
 mod watchdog;
 
@@ -18,32 +17,31 @@ use rustix::time::{ClockId, clock_gettime};
 
 pub(in crate::daemon) use self::watchdog::{report, watch};
 
-/// Where the manager listens.
+/// The variable that names the manager's socket.
 const SOCKET: &str = "NOTIFY_SOCKET";
-/// How long it waits for a sign of life, in microseconds.
-const WATCHDOG_LENGTH: &str = "WATCHDOG_USEC";
-/// Whose signs it waits for.
+/// The variable with the watchdog timeout, in microseconds.
+const WATCHDOG_TIMEOUT: &str = "WATCHDOG_USEC";
+/// The variable with the pid that the watchdog monitors.
 const WATCHDOG_PROCESS: &str = "WATCHDOG_PID";
-/// All that is between the manager and this process.
+/// Variables that child processes must not inherit.
 pub(in crate::daemon) const MANAGER_VARIABLES: [&str; 3] =
-    [SOCKET, WATCHDOG_LENGTH, WATCHDOG_PROCESS];
-/// States that are kept for a manager that does not read: the last reloads say all.
-const UNTOLD_MAX: usize = 4;
+    [SOCKET, WATCHDOG_TIMEOUT, WATCHDOG_PROCESS];
+/// Maximum queued state notifications. Only the most recent ones matter.
+const UNSENT_MAX: usize = 4;
 
 /// The service manager, if there is one.
 pub(in crate::daemon) struct Supervisor {
     socket: Option<(UnixDatagram, SocketAddr)>,
-    /// A sign of life is due this often.
-    pause: Option<Duration>,
-    /// States that it has not taken yet, in their order. It waits for them, and would at last end
-    /// the agent.
-    untold: Mutex<VecDeque<String>>,
-    /// Whether it could not be told last time: that is logged once.
+    /// The interval between watchdog pings.
+    ping_interval: Option<Duration>,
+    /// State notifications still to be sent. The manager would kill the agent if one were lost.
+    unsent: Mutex<VecDeque<String>>,
+    /// Whether the last send failed, so that an outage is logged once.
     failed: AtomicBool,
 }
 
 impl Supervisor {
-    /// The one that the environment names. One that cannot be told anything is none, and logged.
+    /// Uses the manager named in the environment. An invalid socket is logged and ignored.
     pub(in crate::daemon) fn of_environment() -> Self {
         Self::of(|name| std::env::var_os(name), std::process::id())
     }
@@ -53,7 +51,7 @@ impl Supervisor {
         let socket = path.and_then(|path| match connect(&path) {
             Ok(socket) => Some(socket),
             Err(error) => {
-                tracing::warn!(?path, %error, "the service manager cannot be told anything");
+                tracing::warn!(path = %path.display(), %error, "cannot use NOTIFY_SOCKET; service manager notifications are disabled");
                 None
             }
         });
@@ -62,63 +60,63 @@ impl Supervisor {
             Some(_) => number(WATCHDOG_PROCESS) == Some(process.into()),
             None => true,
         };
-        let length = number(WATCHDOG_LENGTH).filter(|&length| ours && length > 0);
+        let length = number(WATCHDOG_TIMEOUT).filter(|&length| ours && length > 0);
         Supervisor {
             socket,
-            // Twice within its patience, as the manual advises.
-            pause: length.map(|length| Duration::from_micros(length) / 2),
-            untold: Mutex::default(),
+            // Half the timeout, as sd_watchdog_enabled(3) recommends.
+            ping_interval: length.map(|length| Duration::from_micros(length) / 2),
+            unsent: Mutex::default(),
             failed: AtomicBool::new(false),
         }
     }
 
-    /// The agent serves, or has read its settings again.
+    /// Reports that startup or a reload has finished.
     pub(in crate::daemon) fn ready(&self) {
-        self.tell("READY=1".to_owned());
+        self.notify("READY=1".to_owned());
     }
 
-    /// The agent reads its settings again; [`Supervisor::ready`] ends it.
+    /// Reports the start of a reload. Call [`Supervisor::ready`] when it is done.
     pub(in crate::daemon) fn reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
         let microseconds = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
-        self.tell(format!("RELOADING=1\nMONOTONIC_USEC={microseconds}"));
+        self.notify(format!("RELOADING=1\nMONOTONIC_USEC={microseconds}"));
     }
 
-    /// The agent leaves and ends.
+    /// Reports the start of shutdown.
     pub(in crate::daemon) fn stopping(&self) {
-        self.tell("STOPPING=1\nSTATUS=leaving the cluster".to_owned());
+        self.notify("STOPPING=1\nSTATUS=leaving the cluster".to_owned());
     }
 
-    /// A line for whoever asks how the service is; whether the manager has it.
+    /// Sets the line shown by `systemctl status`. Returns whether it was sent.
     fn status(&self, line: &str) -> bool {
         self.send(&format!("STATUS={line}"))
     }
 
-    /// The protocol turns.
+    /// Pings the watchdog.
     fn alive(&self) {
         self.send("WATCHDOG=1");
     }
 
-    /// The agent is in this state now.
-    fn tell(&self, state: String) {
-        let mut untold = self.untold.lock().unwrap_or_else(PoisonError::into_inner);
-        untold.push_back(state);
-        if untold.len() > UNTOLD_MAX {
-            untold.pop_front();
+    /// Queues a state notification and tries to send it.
+    fn notify(&self, state: String) {
+        let mut unsent = self.unsent.lock().unwrap_or_else(PoisonError::into_inner);
+        unsent.push_back(state);
+        if unsent.len() > UNSENT_MAX {
+            unsent.pop_front();
         }
-        drop(untold);
-        self.tell_rest();
+        drop(unsent);
+        self.flush();
     }
 
-    /// Tells the states that the manager has not taken yet.
-    fn tell_rest(&self) {
-        let mut untold = self.untold.lock().unwrap_or_else(PoisonError::into_inner);
-        while untold.front().is_some_and(|state| self.send(state)) {
-            untold.pop_front();
+    /// Sends the queued notifications in order.
+    fn flush(&self) {
+        let mut unsent = self.unsent.lock().unwrap_or_else(PoisonError::into_inner);
+        while unsent.front().is_some_and(|state| self.send(state)) {
+            unsent.pop_front();
         }
     }
 
-    /// Whether the manager has the message, or there is none.
+    /// Returns true if the message was sent or there is no manager.
     fn send(&self, message: &str) -> bool {
         let Some((socket, manager)) = &self.socket else {
             return true;
@@ -128,24 +126,24 @@ impl Supervisor {
         if let Err(error) = &sent
             && !failed
         {
-            tracing::warn!(message, %error, "the service manager was not told");
+            tracing::warn!(notification = message, %error, "cannot notify the service manager");
         }
         sent.is_ok()
     }
 }
 
-/// A socket for what is sent to `path`; an `@` in front stands for an abstract name.
+/// Creates a socket for sending to `path`. A leading `@` selects the abstract namespace.
 fn connect(path: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let manager = match path.as_bytes() {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         [b'/', ..] => SocketAddr::from_pathname(path)?,
         _ => {
-            let problem = "neither a path nor an abstract name that begins with @";
+            let problem = "expected an absolute path or an abstract name starting with @";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
     };
     let socket = UnixDatagram::unbound()?;
-    // A manager that does not read holds nothing up.
+    // A stalled manager must not block the agent.
     socket.set_nonblocking(true)?;
     Ok((socket, manager))
 }
@@ -165,30 +163,30 @@ mod tests {
         }
     }
 
-    fn pause(pairs: &[(&str, &str)]) -> Option<Duration> {
-        Supervisor::of(variables(pairs), 7).pause
+    fn ping_interval(pairs: &[(&str, &str)]) -> Option<Duration> {
+        Supervisor::of(variables(pairs), 7).ping_interval
     }
 
     #[test]
-    fn signs_of_life_are_due_twice_within_the_patience_of_who_waits_for_them() {
+    fn watchdog_interval_is_half_the_timeout() {
         let length = ("WATCHDOG_USEC", "3000000");
         let half = Some(Duration::from_millis(1500));
-        assert_eq!(pause(&[]), None);
-        assert_eq!(pause(&[length]), half);
-        assert_eq!(pause(&[length, ("WATCHDOG_PID", "7")]), half);
-        assert_eq!(pause(&[length, ("WATCHDOG_PID", "8")]), None);
-        assert_eq!(pause(&[length, ("WATCHDOG_PID", "x")]), None);
-        assert_eq!(pause(&[("WATCHDOG_USEC", "0")]), None);
-        assert_eq!(pause(&[("WATCHDOG_USEC", "soon")]), None);
+        assert_eq!(ping_interval(&[]), None);
+        assert_eq!(ping_interval(&[length]), half);
+        assert_eq!(ping_interval(&[length, ("WATCHDOG_PID", "7")]), half);
+        assert_eq!(ping_interval(&[length, ("WATCHDOG_PID", "8")]), None);
+        assert_eq!(ping_interval(&[length, ("WATCHDOG_PID", "x")]), None);
+        assert_eq!(ping_interval(&[("WATCHDOG_USEC", "0")]), None);
+        assert_eq!(ping_interval(&[("WATCHDOG_USEC", "soon")]), None);
     }
 
-    /// It waits for READY=1 until its patience ends, and then it ends the agent.
+    /// The manager would kill the agent if READY=1 were lost.
     #[test]
-    fn a_manager_that_did_not_read_hears_of_every_state_later() {
+    fn notifications_are_retried_after_a_full_socket() {
         let name = format!("rumord-busy-manager-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).expect("a name");
         let manager = UnixDatagram::bind_addr(&address).expect("a fresh name");
-        // Each with a socket of its own: what one may send ends before a long queue does.
+        // Use a new socket each time: one sender's buffer fills before the receive queue does.
         let crowds = || {
             let other = UnixDatagram::unbound().expect("a socket");
             other.set_nonblocking(true).expect("possible");
@@ -208,18 +206,18 @@ mod tests {
         while let Some(message) = next() {
             assert_eq!(message, "X=1");
         }
-        supervisor.tell_rest();
+        supervisor.flush();
         assert_eq!(next().as_deref(), Some("READY=1"));
         assert!(next().is_some_and(|state| state.starts_with("STOPPING=1")));
-        supervisor.tell_rest();
+        supervisor.flush();
         assert_eq!(next(), None, "once is enough");
     }
 
     #[test]
-    fn a_manager_that_cannot_be_told_is_none() {
+    fn invalid_notify_socket_is_ignored() {
         for name in ["", "relative", "vsock:2:1234", "/nowhere/at/all\0", "@"] {
             let supervisor = Supervisor::of(variables(&[("NOTIFY_SOCKET", name)]), 7);
-            // Nobody listens under the abstract name "": that shows when something is sent.
+            // The empty abstract name is valid, and fails only on send.
             assert!(supervisor.socket.is_none() || name == "@", "{name:?}");
             supervisor.ready();
         }

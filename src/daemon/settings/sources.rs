@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
-use super::{AgentConfig, Profile, Target};
+use super::targets::Targets;
+use super::{AgentConfig, Profile};
 
 /// One value as it was written.
 #[derive(Clone, Debug)]
@@ -25,7 +26,7 @@ impl Value {
 pub(super) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
     /// Handlers and webhooks, which only files can define.
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Targets,
     pub(super) warnings: Vec<String>,
 }
 
@@ -87,7 +88,8 @@ impl RawSettings {
                     .map_err(|reason| SettingsError::value(place, key, &reason))?;
             }
         }
-        settings.targets.clone_from(&self.targets);
+        settings.targets.clone_from(&self.targets.list);
+        settings.signing.clone_from(&self.targets.signing);
         Ok(settings)
     }
 }

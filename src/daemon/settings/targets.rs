@@ -1,4 +1,4 @@
-//! Programs and HTTP targets that are told of events: tables of their own in a file.
+//! Parses the `[[handler]]` and `[[webhook]]` tables of a configuration file.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,34 +7,34 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{Place, SettingsError};
-use super::suggest;
 use super::values::{Text, has_possible_port};
-use crate::daemon::outbox::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
+use super::{parse_member_name, split_tag, suggest};
+use crate::daemon::handlers::{
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, SIGNATURE_HEADERS, Signing, SigningKey,
+    SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };
 use crate::member::{NodeName, TAG_KEY_BYTES_MAX};
 use crate::protocol::EventKind;
 
-/// Most targets of an agent.
+/// Maximum number of handlers and webhooks.
 const TARGETS_MAX: usize = 64;
-/// Headers that every call has anyway.
+/// Headers that the agent sets on every request.
 const OWN_HEADERS: [&str; 4] = ["content-type", "content-length", "host", "idempotency-key"];
 
-/// The kinds of table, each with the key that says how it is told.
+/// The table names.
 const HANDLER: &str = "handler";
 const WEBHOOK: &str = "webhook";
-const KEYS_OF_ALL: [&str; 6] = ["name", "kinds", "names", "tags", "timeout", "attempts"];
+const COMMON_KEYS: [&str; 6] = ["name", "kinds", "names", "tags", "timeout", "attempts"];
 
-/// What a file must show of them to whoever edits it.
+/// The commented example in the default configuration file.
 pub(super) const EXAMPLE: &str = "
 # --- Handlers and webhooks ---
 #
-# Who is told of events, at least once each; `rumord outbox list` shows what could not be told.
-# Only kinds, names and tags that are given restrict: names are those of members for their changes,
-# and of events for those that clients sent; tags are the member's, or those of the member that sent
-# the event. A handler has the event as JSON on its standard input, and its fields in
-# RUMORD_EVENT_KIND, RUMORD_EVENT_ID and so on. A webhook is posted it, with its id as
-# Idempotency-Key.
+# Each matching event is delivered at least once; `rumord outbox list` shows failed deliveries.
+# The filters kinds, names and tags are optional. For member events they match the member's name
+# and tags; for user events, the event's name and the sender's tags. A handler reads the event as
+# JSON on stdin, and its fields from variables such as RUMORD_EVENT_KIND. A webhook receives it in
+# a POST request, which is signed if secret or secret_file is set.
 #
 # [[handler]]
 # name = \"on-failure\"
@@ -52,46 +52,59 @@ pub(super) const EXAMPLE: &str = "
 # names = [\"deploy\"]
 ";
 
+/// The handlers and webhooks read so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Targets {
+    pub(super) list: Vec<Target>,
+    pub(super) signing: Signing,
+}
+
 /// Whether tables called `name` describe targets.
 pub(super) fn describes(name: &str) -> bool {
     [HANDLER, WEBHOOK].contains(&name)
 }
 
-/// One table of a file: where it stands, what kind it is, and how to find the places in it.
+/// A table name, and a function that maps spans of its file to line numbers.
 pub(super) struct Source<'a, F> {
     pub(super) kind: &'a str,
     pub(super) place: F,
 }
 
 impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
-    /// Reads every `[[handler]]` or `[[webhook]]`, and adds it to `targets`.
+    /// Reads every `[[handler]]` or `[[webhook]]`, and adds it to `all`.
     pub(super) fn read(
         &self,
         value: &Spanned<DeValue<'_>>,
-        targets: &mut Vec<Target>,
+        all: &mut Targets,
     ) -> Result<(), SettingsError> {
         let kind = self.kind;
         let wrong = |span| {
             let problem = format!("{kind} must be a list of tables; begin each with [[{kind}]]");
             SettingsError::at(&(self.place)(span), problem)
         };
-        let DeValue::Array(tables) = value.get_ref() else {
-            return Err(wrong(value.span()));
+        let targets = &mut all.list;
+        let tables = match value.get_ref() {
+            DeValue::Array(tables) => tables.iter().collect(),
+            _ => vec![value],
         };
         for table in tables {
             let DeValue::Table(fields) = table.get_ref() else {
                 return Err(wrong(table.span()));
             };
-            let target = self.target(table.span(), fields)?;
+            let (target, keys) = self.target(table.span(), fields)?;
             let place = (self.place)(table.span());
             if targets.iter().any(|other| other.name == target.name) {
                 let problem = format!("two targets are called {:?}; rename one", target.name);
                 return Err(SettingsError::at(&place, problem));
             }
             if targets.len() >= TARGETS_MAX {
-                let problem = format!("more than {TARGETS_MAX} handlers and webhooks; join some");
+                let problem = format!(
+                    "more than {TARGETS_MAX} handlers and webhooks; combine or remove some"
+                );
                 return Err(SettingsError::at(&place, problem));
             }
+            all.signing
+                .extend(keys.map(|keys| (target.name.clone(), keys)));
             targets.push(target);
         }
         Ok(())
@@ -101,7 +114,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
         &self,
         span: std::ops::Range<usize>,
         fields: &DeTable<'_>,
-    ) -> Result<Target, SettingsError> {
+    ) -> Result<(Target, Option<SigningKeys>), SettingsError> {
         let mut target = Target {
             name: String::new(),
             action: match self.kind {
@@ -117,13 +130,14 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             timeout: TIMEOUT_DEFAULT,
             attempts: ATTEMPTS_DEFAULT,
         };
+        let mut keys = None;
         for (key, value) in fields {
-            set(&mut target, key.get_ref(), value.get_ref()).map_err(|problem| {
+            set(&mut target, &mut keys, key.get_ref(), value.get_ref()).map_err(|problem| {
                 let text = format!("{} of a {}: {problem}", key.get_ref(), self.kind);
                 SettingsError::at(&(self.place)(value.span()), text)
             })?;
         }
-        let lacking = match &target.action {
+        let missing = match &target.action {
             _ if target.name.is_empty() => Some("name = \"NAME\""),
             Action::Program { command } if command.is_empty() => {
                 Some("command = [\"PROGRAM\", \"ARGUMENT\"]")
@@ -131,43 +145,58 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             Action::Webhook { url, .. } if url.is_empty() => Some("url = \"http://HOST/PATH\""),
             _ => None,
         };
-        match lacking {
+        match missing {
             Some(example) => {
-                let problem = format!("this {} lacks {example}; add it", self.kind);
+                let problem = format!("this {} needs {example}", self.kind);
                 Err(SettingsError::at(&(self.place)(span), problem))
             }
-            None => Ok(target),
+            None => Ok((target, keys)),
         }
     }
 }
 
-fn set(target: &mut Target, key: &str, value: &DeValue<'_>) -> Result<(), String> {
+fn set(
+    target: &mut Target,
+    keys: &mut Option<SigningKeys>,
+    key: &str,
+    value: &DeValue<'_>,
+) -> Result<(), String> {
     match (key, &mut target.action) {
         ("name", _) => target.name = NodeName::read(text(value)?)?.to_string(),
         ("kinds", _) => target.filter.kinds = kinds(value)?,
-        ("names", _) => target.filter.names = texts(value)?,
-        ("tags", _) => target.filter.tags = pairs(value)?,
+        ("names", _) => target.filter.names = names(value)?,
+        ("tags", _) => target.filter.tags = tags(value)?,
         ("timeout", _) => target.timeout = timeout(value)?,
         ("attempts", _) => target.attempts = attempts(value)?,
         ("command", Action::Program { command }) => *command = program(value)?,
         ("url", Action::Webhook { url, .. }) => *url = http_url(text(value)?)?,
         ("headers", Action::Webhook { headers, .. }) => *headers = checked_headers(value)?,
-        (unknown, action) => return Err(not_a_key(unknown, action)),
+        ("secret" | "secret_file", _) if keys.is_some() => {
+            return Err("set either secret or secret_file, not both".into());
+        }
+        ("secret", Action::Webhook { .. }) => *keys = Some(inline_keys(value)?),
+        ("secret_file", Action::Webhook { .. }) => {
+            *keys = Some(SigningKeys::File(text(value)?.into()))
+        }
+        (unknown, action) => return Err(unknown_key(unknown, action)),
+    }
+    if let (Action::Webhook { headers, .. }, Some(_)) = (&target.action, keys) {
+        check_not_set(headers, &SIGNATURE_HEADERS)?;
     }
     Ok(())
 }
 
-fn not_a_key(unknown: &str, action: &Action) -> String {
+fn unknown_key(unknown: &str, action: &Action) -> String {
     let own: &[&str] = match action {
         Action::Program { .. } => &["command"],
-        Action::Webhook { .. } => &["url", "headers"],
+        Action::Webhook { .. } => &["url", "headers", "secret", "secret_file"],
     };
-    let known = || KEYS_OF_ALL.iter().chain(own).copied();
+    let known = || COMMON_KEYS.iter().chain(own).copied();
     match suggest::nearest(unknown, known()) {
         Some(near) => format!("unknown key; did you mean {near}?"),
         None => {
             let known: Vec<&str> = known().collect();
-            format!("unknown key; it takes {}", known.join(", "))
+            format!("unknown key; expected one of {}", known.join(", "))
         }
     }
 }
@@ -175,67 +204,110 @@ fn not_a_key(unknown: &str, action: &Action) -> String {
 fn text<'a>(value: &'a DeValue<'_>) -> Result<&'a str, String> {
     match value {
         DeValue::String(text) => Ok(text),
-        other => Err(format!(
-            "cannot be of type {}; write a text in quotes",
-            other.type_str()
-        )),
+        other => Err(format!("expected a string, found {}", other.type_str())),
     }
 }
 
-fn texts(value: &DeValue<'_>) -> Result<Vec<String>, String> {
-    let DeValue::Array(items) = value else {
-        let kind = value.type_str();
-        return Err(format!(
-            "cannot be of type {kind}; write a list of texts in quotes"
-        ));
-    };
-    let one = |item: &Spanned<DeValue<'_>>| text(item.get_ref()).map(str::to_owned);
-    items.iter().map(one).collect()
+/// Like [`text`], but also accepts an unquoted number or boolean.
+fn scalar(value: &DeValue<'_>) -> Result<String, String> {
+    match value {
+        DeValue::Integer(number) => Ok(number.to_string()),
+        DeValue::Float(number) => Ok(number.as_str().into()),
+        DeValue::Boolean(flag) => Ok(flag.to_string()),
+        other => text(other).map(str::to_owned),
+    }
 }
 
-fn pairs(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, String> {
+/// Reads a list, or a single item.
+fn texts(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+    match value {
+        DeValue::Array(items) => items.iter().map(|item| scalar(item.get_ref())).collect(),
+        single => Ok(vec![text(single)?.into()]),
+    }
+}
+
+/// Reads a name filter. Events carry the shortened form of a long member name, so that is added.
+fn names(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+    let names = texts(value)?;
+    let shortened = names
+        .iter()
+        .filter_map(|name| Some(parse_member_name(name).ok()?.to_string()))
+        .filter(|short| !names.contains(short));
+    Ok(names.iter().cloned().chain(shortened).collect())
+}
+
+/// Reads a table of tags, or `KEY=VALUE` strings.
+fn tags(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, String> {
+    if !matches!(value, DeValue::Array(_) | DeValue::String(_)) {
+        return pairs("", value);
+    }
+    let pair = |tag: &String| {
+        let (key, value) = split_tag(tag);
+        (key.to_owned(), value.to_owned())
+    };
+    Ok(texts(value)?.iter().map(pair).collect())
+}
+
+/// Reads a table of scalars. TOML parses a dotted key as nested tables, so those are flattened.
+fn pairs(prefix: &str, value: &DeValue<'_>) -> Result<BTreeMap<String, String>, String> {
     let DeValue::Table(fields) = value else {
-        let kind = value.type_str();
         return Err(format!(
-            "cannot be of type {kind}; write {{ key = \"value\" }}"
+            "unexpected {}; write {{ key = \"value\" }}",
+            value.type_str()
         ));
     };
-    let mut pairs = BTreeMap::new();
+    let mut all = BTreeMap::new();
     for (key, value) in fields {
-        if key.get_ref().len() > TAG_KEY_BYTES_MAX {
+        let (key, value) = (format!("{prefix}{}", key.get_ref()), value.get_ref());
+        if key.len() > TAG_KEY_BYTES_MAX {
             return Err(format!(
-                "a key has at most {TAG_KEY_BYTES_MAX} bytes; shorten it"
+                "a key is longer than {TAG_KEY_BYTES_MAX} bytes; shorten it"
             ));
         }
-        pairs.insert(key.get_ref().to_string(), text(value.get_ref())?.to_owned());
+        if matches!(value, DeValue::Table(_)) {
+            all.extend(pairs(&format!("{key}."), value)?);
+        } else {
+            all.insert(key, scalar(value)?);
+        }
     }
-    Ok(pairs)
+    Ok(all)
+}
+
+fn inline_keys(value: &DeValue<'_>) -> Result<SigningKeys, String> {
+    let keys: Vec<SigningKey> = texts(value)?
+        .iter()
+        .map(|text| text.parse())
+        .collect::<Result<_, _>>()?;
+    if keys.is_empty() {
+        return Err("expected at least one secret".into());
+    }
+    Ok(SigningKeys::Inline(keys))
 }
 
 fn kinds(value: &DeValue<'_>) -> Result<Vec<String>, String> {
     let kinds = texts(value)?;
     for kind in &kinds {
-        if event_kinds().all(|known| known != kind) {
+        if event_kinds().all(|known| !known.eq_ignore_ascii_case(kind)) {
             let known = event_kinds().collect::<Vec<_>>().join(", ");
             return Err(match suggest::nearest(kind, event_kinds()) {
-                Some(near) => format!("{kind:?} is no kind of event; did you mean {near}?"),
-                None => format!("{kind:?} is no kind of event; there are {known}"),
+                Some(near) => format!("unknown event kind {kind:?}; did you mean {near}?"),
+                None => format!("unknown event kind {kind:?}; expected one of {known}"),
             });
         }
     }
     Ok(kinds)
 }
 
-/// What the log calls its entries.
+/// The event kinds that a filter can name.
 fn event_kinds() -> impl Iterator<Item = &'static str> {
     let of_members = EventKind::ALL.iter().map(|kind| kind.as_str());
     of_members.chain(["user", "gap"])
 }
 
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {
-    let timeout = Duration::read(text(value)?)?;
+    let timeout = Duration::read(&scalar(value)?)?;
     if timeout.is_zero() || timeout > TIMEOUT_MAX {
-        return Err("must be more than 0 and at most 1h; write it as 30s".into());
+        return Err("must be more than 0 and at most 1h, such as 30s".into());
     }
     Ok(timeout)
 }
@@ -251,12 +323,19 @@ fn attempts(value: &DeValue<'_>) -> Result<u32, String> {
 }
 
 fn program(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+    if text(value).is_ok_and(|line| line.contains(char::is_whitespace)) {
+        return Err(
+            "a string with spaces is ambiguous; write [\"PROGRAM\", \"ARGUMENT\"], or \
+                    [\"sh\", \"-c\", \"SCRIPT\"] to use a shell"
+                .into(),
+        );
+    }
     let command = texts(value)?;
     if command.first().is_none_or(String::is_empty) {
-        return Err("is empty; name the program, then its arguments".into());
+        return Err("is empty; expected the program followed by its arguments".into());
     }
     if command.iter().any(|word| word.contains('\0')) {
-        return Err("holds a NUL byte; remove it".into());
+        return Err("contains a NUL byte; remove it".into());
     }
     Ok(command)
 }
@@ -267,24 +346,33 @@ fn http_url(text: &str) -> Result<String, String> {
     let fits = authority.is_some_and(|it| !it.host().is_empty() && has_possible_port(it));
     match uri.as_ref().and_then(|uri| uri.scheme_str()) {
         Some("http" | "https") if fits => Ok(text.to_owned()),
-        _ => Err("is no URL to post to; write it as https://HOST:PORT/PATH".into()),
+        _ => Err(
+            "invalid URL; expected https://HOST:PORT/PATH, with special characters percent-encoded"
+                .into(),
+        ),
     }
 }
 
 fn checked_headers(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, String> {
     use ureq::http::{HeaderName, HeaderValue};
-    let headers = pairs(value)?;
+    let headers = pairs("", value)?;
     for (name, value) in &headers {
         if name.parse::<HeaderName>().is_err() || HeaderValue::from_str(value).is_err() {
-            return Err(format!(
-                "{name:?} is no header with a valid value; correct it"
-            ));
-        }
-        if OWN_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
-            return Err(format!("{name} is set by the agent itself; remove it"));
+            return Err(format!("invalid header name or value for {name:?}"));
         }
     }
+    check_not_set(&headers, &OWN_HEADERS)?;
     Ok(headers)
+}
+
+fn check_not_set(headers: &BTreeMap<String, String>, reserved: &[&str]) -> Result<(), String> {
+    let is_reserved = |name: &&String| reserved.contains(&name.to_ascii_lowercase().as_str());
+    match headers.keys().find(is_reserved) {
+        Some(name) => Err(format!(
+            "header {name} is set by the agent itself; remove it"
+        )),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -299,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_default_file_is_right() {
+    fn default_file_example_is_valid() {
         let lines = EXAMPLE.lines().skip_while(|line| *line != "# [[handler]]");
         let bare: String = lines
             .map(|line| format!("{}\n", line.trim_start_matches('#').trim_start()))
@@ -318,6 +406,20 @@ mod tests {
     }
 
     #[test]
+    fn short_forms_are_accepted() {
+        let full = "[[handler]]\nname = 'a'\ncommand = ['/bin/x']\nkinds = ['user']\n\
+                    tags = { rack = '7', 'app.version' = '1.10' }";
+        for tags in [
+            "{ rack = 7, app.version = 1.10 }",
+            "['rack=7', 'app.version=1.10']",
+        ] {
+            let short =
+                format!("[handler]\nname = 'a'\ncommand = '/bin/x'\nkinds = 'user'\ntags = {tags}");
+            assert_eq!(parsed(&short).expect(tags), parsed(full).expect("valid"));
+        }
+    }
+
+    #[test]
     fn secrets_of_a_webhook_are_not_shown() {
         let text = "[[webhook]]\nname = \"a\"\nurl = \"https://u:hunter2@h/?key=hunter2\"\n\
                     headers = { Authorization = \"Bearer hunter2\" }\n";
@@ -330,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_line_and_a_remedy() {
+    fn errors_give_the_line_and_a_remedy() {
         let handler = "[[handler]]\nname = \"a\"\ncommand = [\"true\"]\n";
         let webhook = "[[webhook]]\nname = \"a\"\nurl = \"http://h/\"\n";
         let cases = [
@@ -340,10 +442,10 @@ mod tests {
             ),
             (
                 "[[handler]]\ncommand = [\"true\"]".into(),
-                "lacks name = \"NAME\"",
+                "needs name = \"NAME\"",
             ),
-            ("[[handler]]\nname = \"a\"".into(), "lacks command = "),
-            ("[[webhook]]\nname = \"a\"".into(), "lacks url = "),
+            ("[[handler]]\nname = \"a\"".into(), "needs command = "),
+            ("[[webhook]]\nname = \"a\"".into(), "needs url = "),
             (
                 format!("{handler}url = \"http://h/\""),
                 "x.toml:4: url of a handler: unknown key",
@@ -352,34 +454,36 @@ mod tests {
                 format!("{handler}kinds = [\"member-ded\"]"),
                 "did you mean member-dead?",
             ),
+            (format!("{handler}kinds = {{}}"), "expected a string"),
+            (format!("{webhook}secret = 'c2hvcnQ='"), "at least 24 bytes"),
+            (format!("{webhook}secret = []"), "at least one secret"),
             (
-                format!("{handler}kinds = \"user\""),
-                "write a list of texts",
+                format!("{webhook}secret = '{}'\nsecret_file = 'f'", "A".repeat(32)),
+                "not both",
             ),
+            (
+                format!("{webhook}secret_file = 'f'\nheaders = {{ Webhook-Id = 'x' }}"),
+                "set by the agent itself",
+            ),
+            (handler.replace("[\"true\"]", "'echo hi'"), "ambiguous"),
             (format!("{handler}timeout = \"2h\""), "at most 1h"),
             (format!("{handler}attempts = 0"), "a number from 1 to 100"),
             (format!("{handler}atempts = 1"), "did you mean attempts?"),
-            (
-                format!("{handler}tags = [\"a\"]"),
-                "write { key = \"value\" }",
-            ),
+            (format!("{handler}tags = 3"), "write { key = \"value\" }"),
             (
                 format!("{handler}{webhook}"),
                 "two targets are called \"a\"",
             ),
-            (webhook.replace("http://", "ftp://"), "is no URL to post to"),
-            (webhook.replace("http://h/", "h"), "is no URL to post to"),
-            (
-                webhook.replace("//h/", "//h:99999/"),
-                "is no URL to post to",
-            ),
+            (webhook.replace("http://", "ftp://"), "invalid URL"),
+            (webhook.replace("http://h/", "h"), "invalid URL"),
+            (webhook.replace("//h/", "//h:99999/"), "invalid URL"),
             (
                 format!("{webhook}headers = {{ Host = \"x\" }}"),
                 "set by the agent itself",
             ),
             (
                 format!("{webhook}headers = {{ \"a b\" = \"x\" }}"),
-                "is no header",
+                "invalid header",
             ),
         ];
         for (text, expected) in cases {

@@ -72,7 +72,7 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
             key.name
         ))
     });
-    let programs = raw.targets.iter().filter_map(|target| {
+    let programs = raw.targets.list.iter().filter_map(|target| {
         let Action::Program { command } = &target.action else {
             return None;
         };
@@ -80,7 +80,12 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
         (!is_runnable(program))
             .then(|| format!("handler {name:?}: program {program:?} is missing or not executable"))
     });
-    files.chain(programs).collect()
+    let secrets = raw
+        .targets
+        .signing
+        .iter()
+        .filter_map(|(name, keys)| Some(format!("webhook {name:?}: {}", keys.load().err()?)));
+    files.chain(programs).chain(secrets).collect()
 }
 
 /// The values of the settings whose placeholder is `value_name`.

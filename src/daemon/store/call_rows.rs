@@ -7,10 +7,11 @@ use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 use super::rows::{millis, time};
 use crate::daemon::handlers::{Call, CallCursor, CallView, NextCall, Redriven, Settled, Target};
 
-/// Maximum pending deliveries per target. Beyond it the oldest are parked.
-const WAITING_MAX: i64 = 10_000;
-/// Maximum parked deliveries per target. Beyond it the oldest are dropped.
-const PARKED_MAX: i64 = 10_000;
+/// Each target can always have this many pending deliveries, and as many parked ones.
+const QUEUE_LENGTH: u64 = 10_000;
+/// On disk, a queue may be longer while its bodies fit in this size. A node that catches up after
+/// an absence logs events much faster than a handler can process them.
+const QUEUE_BYTES: u64 = 128 << 20;
 
 /// The table of calls, since schema 2.
 pub(super) const TABLE: &str = "
@@ -28,6 +29,11 @@ pub(super) const TABLE: &str = "
     create index call_due on call (target, parked, due_ms, id);
     create unique index call_event on call (event_id, target);
 ";
+
+/// Finds the oldest delivery without sorting the queue. Earlier releases maintain this index
+/// without knowing it, so it needs no new schema version.
+const ORDER_INDEX: &str =
+    "create index if not exists call_order on call (target, parked, id, due_ms)";
 
 /// Error texts for deliveries that the store itself parks.
 const OVERFLOW: &str = "too many pending deliveries for this target";
@@ -66,9 +72,10 @@ pub(super) fn next(
     target: &str,
     now: SystemTime,
 ) -> rusqlite::Result<NextCall> {
+    // The unary plus keeps SQLite from choosing `call_due` over `call_order`.
     let mut due = connection.prepare_cached(
         "select id, event_id, body, attempts from call
-         where target = ?1 and parked = 0 and due_ms <= ?2 order by id limit 1",
+         where target = ?1 and parked = 0 and +due_ms <= ?2 order by id limit 1",
     )?;
     let call = due.query_row(params![target, millis(now)], |row| {
         Ok(Call {
@@ -194,25 +201,53 @@ pub(super) fn park_others(
     Ok(parked)
 }
 
-/// Enforces the per-target limits and returns the number of dropped deliveries.
+/// Enforces the queue limits by parking the oldest pending deliveries and dropping the oldest
+/// parked ones. Returns the number dropped.
 pub(super) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqlite::Result<usize> {
+    transaction.execute(ORDER_INDEX, [])?;
+    let in_memory = transaction.path() == Some("");
+    let budget = if in_memory { 0 } else { QUEUE_BYTES };
     let mut dropped = 0;
-    for target in targets {
-        let name = &target.name;
-        transaction.execute(
-            "update call set parked = 1, error = ?2 where id in (
-                 select id from call where target = ?1 and parked = 0
-                 order by id desc limit -1 offset ?3)",
-            params![name, OVERFLOW, WAITING_MAX],
-        )?;
-        dropped += transaction.execute(
-            "delete from call where id in (
-                 select id from call where target = ?1 and parked = 1
-                 order by id desc limit -1 offset ?2)",
-            params![name, PARKED_MAX],
-        )?;
+    for Target { name, .. } in targets {
+        if let Some(id) = overflow(transaction, name, false, budget)? {
+            let parked = transaction.execute(
+                "update call set parked = 1, error = ?3
+                 where target = ?1 and parked = 0 and id <= ?2",
+                params![name, id, OVERFLOW],
+            )?;
+            tracing::warn!(name, parked, "parked the oldest deliveries of a full queue");
+        }
+        if let Some(id) = overflow(transaction, name, true, budget)? {
+            dropped += transaction.execute(
+                "delete from call where target = ?1 and parked = 1 and id <= ?2",
+                params![name, id],
+            )?;
+        }
     }
     Ok(dropped)
+}
+
+/// Returns the newest delivery of a queue that is beyond both [`QUEUE_LENGTH`] and `budget` bytes.
+fn overflow(
+    connection: &Connection,
+    target: &str,
+    parked: bool,
+    budget: u64,
+) -> rusqlite::Result<Option<i64>> {
+    let mut statement = connection.prepare_cached(
+        "select id, octet_length(body) from call
+         where target = ?1 and parked = ?2 order by id desc",
+    )?;
+    let mut rows = statement.query(params![target, parked])?;
+    let (mut length, mut bytes) = (0, 0);
+    while let Some(row) = rows.next()? {
+        length += 1;
+        bytes += row.get::<_, i64>(1)?.cast_unsigned();
+        if length > QUEUE_LENGTH && bytes > budget {
+            return row.get(0).map(Some);
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the numbers of pending and parked deliveries.
@@ -353,11 +388,22 @@ mod tests {
     }
 
     #[test]
+    fn queue_may_exceed_its_length_within_the_byte_budget() {
+        let mut connection = database();
+        let transaction = connection.transaction().expect("valid");
+        fill(&transaction, "a", 1..QUEUE_LENGTH + 101);
+        let bytes = 2 * (QUEUE_LENGTH + 100);
+        assert_eq!(overflow(&transaction, "a", false, bytes), Ok(None));
+        assert_eq!(overflow(&transaction, "a", false, bytes - 6), Ok(Some(3)));
+        assert_eq!(overflow(&transaction, "a", false, 0), Ok(Some(100)));
+    }
+
+    #[test]
     fn orphaned_and_overflowing_deliveries_are_parked() {
         let mut connection = database();
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "gone", 1..3);
-        let most = WAITING_MAX.unsigned_abs();
+        let most = QUEUE_LENGTH;
         fill(&transaction, "a", 1..most + 4);
         assert_eq!(park_others(&transaction, &[target("a")]).expect("valid"), 2);
         assert_eq!(bound(&transaction, &[target("a")]).expect("valid"), 0);

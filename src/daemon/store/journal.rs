@@ -5,8 +5,8 @@ use std::sync::Arc;
 use rusqlite::Transaction;
 
 use super::{call_rows, event_rows};
-use crate::daemon::handlers::{Subject, Target};
-use crate::daemon::json::{self, EventJson};
+use crate::daemon::handlers::{Payload, Subject, Target};
+use crate::daemon::json;
 use crate::member::Tags;
 use crate::node::{Kept, LogEntry, Logged, Snapshot};
 
@@ -66,16 +66,18 @@ impl<'a> Journal<'a> {
 
     fn call(&self, entry: &LogEntry) -> rusqlite::Result<()> {
         let subject = self.subject(&entry.what);
-        let wanting = self.targets.iter();
-        let mut wanting = wanting
+        let matching = self.targets.iter();
+        let mut matching = matching
             .filter(|target| target.filter.takes(&subject))
             .peekable();
-        if wanting.peek().is_none() {
+        if matching.peek().is_none() {
             return Ok(());
         }
-        let body = serde_json::to_string(&EventJson::new(entry))
-            .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
-        for target in wanting {
+        let payload = Payload::new(entry, &self.snapshot, subject.tags);
+        for target in matching {
+            let body = payload
+                .body_for(&target.name)
+                .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
             call_rows::write(self.transaction, target, (entry.id, &body), entry.time)?;
         }
         Ok(())

@@ -16,7 +16,7 @@ mod keys;
 const NOW: u64 = RELEASE_UNIX_SECONDS + 1000;
 const DAY: u64 = 24 * 3600;
 
-/// A directory of its own for each test, removed at its end.
+/// A temporary directory, removed on drop.
 struct TestDir(PathBuf);
 
 impl TestDir {
@@ -61,7 +61,7 @@ impl TestDir {
         dir
     }
 
-    /// What is in the directory, without SQLite's own companions.
+    /// Lists the directory, without WAL and WAL index files.
     fn files(&self) -> Vec<String> {
         let entries = fs::read_dir(self.data()).expect("there");
         let name = |entry: io::Result<fs::DirEntry>| {
@@ -84,7 +84,7 @@ impl Drop for TestDir {
 
 fn refusal(result: Result<SqliteStore, StoreError>) -> String {
     let error = result.err().expect("must be refused");
-    // The clock may be right at the next start; all else here is the operator's.
+    // Only a wrong clock may fix itself before the next start.
     let clock = matches!(error, StoreError::Poisoned { .. });
     assert_eq!(error.exit_code(), if clock { 1 } else { 78 });
     let message = error.to_string();
@@ -123,7 +123,7 @@ fn the_generation_is_on_disk_before_it_is_used() {
 }
 
 #[test]
-fn the_directory_and_the_file_are_for_their_owner_alone() {
+fn directory_and_database_are_private() {
     let dir = TestDir::new();
     let _running = dir.open(NOW).expect("opened");
     let mode = |path| fs::metadata(path).expect("there").permissions().mode() & 0o777;
@@ -169,7 +169,7 @@ fn a_poisoned_generation_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn a_day_ahead_is_accepted_and_the_release_counts_as_a_clock() {
+fn generation_may_be_a_day_ahead_of_the_clock_or_release_date() {
     assert!(TestDir::with_generation(NOW + DAY).open(NOW).is_ok());
     refusal(TestDir::with_generation(NOW + DAY + 1).open(NOW));
     assert!(
@@ -204,9 +204,9 @@ fn a_raised_generation_is_kept_and_never_lowered() {
     );
 }
 
-/// A process killed while it creates the database leaves it beside its place.
+/// A crash during creation leaves the temporary file behind.
 #[test]
-fn what_a_killed_process_left_behind_is_harmless() {
+fn leftover_temporary_database_is_discarded() {
     let dir = TestDir::with_generation(NOW);
     let torn = dir.data().join("rumord.db.new");
     fs::rename(dir.file(), &torn).expect("moved");
@@ -219,7 +219,7 @@ fn what_a_killed_process_left_behind_is_harmless() {
 }
 
 #[test]
-fn a_database_of_something_else_is_refused_and_left_alone() {
+fn foreign_database_is_refused_and_unchanged() {
     let dir = TestDir::new();
     fs::create_dir(dir.data()).expect("created");
     let other = Connection::open(dir.file()).expect("created");
@@ -235,7 +235,7 @@ fn a_database_of_something_else_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_database_of_a_later_version_is_refused_and_left_alone() {
+fn newer_database_is_refused_and_unchanged() {
     let dir = TestDir::with_generation(NOW);
     let later = Connection::open(dir.file()).expect("opened");
     later
@@ -274,10 +274,9 @@ fn a_damaged_database_is_moved_aside_and_replaced() {
     }
 }
 
-/// A number in the header that is not true, or a table that is gone: sound pages, and no database
-/// of this program all the same. It was taken for a disk that fails, and the agent did not start.
+/// A wrong schema version or a missing table is damage, although the pages are intact.
 #[test]
-fn a_database_without_the_tables_that_it_should_have_is_moved_aside() {
+fn database_with_unexpected_tables_is_moved_aside() {
     let changes: [fn(&Connection) -> rusqlite::Result<()>; 2] = [
         |connection| connection.pragma_update(None, "user_version", 1),
         |connection| connection.execute_batch("drop table member"),

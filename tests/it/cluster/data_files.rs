@@ -137,7 +137,7 @@ fn backup_taken_under_load_restores_over_a_crashed_database() {
     assert!((20..sent.len()).contains(&restored.len()), "{restored:?}");
     assert_eq!(restored, sent[..restored.len()]);
     assert_eq!(node_id(&agent), id);
-    send(&agent, "v0");
+    assert_eq!(post(&agent, "v0").status, 200);
     assert_eq!(payloads(&agent), restored, "idempotency keys are restored");
     let mode = data
         .connect()
@@ -197,12 +197,14 @@ fn files_deleted_while_in_use_are_restored_without_loss() {
         agent.signal(Signal::CONT);
         send(&agent, "after");
         let error = unstartable(&["--data-dir", &data.path]);
-        let failures = agent.metric("rumord_store_failures_total", &[]);
-        assert!((1.0..=2.0).contains(&failures), "{failures}");
+        let failures = poll("the deletion is counted", || {
+            Some(agent.metric("rumord_store_failures_total", &[])).filter(|&count| count > 0.0)
+        });
+        assert!(failures <= 2.0, "restored {failures} times");
         assert!(error.contains("another rumord"), "{error}");
         agent.kill();
         let agent = data.start();
-        send(&agent, "before");
+        assert_eq!(post(&agent, "before").status, 200);
         assert_eq!(payloads(&agent), ["before", "after"], "{deleted:?}");
         assert_eq!(node_id(&agent), id);
     }

@@ -1,28 +1,46 @@
 //! Handlers and webhooks of real agents.
 
-use std::fmt::Write as _;
-use std::io::{Read, Write};
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
+use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use ring::hmac;
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 use crate::agent::{Agent, BOUND, poll};
-use crate::support::Dir;
+use crate::support::{Dir, key_file, keygen};
 
-/// An HTTP server that answers one post after the other with the next of its statuses, and for ever
-/// with the last of them. What it was posted comes out of the receiver.
-fn server(statuses: &'static [u16]) -> (String, Receiver<(String, Value)>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback");
+/// A request received by [`server`].
+struct Post {
+    headers: BTreeMap<String, String>,
+    body: String,
+    received: Instant,
+}
+
+/// Starts a webhook receiver. It sends `responses` (a status and optional headers) in order, and
+/// then repeats the last one.
+fn server(responses: &'static [&str]) -> (String, Receiver<Post>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let url = format!("http://{}/hook", listener.local_addr().expect("bound"));
-    let (seen, posts) = channel();
+    let (sender, posts) = channel();
     thread::spawn(move || {
-        for (number, stream) in listener.incoming().enumerate() {
-            let status = statuses[number.min(statuses.len() - 1)];
-            let post = take_post(stream.expect("a connection"), status);
-            if seen.send(post).is_err() {
+        let requests = listener
+            .incoming()
+            .flatten()
+            .filter_map(|stream| Some((read_post(&stream)?, stream)));
+        for (number, (post, mut stream)) in requests.enumerate() {
+            let head = responses[number.min(responses.len() - 1)];
+            // The test may have killed the agent.
+            let _ = stream
+                .write_all(format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n").as_bytes());
+            if sender.send(post).is_err() {
                 return;
             }
         }
@@ -30,27 +48,35 @@ fn server(statuses: &'static [u16]) -> (String, Receiver<(String, Value)>) {
     (url, posts)
 }
 
-/// Reads one post, and answers it: its key and its body.
-fn take_post(mut stream: TcpStream, status: u16) -> (String, Value) {
-    let (mut bytes, mut buffer) = (Vec::new(), [0; 4096]);
-    loop {
-        let read = stream.read(&mut buffer).expect("it is sent");
-        bytes.extend_from_slice(&buffer[..read]);
-        let text = String::from_utf8_lossy(&bytes).into_owned();
-        if let Some((head, body)) = text.split_once("\r\n\r\n")
-            && let Ok(body) = serde_json::from_str(body)
-        {
-            let mut answer = String::new();
-            let _ = write!(answer, "HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n");
-            stream.write_all(answer.as_bytes()).expect("it is read");
-            let key = head.lines().find_map(|line| {
-                let (name, value) = line.split_once(": ")?;
-                name.eq_ignore_ascii_case("idempotency-key")
-                    .then(|| value.to_owned())
-            });
-            return (key.expect("every call has a key"), body);
-        }
-    }
+fn read_post(stream: &TcpStream) -> Option<Post> {
+    let mut reader = BufReader::new(stream);
+    let header = |line: String| {
+        let (name, value) = line.split_once(": ")?;
+        Some((name.to_ascii_lowercase(), value.to_owned()))
+    };
+    let headers: BTreeMap<_, _> = (&mut reader)
+        .lines()
+        .skip(1)
+        .map_while(|line| header(line.ok()?))
+        .collect();
+    let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
+    reader.read_exact(&mut body).ok()?;
+    Some(Post {
+        headers,
+        body: String::from_utf8(body).ok()?,
+        received: Instant::now(),
+    })
+}
+
+/// Returns the idempotency key and the body of the next request.
+fn next(posts: &Receiver<Post>) -> (String, Value) {
+    let post = posts.recv_timeout(BOUND).expect("a request");
+    let body = serde_json::from_str(&post.body).expect("JSON");
+    (post.headers["idempotency-key"].clone(), body)
+}
+
+fn webhook(name: &str, url: &str, kind: &str) -> String {
+    format!("[[webhook]]\nname = '{name}'\nurl = '{url}'\nkinds = '{kind}'\n")
 }
 
 fn configured(dir: &Dir, text: &str) -> String {
@@ -75,9 +101,9 @@ fn send(agent: &Agent, name: &str, payload: &str) {
 }
 
 #[test]
-fn a_webhook_is_posted_what_its_filter_wants() {
+fn webhook_receives_only_matching_events() {
     let dir = Dir::new();
-    let (url, posts) = server(&[204]);
+    let (url, posts) = server(&["204 OK"]);
     let config = configured(
         &dir,
         &format!(
@@ -90,23 +116,23 @@ fn a_webhook_is_posted_what_its_filter_wants() {
     send(&agent, "deploy", "v1");
     send(&agent, "deploy", "v2");
     for expected in ["v1", "v2"] {
-        let (key, event) = posts.recv_timeout(BOUND).expect("it is posted");
+        let (key, event) = next(&posts);
         assert_eq!(event["payload"], expected);
         assert_eq!(
             (event["kind"].as_str(), event["origin"].as_str()),
             (Some("user"), Some("n1"))
         );
-        assert_eq!(key, event["id"].to_string());
+        assert_eq!(key, event["idempotency_key"]);
     }
-    poll("nothing waits any more", || {
+    poll("the outbox is empty", || {
         calls(&agent).is_empty().then_some(())
     });
 }
 
 #[test]
-fn a_call_that_fails_is_tried_again_and_one_that_is_refused_is_parked_until_it_is_redriven() {
+fn server_errors_are_retried_and_client_errors_are_parked_until_redriven() {
     let dir = Dir::new();
-    let (url, posts) = server(&[503, 204, 400, 204]);
+    let (url, posts) = server(&["503 Busy", "204 OK", "400 Bad", "204 OK"]);
     let config = configured(
         &dir,
         &format!(
@@ -115,11 +141,11 @@ fn a_call_that_fails_is_tried_again_and_one_that_is_refused_is_parked_until_it_i
     );
     let agent = Agent::start("n1", &["--config", &config]);
     send(&agent, "deploy", "v1");
-    let first = posts.recv_timeout(BOUND).expect("it is posted");
-    let again = posts.recv_timeout(BOUND).expect("it is posted again");
+    let first = next(&posts);
+    let again = next(&posts);
     assert_eq!(first, again);
     send(&agent, "deploy", "v2");
-    let refused = posts.recv_timeout(BOUND).expect("it is posted");
+    let refused = next(&posts);
     let parked = poll("it is parked", || {
         calls(&agent)
             .into_iter()
@@ -138,11 +164,8 @@ fn a_call_that_fails_is_tried_again_and_one_that_is_refused_is_parked_until_it_i
     assert!(listed.contains("parked"), "{listed}");
     let id = parked["id"].to_string();
     assert!(agent.command(&["outbox", "redrive", &id]).status.success());
-    assert_eq!(
-        posts.recv_timeout(BOUND).expect("it is posted again"),
-        refused
-    );
-    poll("nothing waits any more", || {
+    assert_eq!(next(&posts), refused);
+    poll("the outbox is empty", || {
         calls(&agent).is_empty().then_some(())
     });
     for word in ["redrive", "discard"] {
@@ -185,19 +208,18 @@ fn calls_are_listed_page_by_page_and_can_be_discarded() {
     assert_eq!(calls(&agent), Vec::<Value>::new());
 }
 
-/// hashicorp/serf#369, psviderski/uncloud#291: a handler that sleeps for each of many events, and one
-/// that prints without end, hold up neither another target nor the table, the log and the API.
+/// See hashicorp/serf#369 and psviderski/uncloud#291.
 #[test]
-fn a_sleeping_handler_holds_up_nothing() {
+fn stuck_handlers_block_neither_other_targets_nor_the_agent() {
     let dir = Dir::new();
-    let told = dir.data("told");
+    let output = dir.data("output");
     let config = configured(
         &dir,
         &format!(
             "[[handler]]\nname = \"sleeper\"\ncommand = [\"sleep\", \"600\"]\n\
              [[handler]]\nname = \"printer\"\ncommand = [\"yes\"]\ntimeout = \"2s\"\n\
-             [[handler]]\nname = \"teller\"\nkinds = [\"user\"]\n\
-             command = [\"sh\", \"-c\", \"echo $RUMORD_EVENT_NAME $RUMORD_EVENT_PAYLOAD >> {told}\"]\n"
+             [[handler]]\nname = \"recorder\"\nkinds = [\"user\"]\n\
+             command = [\"sh\", \"-c\", \"echo $RUMORD_EVENT_NAME $RUMORD_EVENT_PAYLOAD >> {output}\"]\n"
         ),
     );
     let agent = Agent::start("n1", &["--config", &config, "--profile", "local"]);
@@ -205,8 +227,8 @@ fn a_sleeping_handler_holds_up_nothing() {
         send(&agent, "tick", &number.to_string());
     }
     let expected: String = (0..30).map(|number| format!("tick {number}\n")).collect();
-    poll("the third is told everything in order", || {
-        let text = std::fs::read_to_string(&told).unwrap_or_default();
+    poll("the recorder gets every event in order", || {
+        let text = std::fs::read_to_string(&output).unwrap_or_default();
         (text == expected).then_some(())
     });
     let other = Agent::start("n2", &["--profile", "local", "--join", &agent.gossip]);
@@ -219,18 +241,17 @@ fn a_sleeping_handler_holds_up_nothing() {
     );
 }
 
-/// The event and the wish to tell of it are one transaction: what was acknowledged is told, though
-/// the agent was killed before.
+/// An event and its delivery are committed in one transaction.
 #[test]
-fn a_call_survives_the_death_of_the_agent() {
+fn delivery_survives_a_crash() {
     let dir = Dir::new();
-    let (data, told) = (dir.data("n1"), dir.data("told"));
+    let (data, output) = (dir.data("n1"), dir.data("output"));
     let gate = dir.data("gate");
-    let script = format!("test -e {gate} && echo $RUMORD_EVENT_PAYLOAD >> {told}");
+    let script = format!("test -e {gate} && echo $RUMORD_EVENT_PAYLOAD >> {output}");
     let config = configured(
         &dir,
         &format!(
-            "[[handler]]\nname = \"teller\"\nkinds = [\"user\"]\nattempts = 100\n\
+            "[[handler]]\nname = \"recorder\"\nkinds = [\"user\"]\nattempts = 100\n\
              command = [\"sh\", \"-c\", \"{script}\"]\n"
         ),
     );
@@ -240,11 +261,180 @@ fn a_call_survives_the_death_of_the_agent() {
     agent.kill();
     std::fs::write(&gate, "").expect("ours");
     let agent = Agent::start("n1", &arguments);
-    poll("it is told after all", || {
-        let text = std::fs::read_to_string(Path::new(&told)).unwrap_or_default();
+    poll("the handler runs", || {
+        let text = std::fs::read_to_string(Path::new(&output)).unwrap_or_default();
         text.starts_with("v1\n").then_some(())
     });
-    poll("nothing waits any more", || {
+    poll("the outbox is empty", || {
         calls(&agent).is_empty().then_some(())
     });
+}
+
+#[test]
+fn keys_differ_between_targets_and_agents_that_use_the_same_event_id() {
+    let dir = Dir::new();
+    let (url, posts) = server(&["204 OK"]);
+    let config = configured(
+        &dir,
+        &(webhook("a", &url, "user") + &webhook("b", &url, "user")),
+    );
+    let mut deliveries = BTreeMap::new();
+    let generation = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs() + 3600;
+    for name in ["n1", "n2"] {
+        // Clones of one machine that start in the same second use the same event ids.
+        let data = dir.data(name);
+        Agent::start(name, &["--data-dir", &data]).kill();
+        rusqlite::Connection::open(format!("{data}/rumord.db"))
+            .and_then(|db| {
+                db.execute(
+                    "update node set node_id = 7, generation = ?1",
+                    [generation.cast_signed()],
+                )
+            })
+            .expect("set the generation");
+        let agent = Agent::start(name, &["--config", &config, "--data-dir", &data]);
+        send(&agent, "deploy", name);
+        for (key, event) in [next(&posts), next(&posts)] {
+            assert_eq!(event["reporter"], name);
+            deliveries.insert(key, event["id"].clone());
+        }
+    }
+    let ids: Vec<Value> = deliveries.into_values().collect();
+    assert_eq!(ids, vec![ids[0].clone(); 4]);
+}
+
+#[test]
+fn key_and_body_survive_a_restart_under_another_name() {
+    let dir = Dir::new();
+    let data = dir.data("data");
+    let [before, after] = ["n1", "renamed"].map(|name| {
+        let (url, posts) = server(&["503 Busy"]);
+        let config = configured(&dir, &webhook("hook", &url, "user"));
+        let agent = Agent::start(name, &["--config", &config, "--data-dir", &data]);
+        if name == "n1" {
+            send(&agent, "deploy", "v1");
+        }
+        next(&posts)
+    });
+    assert_eq!(before, after);
+}
+
+#[test]
+fn member_events_include_the_reporter_and_the_members_tags() {
+    let dir = Dir::new();
+    let (url, posts) = server(&["204 OK"]);
+    let kinds = ["member-up", "member-dead"];
+    let config = configured(
+        &dir,
+        &kinds
+            .map(|kind| webhook(kind, &url, kind) + "names = 'n2'\n")
+            .concat(),
+    );
+    let first = Agent::start("n1", &["--config", &config, "--profile", "local"]);
+    let mut second = Agent::start(
+        "n2",
+        &[
+            "--join",
+            &first.gossip,
+            "--profile",
+            "local",
+            "--tag",
+            "role=db",
+        ],
+    );
+    let (_, up) = next(&posts);
+    second.kill();
+    let (_, dead) = next(&posts);
+    for (event, kind) in [up, dead].iter().zip(kinds) {
+        assert_eq!(event["kind"], kind);
+        assert_eq!(event["reporter"], "n1");
+        assert_eq!(event["tags"], json!({"role": "db"}));
+    }
+}
+
+#[test]
+fn retry_after_pauses_every_delivery_to_the_webhook() {
+    let dir = Dir::new();
+    let (url, posts) = server(&["429 Busy\r\nRetry-After: 3", "204 OK"]);
+    let config = configured(&dir, &webhook("hook", &url, "user"));
+    let agent = Agent::start("n1", &["--config", &config]);
+    send(&agent, "deploy", "v1");
+    send(&agent, "deploy", "v2");
+    let [refused, retried] = [(); 2].map(|()| posts.recv_timeout(BOUND).expect("a request"));
+    assert!(retried.received - refused.received >= Duration::from_secs(3));
+    assert_eq!(retried.body, refused.body);
+    assert_eq!(next(&posts).1["payload"], "v2");
+}
+
+fn is_signed_with(post: &Post, secrets: &[&str]) -> bool {
+    let (id, time) = (
+        &post.headers["webhook-id"],
+        &post.headers["webhook-timestamp"],
+    );
+    assert_eq!(*id, post.headers["idempotency-key"]);
+    let sign = |secret: &&str| {
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA256,
+            &BASE64_STANDARD.decode(secret).expect("base64"),
+        );
+        let tag = hmac::sign(&key, format!("{id}.{time}.{}", post.body).as_bytes());
+        format!("v1,{}", BASE64_STANDARD.encode(tag))
+    };
+    post.headers["webhook-signature"]
+        .split(' ')
+        .eq(secrets.iter().map(sign))
+}
+
+#[test]
+fn requests_are_signed_and_secrets_can_be_rotated() {
+    let dir = Dir::new();
+    let (url, posts) = server(&["204 OK"]);
+    let (hook, old, new) = (webhook("hook", &url, "user"), keygen(), keygen());
+    let config = configured(
+        &dir,
+        &format!("{hook}secret_file = '{}'", dir.data("secret")),
+    );
+    let agent = Agent::start("n1", &["--config", &config]);
+    send(&agent, "deploy", "v1");
+    poll("the missing file is reported", || {
+        calls(&agent).first()?["error"]
+            .as_str()?
+            .contains("secret: cannot be read")
+            .then_some(())
+    });
+    key_file(&dir, "secret", &[&old, &new]);
+    let receive = || posts.recv_timeout(BOUND).expect("a request");
+    assert!(is_signed_with(&receive(), &[&old, &new]));
+    configured(&dir, &format!("{hook}secret = 'whsec_{new}'"));
+    agent.signal(Signal::HUP);
+    poll("the new secret is used alone", || {
+        send(&agent, "deploy", "v2");
+        is_signed_with(&receive(), &[&new]).then_some(())
+    });
+}
+
+#[test]
+fn shell_handler_reads_a_line_and_leaves_a_background_job() {
+    let dir = Dir::new();
+    let (gate, output) = (dir.data("gate"), dir.data("output"));
+    let script = format!(
+        r#"while read -r line; do (
+            for i in $(seq 600); do test -e {gate} && break; sleep 0.1; done
+            echo out; echo err >&2; echo "$line" > {output}
+        ) & done"#
+    );
+    let config = configured(
+        &dir,
+        &format!("[handler]\nname = 'a'\nkinds = 'user'\ncommand = ['sh', '-c', {script:?}]"),
+    );
+    let agent = Agent::start("n1", &["--config", &config]);
+    send(&agent, "deploy", "v1");
+    poll("the handler exits", || {
+        calls(&agent).is_empty().then_some(())
+    });
+    std::fs::write(&gate, "").expect("write");
+    let event: Value = poll("the background job finishes", || {
+        serde_json::from_slice(&std::fs::read(&output).ok()?).ok()
+    });
+    assert_eq!(event["payload"], "v1");
 }

@@ -1,4 +1,4 @@
-//! SIGHUP: what changes in a running agent when its files do.
+//! Configuration reload on SIGHUP.
 
 use std::fs;
 use std::io::Write;
@@ -34,7 +34,7 @@ impl Configured {
         }
     }
 
-    /// Writes another settings file, and has it read.
+    /// Replaces the configuration file and sends SIGHUP.
     fn reload(&self, text: &str) {
         fs::write(&self.settings, text).expect("it is ours");
         self.agent.signal(Signal::HUP);
@@ -67,7 +67,7 @@ fn json(text: &str) -> Value {
 }
 
 #[test]
-fn tags_and_services_follow_the_file_and_what_clients_set_stays() {
+fn tags_and_services_reload_without_losing_api_changes() {
     let dir = Dir::new();
     let old = "tags = [\"zone=a\", \"old=1\"]\nservices = [\"web=80\", \"ssh=22\"]\n";
     let node = Configured::start(&dir, "n1", old);
@@ -84,9 +84,9 @@ fn tags_and_services_follow_the_file_and_what_clients_set_stays() {
     node.wait_for("/services", &json(services));
 }
 
-/// The flags of the command line stay above the file, and what cannot change is named, each time.
+/// Flags still override the file, and the warning repeats on every reload.
 #[test]
-fn what_needs_a_restart_is_named() {
+fn settings_that_need_a_restart_are_logged() {
     let dir = Dir::new();
     let node = Configured::start(&dir, "n1", "leave_timeout = \"5s\"\n");
     let changed = "leave_timeout = \"6s\"\ncluster = \"other\"\nprobe_period = \"2s\"\n\
@@ -100,7 +100,7 @@ fn what_needs_a_restart_is_named() {
     poll("named again", twice);
     assert_eq!(node.own()["cluster"], "default");
     node.reload("log_level = \"info\"\n");
-    let read = "the settings were read again";
+    let read = "reloaded the configuration";
     poll("read three times", || {
         (node.log().matches(read).count() == 3).then_some(())
     });
@@ -108,7 +108,7 @@ fn what_needs_a_restart_is_named() {
 }
 
 #[test]
-fn a_wrong_file_changes_nothing_and_is_named() {
+fn invalid_file_is_logged_and_changes_nothing() {
     let dir = Dir::new();
     let node = Configured::start(&dir, "n1", "tags = [\"zone=a\"]\n");
     for (text, problem) in [
@@ -128,7 +128,7 @@ fn a_wrong_file_changes_nothing_and_is_named() {
     fs::remove_file(&node.settings).expect("it is there");
     node.agent.signal(Signal::HUP);
     node.wait_for_log("cannot be read");
-    // Nobody writes to it, and whoever opens it waits for that.
+    // Opening a FIFO without a writer would block.
     let mode = Mode::RUSR | Mode::WUSR;
     mkfifoat(CWD, &node.settings, mode).expect("a free name");
     node.agent.signal(Signal::HUP);
@@ -138,14 +138,13 @@ fn a_wrong_file_changes_nothing_and_is_named() {
     node.wait_for("/tags", &json(r#"{"zone": "c"}"#));
 }
 
-/// One that is sent before there is anything to reload ended the agent.
 #[test]
-fn a_signal_that_comes_before_the_settings_are_read_ends_nothing() {
+fn sighup_during_startup_is_not_fatal() {
     let dir = Dir::new();
     let settings = dir.data("settings");
     mkfifoat(CWD, &settings, Mode::RUSR | Mode::WUSR).expect("a free name");
     let starting = Starting::spawn("n1", &["--config", &settings]);
-    // Open as soon as the agent waits for its settings.
+    // This returns once the agent has opened the FIFO.
     let mut pipe = fs::File::create(&settings).expect("somebody reads");
     starting.signal(Signal::HUP);
     pipe.write_all(b"tags = [\"zone=a\"]\n").expect("it reads");
@@ -169,7 +168,7 @@ fn the_log_level_follows_the_file() {
     let node = Configured::start(&dir, "n1", "log_level = \"info\"\n");
     let debug = || node.log().matches("\"DEBUG\"").count();
     assert_eq!(debug(), 0);
-    // A line of debug for each event that a handler is told of.
+    // Each delivery logs one debug line.
     let handler = "[[handler]]\nname = \"h\"\ncommand = [\"true\"]\n";
     let tell = || {
         assert!(node.agent.command(&["event", "x"]).status.success());
@@ -187,7 +186,7 @@ fn the_log_level_follows_the_file() {
         "log_level = \"error\"\ntags = [\"b=1\"]\n{handler}"
     ));
     node.wait_for("/tags", &json(r#"{"b": "1"}"#));
-    // Errors are still logged, and what was logged before stands before them.
+    // Provoke an error as a marker: all earlier lines are written before it.
     let mark = |times: usize| {
         node.reload("nonsense");
         poll("an error", || {
@@ -203,7 +202,7 @@ fn the_log_level_follows_the_file() {
 }
 
 #[test]
-fn handlers_come_change_and_go() {
+fn handlers_are_added_changed_and_removed() {
     let dir = Dir::new();
     let node = Configured::start(&dir, "n1", "");
     let handler = |file: &str| {
@@ -217,7 +216,7 @@ fn handlers_come_change_and_go() {
     let reloads = |times: usize| {
         poll("a reload", || {
             let log = node.log();
-            (log.matches("the settings were read again").count() == times).then_some(())
+            (log.matches("reloaded the configuration").count() == times).then_some(())
         });
     };
     node.reload(&handler(&first));
@@ -236,7 +235,7 @@ fn handlers_come_change_and_go() {
     });
     assert_eq!(said(&first), "one\n");
     let calls = || json(&node.agent.get("/v1/outbox").expect("it serves").body)["calls"].clone();
-    // A call whose outcome is not kept yet when its handler goes would stay.
+    // Removing a handler before its result is stored would leave the delivery in the outbox.
     poll("all is settled", || (calls() == json("[]")).then_some(()));
     node.reload("# No handler any more.\n");
     reloads(4);
@@ -260,7 +259,7 @@ fn write_keys(path: &str, keys: &[&str]) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
 }
 
-/// The ids of the ring, the one that seals first.
+/// Returns the key ids, primary first.
 fn ring(agent: &Agent) -> Vec<String> {
     let answer = agent.get("/v1/keys").expect("it serves");
     let keys = json(&answer.body);
@@ -279,7 +278,7 @@ fn ring(agent: &Agent) -> Vec<String> {
 }
 
 #[test]
-fn keys_that_are_added_to_the_file_reach_all_and_the_first_is_used() {
+fn new_first_key_is_installed_and_used_cluster_wide() {
     let dir = Dir::new();
     let (one, two) = (keygen(), keygen());
     let (keys, others) = (dir.data("keys"), dir.data("others"));
@@ -302,28 +301,32 @@ fn keys_that_are_added_to_the_file_reach_all_and_the_first_is_used() {
         let ring = ring(&other);
         (ring.len() == 2 && ring[0] != old[0]).then_some(())
     });
-    // Turned back by a client: a file that has not changed does not undo it.
+    // An unchanged file does not undo a rotation made over the API.
     let back = node.agent.command(&["keys", "use", &old[0]]);
     assert!(back.status.success());
     node.agent.signal(Signal::HUP);
-    let read = "the settings were read again";
+    let read = "reloaded the configuration";
     poll("read again", || {
         (node.log().matches(read).count() == 3).then_some(())
     });
-    assert!(!node.log().contains("stays in the ring"), "{}", node.log());
+    assert!(
+        !node.log().contains("not in the key file"),
+        "{}",
+        node.log()
+    );
     write_keys(&keys, &[&two]);
     node.agent.signal(Signal::HUP);
-    // Members may still seal with it, so that it is not the file that takes it away.
-    node.wait_for_log(&format!("`rumord keys remove {}` removes it", old[0]));
+    // Deleting a key from the file does not remove it, because members may still use it.
+    node.wait_for_log(&format!("`rumord keys remove {}`", old[0]));
     write_keys(&keys, &["nonsense"]);
     node.agent.signal(Signal::HUP);
-    node.wait_for_log("the old keys stay in force");
+    node.wait_for_log("keeping the current keys");
     assert_eq!(ring(&node.agent)[0], old[0]);
     assert_eq!(ring(&node.agent).len(), 2);
 }
 
 #[test]
-fn sealing_follows_the_file() {
+fn encryption_mode_follows_the_file() {
     let dir = Dir::new();
     let keys = dir.data("keys");
     write_keys(&keys, &[&keygen()]);

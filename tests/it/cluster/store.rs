@@ -1,4 +1,4 @@
-//! What agents keep in their data directories, and what they do when the disk does not keep it.
+//! Persistence across crashes and disk failures.
 
 use std::thread;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn three_alive(agents: &[&Agent]) {
 }
 
 /// Agents called n1, n2 and so on, each with its data directory.
-fn keeping(dir: &Dir, number: usize) -> Vec<Agent> {
+fn start_persistent(dir: &Dir, number: usize) -> Vec<Agent> {
     let mut agents: Vec<Agent> = Vec::new();
     for n in 1..=number {
         let data = dir.data(&format!("n{n}"));
@@ -35,30 +35,28 @@ fn keeping(dir: &Dir, number: usize) -> Vec<Agent> {
     agents
 }
 
-/// Starts the agent of a data directory again, at `bind` and without a join address.
-fn again(dir: &Dir, name: &str, bind: &str) -> Agent {
+/// Restarts an agent from its data directory at `bind`, without a join address.
+fn restart(dir: &Dir, name: &str, bind: &str) -> Agent {
     let data = dir.data(name);
     let arguments = ["--profile", "local", "--data-dir", &data, "--bind", bind];
     Agent::start(name, &arguments)
 }
 
-/// hashicorp/consul#924, hashicorp/serf#333: after a full stop the missing were not listed, and
-/// nodes looked only for those that had been alive.
+/// See hashicorp/consul#924 and hashicorp/serf#333.
 #[test]
-fn after_a_power_cut_agents_find_each_other_and_show_who_is_missing() {
+fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
     let dir = Dir::new();
-    let mut agents = keeping(&dir, 3);
+    let mut agents = start_persistent(&dir, 3);
     three_alive(&agents.iter().collect::<Vec<_>>());
     let gossip: Vec<String> = agents.iter().map(|agent| agent.gossip.clone()).collect();
     for agent in &agents {
-        // What has been seen is on the disk within a second or two.
-        poll("the members are kept", || {
-            kept(agent, &dir, "count(*) from member").filter(|&kept| kept == 2)
+        poll("the members are stored", || {
+            stored(agent, &dir, "count(*) from member").filter(|&stored| stored == 2)
         });
     }
     agents.iter_mut().for_each(Agent::kill);
-    let first = again(&dir, "n1", &gossip[0]);
-    let second = again(&dir, "n2", &gossip[1]);
+    let first = restart(&dir, "n1", &gossip[0]);
+    let second = restart(&dir, "n2", &gossip[1]);
     for agent in [&first, &second] {
         let table = agent.wait_for("two alive and one missing", |table| {
             count(table, "alive") == 2 && member(table, "n3")["rule"] == "stored"
@@ -71,14 +69,14 @@ fn after_a_power_cut_agents_find_each_other_and_show_who_is_missing() {
                 .all(|kind| kind != "member-dead")
         );
     }
-    let third = again(&dir, "n3", &gossip[2]);
+    let third = restart(&dir, "n3", &gossip[2]);
     three_alive(&[&first, &second, &third]);
     let table = first.members(0).expect("it serves");
     assert!(member(&table, "n3").get("rule").is_none());
 }
 
-/// This number out of the database of `agent`.
-fn kept(agent: &Agent, dir: &Dir, number: &str) -> Option<i64> {
+/// Selects one number from the agent's database.
+fn stored(agent: &Agent, dir: &Dir, number: &str) -> Option<i64> {
     let own = agent.get("/v1/self")?.body;
     let own: Value = serde_json::from_str(&own).ok()?;
     let path = format!("{}/rumord.db", dir.data(own["name"].as_str()?));
@@ -88,17 +86,17 @@ fn kept(agent: &Agent, dir: &Dir, number: &str) -> Option<i64> {
 }
 
 /// The log of `agent`, once its database holds all of it.
-fn kept_log(agent: &Agent, dir: &Dir) -> Vec<Value> {
-    poll("the log is kept", || {
+fn stored_log(agent: &Agent, dir: &Dir) -> Vec<Value> {
+    poll("the log is stored", || {
         let log = events(agent, 0);
         let last = log.last()?["id"].as_i64()?;
-        (kept(agent, dir, "max(id) from event")? >= last).then_some(log)
+        (stored(agent, dir, "max(id) from event")? >= last).then_some(log)
     })
 }
 
-/// hashicorp/consul#843, hashicorp/nomad#3837: clusters merged through what a data directory held.
+/// See hashicorp/consul#843 and hashicorp/nomad#3837.
 #[test]
-fn a_data_directory_of_another_cluster_brings_nobody_along() {
+fn reused_data_directory_does_not_merge_clusters() {
     let dir = Dir::new();
     let first = Agent::start("n1", &["--cluster", "a"]);
     let data = dir.data("n2");
@@ -113,12 +111,12 @@ fn a_data_directory_of_another_cluster_brings_nobody_along() {
     let mut second = Agent::start("n2", &to_a);
     second.wait_for("two alive", |table| count(table, "alive") == 2);
     let (before, bind) = (node_id(&second), second.gossip.clone());
-    poll("the members are kept", || {
-        kept(&second, &dir, "count(*) from member").filter(|&kept| kept == 1)
+    poll("the members are stored", || {
+        stored(&second, &dir, "count(*) from member").filter(|&stored| stored == 1)
     });
     second.kill();
-    let said = unstartable(&["--cluster", "b", "--data-dir", &data]);
-    assert!(said.contains("set --cluster a"), "{said}");
+    let error = unstartable(&["--cluster", "b", "--data-dir", &data]);
+    assert!(error.contains("set --cluster a"), "{error}");
     let other = dir.data("other");
     let in_b = ["--cluster", "b", "--data-dir", &other, "--bind", &bind];
     let mut second = Agent::start("n2", &in_b);
@@ -133,9 +131,9 @@ fn a_data_directory_of_another_cluster_brings_nobody_along() {
     second.wait_for("two alive again", |table| count(table, "alive") == 2);
 }
 
-/// Killed at any moment the database is whole, the generation grows, and no id is used twice.
+/// After a crash at any moment, the database is intact and no event id is reused.
 #[test]
-fn an_agent_killed_at_any_moment_starts_again_from_a_whole_database() {
+fn database_survives_kills_at_any_moment() {
     let dir = Dir::new();
     let data = dir.data("n1");
     let mut seen: Vec<Value> = Vec::new();
@@ -169,23 +167,22 @@ fn an_agent_killed_at_any_moment_starts_again_from_a_whole_database() {
     let files = std::fs::read_dir(&data).expect("there").flatten();
     let damaged = files.filter(|file| file.file_name().to_string_lossy().contains("damaged"));
     assert_eq!(damaged.count(), 0);
-    // And one that is not killed before all is written.
+    // Finally, kill an agent after it has saved everything.
     let mut agent = Agent::start("n1", &["--data-dir", &data]);
     let _peer = Agent::start("n2", &["--join", &agent.gossip]);
     agent.wait_for("two alive", |table| count(table, "alive") == 2);
-    let log = kept_log(&agent, &dir);
+    let log = stored_log(&agent, &dir);
     agent.kill();
     let agent = Agent::start("n1", &["--data-dir", &data]);
     assert_eq!(events(&agent, 0)[..log.len()], log);
 }
 
-/// hashicorp/consul#1744, #332, serf PR#428: a disk that took nothing for a while stopped the
-/// node, or was never written again.
+/// See hashicorp/consul#1744, #332 and hashicorp/serf#428.
 #[test]
-fn a_disk_that_takes_nothing_for_a_while_stops_nothing_and_misses_nothing() {
+fn temporary_disk_failure_loses_nothing() {
     let dir = Dir::new();
     let data = dir.data("n1");
-    // Files must not grow: the signal that says so ends a program unless it is ignored.
+    // Exceeding the file size limit raises SIGXFSZ, which is fatal by default.
     let shell = "trap '' XFSZ; exec \"$0\" \"$@\"";
     let mut first = Starting::spawn_by(&["sh", "-c", shell], "n1", &["--data-dir", &data]).ready();
     let second = Agent::start("n2", &["--join", &first.gossip]);
@@ -195,9 +192,9 @@ fn a_disk_that_takes_nothing_for_a_while_stops_nothing_and_misses_nothing() {
     three_alive(&[&first, &second, &third]);
     poll("the failure shows", || {
         let ready = first.get("/readyz?verbose")?;
-        let told = ready.status == 200 && ready.body.contains("[-]store ");
+        let reported = ready.status == 200 && ready.body.contains("[-]store ");
         let counted = first.metric("rumord_store_failing", &[]) == 1.0;
-        (told && counted).then_some(())
+        (reported && counted).then_some(())
     });
     assert!(first.metric("rumord_store_failures_total", &[]) >= 1.0);
     limit_files(&first, None);
@@ -205,13 +202,13 @@ fn a_disk_that_takes_nothing_for_a_while_stops_nothing_and_misses_nothing() {
         let ready = first.get("/readyz?verbose")?;
         ready.body.contains("[+]store ok").then_some(())
     });
-    let before = kept_log(&first, &dir);
+    let before = stored_log(&first, &dir);
     first.kill();
     let first = Agent::start("n1", &["--data-dir", &data]);
     assert_eq!(events(&first, 0)[..before.len()], before);
 }
 
-/// Lets the files of an agent grow to `bytes` at most.
+/// Sets the agent's file size limit.
 fn limit_files(agent: &Agent, bytes: Option<u64>) {
     let pid = i32::try_from(agent.pid()).ok().and_then(Pid::from_raw);
     let limit = Rlimit {

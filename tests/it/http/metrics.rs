@@ -1,4 +1,4 @@
-//! What an agent says of itself to Prometheus, and what is shipped to read it with.
+//! The Prometheus metrics of a running agent.
 
 mod shipped;
 
@@ -10,11 +10,11 @@ use std::time::Duration;
 use crate::agent::{Agent, BOUND, count};
 use crate::tools::{clean, has, run};
 
-/// Random requests; the number of series must not follow them.
+/// Number of random requests, none of which may create a series.
 const REQUESTS: usize = 10_000;
-/// Of them on one connection, one after the other without waiting.
+/// Requests pipelined on one connection.
 const PIPELINED: usize = 100;
-/// What must be there: name, type, and a label that it has.
+/// The required metrics: name, type and one label.
 const PROMISED: [(&str, &str, &str); 17] = [
     ("rumord_members", "gauge", "status=\"alive\""),
     (
@@ -80,7 +80,7 @@ fn types(text: &str) -> BTreeMap<&str, &str> {
 }
 
 #[test]
-fn every_promised_metric_is_there_from_the_start() {
+fn required_metrics_exist_from_the_start() {
     let agent = Agent::start("n1", &[]);
     let text = metrics(&agent);
     let types = types(&text);
@@ -108,8 +108,7 @@ fn every_promised_metric_is_there_from_the_start() {
     }
 }
 
-/// prometheus/consul_exporter#213 and the growth of label values in others: a scrape is as long
-/// whoever is in the cluster, and whatever clients send.
+/// Label cardinality is fixed. See prometheus/consul_exporter#213.
 #[test]
 fn neither_members_nor_requests_add_a_series() {
     let first = Agent::start("n1", &[]);
@@ -165,7 +164,7 @@ fn send(address: &str, random: &mut Random) {
     let reading = std::thread::spawn(move || {
         let mut answers = 0;
         let mut line = Vec::new();
-        // Bodies are skipped with the rest; a server that hangs up has answered what it will.
+        // Bodies are skipped. The server may close the connection early.
         while reader
             .read_until(b'\n', &mut line)
             .is_ok_and(|read| read > 0)
@@ -175,7 +174,7 @@ fn send(address: &str, random: &mut Random) {
         }
         answers
     });
-    // It may hang up before it has read all.
+    // The server may close the connection before reading everything.
     let _ = stream.write_all(requests.as_bytes());
     assert!(
         reading.join().expect("no panic") > 0,
@@ -183,7 +182,7 @@ fn send(address: &str, random: &mut Random) {
     );
 }
 
-/// A request that may mean something.
+/// Generates a plausible request.
 fn request(random: &mut Random, address: &str, last: bool) -> String {
     let method = random.of(&[
         "GET", "GET", "GET", "PUT", "POST", "DELETE", "HEAD", "OPTIONS",
@@ -222,7 +221,7 @@ fn request(random: &mut Random, address: &str, last: bool) -> String {
 }
 
 #[test]
-fn promtool_finds_nothing_wrong_with_the_metrics() {
+fn metrics_pass_promtool() {
     if !has("promtool", "prometheus") {
         return;
     }

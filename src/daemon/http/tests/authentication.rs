@@ -261,5 +261,8 @@ fn a_token_file_that_others_can_read_is_refused_with_the_remedy() {
             .starts_with("/nowhere/tokens: cannot be read")
     );
     let device = Credentials::load(&security("/dev/null")).expect_err("no file");
-    assert!(device.to_string().contains("no regular file"), "{device}");
+    assert!(
+        device.to_string().contains("not a regular file"),
+        "{device}"
+    );
 }

@@ -1,8 +1,8 @@
-//! The key file, read again: what the operator has added to it is installed, and what has become
-//! its first key is used, cluster-wide.
+//! Reloads the key file. Added keys are installed cluster-wide, and a new first key becomes
+//! primary.
 //!
-//! Keys that are no longer in the file stay in the ring until they are removed with
-//! `rumord keys remove`: members may still seal with them.
+//! Keys deleted from the file stay in the keyring until `rumord keys remove`, because members may
+//! still encrypt with them.
 
 use std::path::PathBuf;
 
@@ -11,17 +11,15 @@ use crate::daemon::settings::Settings;
 use crate::member::{KeyId, Keyring, KeyringChange};
 use crate::node::{KeysError, Node};
 
-/// The key file of a node that seals.
+/// The key file and its state at the last load.
 pub(super) struct KeyFile {
     path: Option<PathBuf>,
-    /// Its first key when it was last read: after the cluster has rotated its keys, a file that
-    /// nobody has changed must not turn that back.
+    /// The file's previous first key. An unchanged file must not undo a rotation made over the API.
     first: Option<KeyId>,
 }
 
 impl KeyFile {
-    /// The file that a node with these settings was started with: its first key is the one that
-    /// the node seals with then.
+    /// Records the state at startup, when the file's first key is the primary key.
     pub(super) fn of(settings: &Settings, node: &Node) -> Self {
         KeyFile {
             path: settings.key_file.clone(),
@@ -29,39 +27,41 @@ impl KeyFile {
         }
     }
 
-    /// Reads it, and changes the ring as it says. What is wrong is logged.
+    /// Reads the file and updates the keyring. Errors are logged.
     pub(super) async fn reread(&mut self, node: &Node) {
         let Some(path) = self.path.clone() else {
             return;
         };
         let file = path.display().to_string();
-        // A pipe would never end.
+        // Reading a pipe could block forever.
         if !path.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            tracing::warn!(file, "is no regular file, so the keys are not read again");
+            tracing::warn!(file, "cannot reload the key file: not a regular file");
             return;
         }
         let read = tokio::task::spawn_blocking(move || read_keys(&path)).await;
         let given: Result<Keyring, KeyringError> = match read {
             Ok(given) => given,
-            // The agent ends.
+            // The runtime is shutting down.
             Err(_) => return,
         };
         match given {
             Ok(given) => {
-                if let Err(error) = self.take_over(node, &given).await {
-                    tracing::error!(file, %error, "the ring of keys is not as the file says");
+                if let Err(error) = self.apply(node, &given).await {
+                    tracing::error!(file, %error, "cannot apply the key file to the keyring");
                 }
             }
-            Err(error) => tracing::error!(%error, "the old keys stay in force"),
+            Err(error) => {
+                tracing::error!(%error, "cannot reload the key file; keeping the current keys")
+            }
         }
     }
 
-    async fn take_over(&mut self, node: &Node, given: &Keyring) -> Result<(), KeysError> {
+    async fn apply(&mut self, node: &Node, given: &Keyring) -> Result<(), KeysError> {
         let ring = node.keys().await?.ring;
         for key in given.keys() {
             let id = key.id();
             if ring.has_removed(id) {
-                tracing::warn!(key = %id, "was removed from the ring and stays so; drop its line");
+                tracing::warn!(key = %id, "ignored a key that was removed from the keyring; delete it from the key file");
             } else if ring.key(id).is_none() {
                 node.change_keys(KeyringChange::Install(key.clone()))
                     .await?;
@@ -71,7 +71,8 @@ impl KeyFile {
         for id in ring.keys().map(|key| key.id()).filter(missing) {
             tracing::warn!(
                 key = %id,
-                "is not in the file and stays in the ring; `rumord keys remove {id}` removes it"
+                "an installed key is not in the key file; remove it with `rumord keys remove \
+                 {id}`"
             );
         }
         let first = given.primary().0;

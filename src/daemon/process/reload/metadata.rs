@@ -1,7 +1,7 @@
-//! Tags and services of the settings, put in force in a running node.
+//! Applies reloaded tags and services.
 //!
-//! Only what differs between the old settings and the new ones is changed: what clients have set
-//! meanwhile stays.
+//! Only the differences between the old and new settings are applied, so that changes made over the
+//! API are preserved.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::member::{NodeName, Service, Tags};
 use crate::node::{DescribeError, Expected, MetadataVersion, Node};
 use crate::protocol::MetadataChange;
 
-/// How often tags are tried again when clients change them at the same moment.
+/// Maximum attempts when a client changes the tags concurrently.
 const ATTEMPTS: u32 = 10;
-/// The pause before that.
+/// Delay between those attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Puts the tags of `read` in the place of those of `settings`.
-pub(super) async fn take_tags(
+/// Applies the tag changes from `settings` to `read`.
+pub(super) async fn apply_tags(
     node: &Node,
     settings: &mut Settings,
     read: &Settings,
@@ -49,7 +49,7 @@ async fn retag(node: &Node, old: &Tags, new: &Tags) -> Result<(), DescribeError>
     Ok(())
 }
 
-/// The tags `held`, with what differs between `old` and `new`.
+/// Returns `held` with the changes from `old` to `new` applied.
 fn merged(held: &Tags, old: &Tags, new: &Tags) -> Tags {
     let gone = |key: &String| old.contains_key(key) && !new.contains_key(key);
     let kept = held.iter().filter(|(key, _)| !gone(key));
@@ -61,8 +61,8 @@ fn merged(held: &Tags, old: &Tags, new: &Tags) -> Tags {
         .collect()
 }
 
-/// Offers the services of `read` in the place of those of `settings`.
-pub(super) async fn take_services(
+/// Applies the service changes from `settings` to `read`.
+pub(super) async fn apply_services(
     node: &Node,
     settings: &mut Settings,
     read: &Settings,

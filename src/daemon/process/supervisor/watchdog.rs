@@ -1,4 +1,4 @@
-//! Signs of life, and a line that says how the node is.
+//! Watchdog pings and the status line.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use super::Supervisor;
 use crate::member::Status;
 use crate::node::{Node, Readiness, Snapshot};
 
-/// The line follows changes no faster than this.
+/// Minimum interval between status updates.
 const STATUS_PAUSE: Duration = Duration::from_secs(1);
 
-/// Sends a sign of life as often as one is due, each time the protocol's loop has come round: one
-/// that hangs keeps silent, and the manager starts the agent again. Ends with the node.
+/// Pings the watchdog until the node stops. Each ping needs a reply from the protocol loop, so the
+/// manager restarts an agent whose loop hangs.
 pub(in crate::daemon) async fn watch(supervisor: Arc<Supervisor>, node: Node) {
-    let Some(pause) = supervisor.pause else {
+    let Some(ping_interval) = supervisor.ping_interval else {
         return;
     };
     while node.turn().await.is_ok() {
         supervisor.alive();
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(ping_interval).await;
     }
 }
 
-/// Keeps the line up to date, and tells what the manager has not taken. Ends with the node.
+/// Updates the status line and retries queued notifications until the node stops.
 pub(in crate::daemon) async fn report(supervisor: Arc<Supervisor>, node: Node) {
     if supervisor.socket.is_none() {
         return;
@@ -30,13 +30,13 @@ pub(in crate::daemon) async fn report(supervisor: Arc<Supervisor>, node: Node) {
     let mut changes = node.changes();
     let mut told = String::new();
     loop {
-        supervisor.tell_rest();
+        supervisor.flush();
         let line = status(&node.snapshot());
         if line != told && supervisor.status(&line) {
             told = line;
         }
         tokio::time::sleep(STATUS_PAUSE).await;
-        // Readiness may turn without a change of the table.
+        // Readiness can change while the member table does not.
         let changed = tokio::time::timeout(STATUS_PAUSE, changes.changed());
         if let Ok(Err(_)) = changed.await {
             return;
@@ -44,13 +44,13 @@ pub(in crate::daemon) async fn report(supervisor: Arc<Supervisor>, node: Node) {
     }
 }
 
-/// How the node is, in a line.
+/// Formats the status line.
 fn status(snapshot: &Snapshot) -> String {
     let state = match snapshot.node.readiness {
         Readiness::Ready => "ready",
         Readiness::Joining => "joining",
-        Readiness::ClockAhead => "refused: its clock is ahead",
-        Readiness::Conflict => "refused: its name is taken",
+        Readiness::ClockAhead => "join refused (clock skew)",
+        Readiness::Conflict => "join refused (name in use)",
         Readiness::Leaving => "leaving the cluster",
         Readiness::Forgotten => "forgotten",
     };
@@ -75,12 +75,12 @@ mod tests {
     use crate::protocol::{Event, MetadataChange};
 
     const PAUSE: Duration = Duration::from_millis(10);
-    /// No sign comes for so long from a protocol that hangs alone.
+    /// Only a hung protocol loop stays silent for this long.
     const SILENCE: Duration = Duration::from_secs(3);
-    /// Far more than anything takes here.
+    /// A generous timeout that only a failure reaches.
     const BOUND: Duration = Duration::from_secs(20);
 
-    /// Holds the protocol's task up for as long as the lock is held elsewhere.
+    /// Blocks the protocol task while the test holds the lock.
     struct Held(Arc<Mutex<()>>);
 
     impl Observer for Held {
@@ -89,7 +89,7 @@ mod tests {
         }
     }
 
-    /// A manager, and what tells it every `PAUSE` that the protocol turns.
+    /// Returns a manager socket and a supervisor that pings it every `PAUSE`.
     fn manager() -> (UnixDatagram, Arc<Supervisor>) {
         let name = format!("rumord-watchdog-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(name).expect("a name");
@@ -97,8 +97,8 @@ mod tests {
         let socket = UnixDatagram::unbound().expect("a socket");
         let supervisor = Supervisor {
             socket: Some((socket, address)),
-            pause: Some(PAUSE),
-            untold: Mutex::default(),
+            ping_interval: Some(PAUSE),
+            unsent: Mutex::default(),
             failed: false.into(),
         };
         (manager, Arc::new(supervisor))
@@ -111,9 +111,9 @@ mod tests {
         told.is_ok_and(|bytes| &buffer[..bytes] == b"WATCHDOG=1")
     }
 
-    /// Timers and everything else go on; only the protocol stands still.
+    /// Only the protocol task is blocked; the runtime keeps running.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-    async fn a_protocol_that_hangs_gives_no_sign_of_life() {
+    async fn hung_protocol_loop_stops_the_pings() {
         let lock = Arc::new(Mutex::new(()));
         let name = "n1".parse().expect("valid");
         let node = crate::node::start(Options {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_says_how_the_node_and_its_members_are() {
+    fn status_line_shows_readiness_and_member_counts() {
         let mut snapshot = snapshot();
         assert_eq!(
             status(&snapshot),

@@ -15,11 +15,11 @@ use crate::node::{Durable, EVENTS_MAX, EventLog, Logged, Remembered, Snapshot};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// A node whose table and log a test writes.
+/// A store whose member table and log are supplied by the test.
 pub(super) struct Fed {
     pub(super) store: SqliteStore,
     pub(super) kept: Kept,
-    /// What the store says is durable.
+    /// The store's commit notifications.
     pub(super) durable: mpsc::UnboundedReceiver<Durable>,
 }
 
@@ -91,7 +91,7 @@ fn names(restored: &Restored) -> Vec<&str> {
 }
 
 #[test]
-fn an_orderly_end_loses_nothing_and_ids_go_on() {
+fn clean_shutdown_saves_everything_and_ids_continue() {
     let dir = TestDir::new();
     let (run, empty) = Fed::open(&dir, "default", NOW);
     assert_eq!(empty, Restored::default());
@@ -130,12 +130,12 @@ fn an_orderly_end_loses_nothing_and_ids_go_on() {
 }
 
 #[test]
-fn a_crash_leaves_what_was_written_and_no_id_is_used_twice() {
+fn crash_keeps_committed_events_and_never_reuses_ids() {
     let dir = TestDir::new();
     let (run, _) = Fed::open(&dir, "default", NOW);
     let last = run.append(10);
     run.settle("written", |condition| condition.unsaved_events == 0);
-    // Without an orderly end: as after kill -9.
+    // Dropping without `close` is equivalent to a crash.
     drop(run);
     let (run, restored) = Fed::open(&dir, "default", NOW);
     assert_eq!(ids(&restored).last(), Some(&last));
@@ -149,10 +149,10 @@ fn a_crash_leaves_what_was_written_and_no_id_is_used_twice() {
     assert!(seen.expect("in the past") < SOON, "seen when last written");
 }
 
-/// hashicorp/consul#843: members of one cluster came into another with the data directory. And one
-/// start with a mistyped cluster must not cost what the right one has.
+/// A data directory must not merge two clusters (hashicorp/consul#843), and a mistyped cluster name
+/// must not lose data.
 #[test]
-fn what_another_cluster_left_is_neither_taken_nor_lost() {
+fn another_clusters_data_is_refused_and_preserved() {
     let dir = TestDir::new();
     let (run, _) = Fed::open(&dir, "a", NOW);
     let last = run.append(2);
@@ -169,9 +169,8 @@ fn what_another_cluster_left_is_neither_taken_nor_lost() {
     assert_eq!(ids(&restored).last(), Some(&last));
 }
 
-/// Whoever met nobody under a wrong name has nothing to lose.
 #[test]
-fn a_node_that_was_alone_may_be_of_another_cluster() {
+fn cluster_name_may_change_while_the_store_is_empty() {
     let dir = TestDir::new();
     let first = SqliteStore::open(&dir.data(), "a", NOW, || 0xabcd).expect("opened");
     let node_id = first.node_id();
@@ -184,7 +183,7 @@ fn a_node_that_was_alone_may_be_of_another_cluster() {
 }
 
 #[test]
-fn ten_thousand_events_are_taken_at_once_and_old_ones_leave_the_file_too() {
+fn bursts_are_batched_and_expired_events_are_deleted() {
     let dir = TestDir::new();
     let (run, _) = Fed::open(&dir, "default", NOW);
     let start = Instant::now();
@@ -200,14 +199,14 @@ fn ten_thousand_events_are_taken_at_once_and_old_ones_leave_the_file_too() {
     assert_eq!(ids(&restored).last(), Some(&last));
 }
 
-/// hashicorp/consul#1744, hashicorp/serf PR#428: one failed write, and every later one failed too.
+/// See hashicorp/consul#1744 and hashicorp/serf#428.
 #[test]
-fn what_could_not_be_written_is_written_later_with_nothing_missing() {
+fn failed_writes_are_retried_without_loss() {
     let dir = TestDir::new();
     let (run, _) = Fed::open(&dir, "default", NOW);
     run.append(5);
     run.settle("written", |condition| condition.unsaved_events == 0);
-    // Another writer's lock stands in for a disk that takes nothing.
+    // Another writer's lock simulates a failing disk.
     let other = Connection::open(dir.file()).expect("opened");
     other.execute_batch("begin immediate").expect("locked");
     let last = run.append(500);
@@ -227,7 +226,7 @@ fn what_could_not_be_written_is_written_later_with_nothing_missing() {
 }
 
 #[test]
-fn a_database_that_is_damaged_or_removed_under_the_node_is_written_anew() {
+fn database_damaged_or_removed_during_a_failure_is_rebuilt() {
     for remove in [false, true] {
         let dir = TestDir::new();
         let (run, _) = Fed::open(&dir, "default", NOW);
@@ -258,7 +257,7 @@ fn a_database_that_is_damaged_or_removed_under_the_node_is_written_anew() {
     }
 }
 
-/// A run whose ring goes to a file that something stands in the way of: both of them.
+/// Returns a store, its keyring file, and a directory that blocks writes to that file.
 fn with_blocked_ring(dir: &TestDir) -> (Fed, RingFile, PathBuf) {
     let (run, _) = Fed::open(dir, "default", NOW);
     let file = RingFile::of(&dir.data());
@@ -268,9 +267,8 @@ fn with_blocked_ring(dir: &TestDir) -> (Fed, RingFile, PathBuf) {
     (run, file, blocker)
 }
 
-/// A ring that cannot be written is told of, and written once it can be.
 #[test]
-fn a_ring_that_could_not_be_written_is_written_later() {
+fn failed_keyring_write_is_reported_and_retried() {
     let dir = TestDir::new();
     let (run, file, blocker) = with_blocked_ring(&dir);
     let keys = [new_key().expect("random"), new_key().expect("random")];
@@ -286,9 +284,8 @@ fn a_ring_that_could_not_be_written_is_written_later() {
     run.store.close();
 }
 
-/// The end of a run is the last chance, which is not missed.
 #[test]
-fn a_ring_that_is_owed_is_written_at_the_end() {
+fn unsaved_keyring_is_written_at_shutdown() {
     let dir = TestDir::new();
     let (run, file, blocker) = with_blocked_ring(&dir);
     let ring = Keyring::of_file(&[new_key().expect("random")]).expect("a key");

@@ -1,4 +1,4 @@
-//! Idempotency keys: who owns one, for how long, and how many there may be.
+//! Idempotency keys: leases, expiry and limits.
 
 use std::time::{Duration, SystemTime};
 
@@ -48,7 +48,7 @@ fn post(keyed: Keyed, payload: &str) -> Post {
 /// paveg/hono-idempotency#91, KanishJebaMathewM/Truxify#4623, square1-io/laravel-idempotency#5: a
 /// request whose lease had ended freed its successor's lock, or overwrote its answer.
 #[tokio::test]
-async fn who_is_too_late_can_neither_answer_for_nor_free_its_successor() {
+async fn expired_lease_cannot_complete_or_release_its_successor() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let store = &fed.store;
@@ -73,7 +73,7 @@ async fn who_is_too_late_can_neither_answer_for_nor_free_its_successor() {
 }
 
 #[tokio::test]
-async fn a_lease_that_is_over_does_not_give_the_key_to_another_request() {
+async fn expired_lease_does_not_admit_a_different_request() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let (key, other) = (keyed("", "k", 1), keyed("", "k", 2));
@@ -90,7 +90,7 @@ async fn a_lease_that_is_over_does_not_give_the_key_to_another_request() {
 }
 
 #[tokio::test]
-async fn who_waits_is_woken_by_the_answer_or_takes_over() {
+async fn waiting_retry_gets_the_response_or_takes_over() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let store = &fed.store;
@@ -114,14 +114,14 @@ async fn who_waits_is_woken_by_the_answer_or_takes_over() {
 }
 
 #[tokio::test]
-async fn a_key_that_was_taken_for_somebody_who_has_gone_is_free_again() {
+async fn key_claimed_for_a_disconnected_caller_is_released() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let store = &fed.store;
     let key = keyed("", "k", 1);
     let owner = token(&store.begin(key.clone(), PATIENT).await);
     assert_eq!(store.begin(key.clone(), IMPATIENT).await, Outcome::Running);
-    // The one that has stopped waiting is passed over.
+    // The caller that timed out is skipped.
     assert!(store.abandon(key.clone(), owner).await);
     token(&store.begin(key, PATIENT).await);
 }
@@ -129,7 +129,7 @@ async fn a_key_that_was_taken_for_somebody_who_has_gone_is_free_again() {
 /// josipmusa/idempotency4j#9, arun0009/idempotent PR#217: two callers with one key saw each other's
 /// answers.
 #[tokio::test]
-async fn keys_of_two_principals_are_two_keys() {
+async fn keys_are_scoped_by_principal() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let (alice, bob) = (keyed("alice", "k", 1), keyed("bob", "k", 2));
@@ -141,7 +141,7 @@ async fn keys_of_two_principals_are_two_keys() {
     );
     let again = fed.store.post(post(alice, "a")).await;
     assert_eq!(again, Outcome::Replayed(answer("1")));
-    // Scope and key do not run into each other.
+    // The boundary between scope and key is unambiguous.
     assert!(matches!(
         fed.store.begin(keyed("alicek", "", 3), PATIENT).await,
         Outcome::Begun(_)
@@ -149,7 +149,7 @@ async fn keys_of_two_principals_are_two_keys() {
 }
 
 #[tokio::test]
-async fn an_answer_survives_a_crash_and_who_worked_does_not() {
+async fn responses_survive_a_crash_and_leases_do_not() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let (done, running) = (keyed("", "done", 1), keyed("", "running", 2));
@@ -171,7 +171,7 @@ async fn an_answer_survives_a_crash_and_who_worked_does_not() {
 }
 
 #[tokio::test]
-async fn an_answer_is_remembered_for_a_day() {
+async fn responses_expire_after_a_day() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     let key = keyed("", "k", 1);
@@ -182,7 +182,7 @@ async fn an_answer_is_remembered_for_a_day() {
         Outcome::Replayed(answer("1"))
     );
     age(&dir, Duration::from_secs(120));
-    // What has expired may be another request.
+    // An expired key can be used for a different request.
     let other = keyed("", "k", 2);
     assert_eq!(
         fed.store.post(post(other, "b")).await,
@@ -190,7 +190,7 @@ async fn an_answer_is_remembered_for_a_day() {
     );
 }
 
-/// Has every key be older.
+/// Backdates every key.
 fn age(dir: &TestDir, by: Duration) {
     let file = Connection::open(dir.file()).expect("opened");
     file.busy_timeout(PATIENT).expect("set");
@@ -233,7 +233,7 @@ async fn a_flood_of_keys_is_bounded_and_harms_no_key_in_use() {
         Outcome::Full
     );
     assert_eq!(fed.kept.events.read(0, 10).entries.len(), 0);
-    // Those that are there go on.
+    // Existing keys still work.
     let old = fed.store.begin(keyed("", "flood-1", 1), PATIENT).await;
     assert_eq!(old, Outcome::Replayed(answer("x")));
     assert!(
@@ -241,7 +241,7 @@ async fn a_flood_of_keys_is_bounded_and_harms_no_key_in_use() {
             .complete(running.clone(), owner, answer("y"))
             .await
     );
-    // What has expired makes room, a part at a time.
+    // Expired keys are deleted in batches to make room.
     age(&dir, key_rows::LIFETIME + Duration::from_secs(1));
     token(&fed.store.begin(keyed("", "new", 1), PATIENT).await);
     assert!(fed.store.condition().keys < KEYS_MAX);

@@ -35,7 +35,7 @@ fn queries(dashboard: &Value) -> Vec<(&str, &str)> {
     queries
 }
 
-/// The queries of the alerts: each stands in one line.
+/// Returns the alert expressions, each of which is on one line.
 fn alerts() -> Vec<String> {
     let text = fs::read_to_string(repository(ALERTS)).expect("readable");
     let queries = text
@@ -51,7 +51,7 @@ fn names(query: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn dashboard_and_alerts_ask_for_what_an_agent_serves() {
+fn dashboard_and_alerts_use_only_existing_metrics() {
     let agent = Agent::start("n1", &[]);
     let text = metrics(&agent);
     let served: BTreeSet<String> = series(&text)
@@ -117,7 +117,7 @@ fn promtool_understands_every_query_of_the_dashboard() {
 }
 
 #[test]
-fn promtool_finds_nothing_wrong_with_the_alerts_and_they_fire_as_told() {
+fn alerts_pass_promtool_checks_and_tests() {
     if !has("promtool", "prometheus") {
         return;
     }

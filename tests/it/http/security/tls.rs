@@ -73,9 +73,12 @@ fn files_that_do_not_go_together_are_named() {
     let [certificate, key] = authority.server(&dir, "server");
     let [_, other] = authority.server(&dir, "other");
     for (files, expected) in [
-        ([certificate.as_str(), &other], "does not go with"),
-        ([&key, &key], "holds no certificate"),
-        ([&certificate, &certificate], "holds no private key"),
+        ([certificate.as_str(), &other], "does not match"),
+        ([&key, &key], "contains no certificate"),
+        (
+            [&certificate, &certificate],
+            "contains no usable private key",
+        ),
         (
             [&certificate, "/nowhere/key"],
             "/nowhere/key: cannot be read",
@@ -93,7 +96,7 @@ fn files_that_do_not_go_together_are_named() {
         &program(&at(&["members"], "https://127.0.0.1:1", &pair), &[]),
         78,
     );
-    assert!(said.contains("does not go with"), "{said}");
+    assert!(said.contains("does not match"), "{said}");
 }
 
 /// What an agent with mutual TLS needs, and what it is shown.
@@ -232,7 +235,7 @@ fn a_webhook_speaks_tls_to_whom_the_system_believes() {
     );
     let settings = dir.file("settings.toml", &settings, 0o644);
     for (roots, expected) in [
-        (authority.file(&dir, "ca"), "answered 400"),
+        (authority.file(&dir, "ca"), "HTTP 400"),
         (Authority::new("other").file(&dir, "other"), "UnknownIssuer"),
     ] {
         let believed = format!("SSL_CERT_FILE={roots}");

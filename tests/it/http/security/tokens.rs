@@ -139,13 +139,13 @@ fn a_token_file_that_cannot_be_used_is_named_without_what_it_says() {
     let said = refused(&["--http-token-file", &open]);
     assert!(said.contains(&format!("chmod 600 {open}")), "{said}");
     for (text, expected) in [
-        (format!("alice:{ALICE}\n{BOB}\n"), "wrong:2: has no colon"),
-        (format!("{ALICE} {BOB}\n"), "wrong:1: has no colon"),
+        (format!("alice:{ALICE}\n{BOB}\n"), "wrong:2: missing colon"),
+        (format!("{ALICE} {BOB}\n"), "wrong:1: missing colon"),
         (
             format!("alice:{ALICE}\nbob:{ALICE}\n"),
-            "wrong:2: repeats the token",
+            "wrong:2: duplicate token",
         ),
-        ("# nobody\n".to_owned(), "holds no token"),
+        ("# nobody\n".to_owned(), "contains no token"),
     ] {
         let said = refused(&["--http-token-file", &dir.secret("wrong", &text)]);
         assert!(said.contains(expected), "{expected} in {said}");
@@ -199,7 +199,7 @@ fn a_token_is_in_no_answer_no_log_and_no_settings() {
     agent.signal(Signal::HUP);
     poll("the error in the log", || {
         let text = fs::read_to_string(&log).ok()?;
-        text.contains("stay in force").then_some(())
+        text.contains("keeping the previous").then_some(())
     });
     let description = agent.get("/openapi.json").expect("it serves").body;
     let description: Value = serde_json::from_str(&description).expect("JSON");

@@ -1,0 +1,75 @@
+//! The JSON document that handlers and webhooks receive.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Call;
+use crate::daemon::digest;
+use crate::daemon::json::EventJson;
+use crate::member::{Attribute, NodeId, Tags};
+use crate::node::{LogEntry, Logged, Snapshot};
+
+/// An event as the API serves it, plus the context that a receiver cannot look up.
+#[derive(Serialize)]
+pub(in crate::daemon) struct Payload<'a> {
+    #[serde(flatten)]
+    event: EventJson,
+    /// The name of the node that delivers the event.
+    reporter: &'a str,
+    #[serde(skip)]
+    node_id: NodeId,
+    /// For a member event, that member's tags if they are known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tags: Option<BTreeMap<&'a String, &'a String>>,
+}
+
+/// The key is stored in the body, so it survives restarts and a change of the node's name.
+#[derive(Serialize)]
+struct KeyedPayload<'a> {
+    #[serde(flatten)]
+    payload: &'a Payload<'a>,
+    idempotency_key: String,
+}
+
+impl<'a> Payload<'a> {
+    pub(in crate::daemon) fn new(
+        entry: &LogEntry,
+        snapshot: &'a Snapshot,
+        tags: Option<&'a Tags>,
+    ) -> Self {
+        let tags = tags.filter(|_| matches!(entry.what, Logged::Member(_)));
+        Payload {
+            event: EventJson::new(entry),
+            reporter: snapshot.local.as_str(),
+            node_id: snapshot.node.node_id,
+            tags: tags.map(|tags| {
+                tags.iter()
+                    .filter(|(key, _)| !Attribute::is_reserved(key))
+                    .collect()
+            }),
+        }
+    }
+
+    /// Returns the body of the delivery to `target`.
+    pub(in crate::daemon) fn body_for(&self, target: &str) -> serde_json::Result<String> {
+        let content = serde_json::to_vec(self)?;
+        serde_json::to_string(&KeyedPayload {
+            payload: self,
+            idempotency_key: digest::delivery_key(self.node_id, target, &content),
+        })
+    }
+}
+
+/// Returns a delivery's idempotency key. Deliveries queued by 0.1.0 have none in their body. They
+/// keep the event id that 0.1.0 sent, because the receiver may already have seen an attempt.
+pub(super) fn idempotency_key(call: &Call) -> String {
+    #[derive(Deserialize)]
+    struct Stored {
+        idempotency_key: String,
+    }
+    match serde_json::from_str::<Stored>(&call.body) {
+        Ok(stored) => stored.idempotency_key,
+        Err(_) => call.event.to_string(),
+    }
+}
