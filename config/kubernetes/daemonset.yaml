@@ -1,15 +1,15 @@
-# A member of rumord on every node of a Kubernetes cluster (1.27 or later), in the network of its host:
-# pods ask the member on their own node at the address of the node (status.hostIP), port 7481, and a
-# node that is lost shows within seconds. For a cluster of its own, see statefulset.yaml.
+# Runs a rumord agent on every Kubernetes node (1.27 or later), using host networking. Pods query
+# their node's agent at status.hostIP, port 7481, and see a failed node within seconds. For a
+# standalone cluster, see statefulset.yaml.
 #
-# Build the image (../container/Containerfile), push it where the nodes can pull it, and name it below.
+# Build the image (../container/Containerfile), push it to your registry, and set `image` below.
 #
 #   kubectl create namespace rumord
 #   kubectl -n rumord create secret generic rumord-keys --from-literal=keys="$(rumord keygen)"
 #   kubectl -n rumord apply -f daemonset.yaml
 #
-# Open port 7480, UDP and TCP, between the nodes. The namespace must allow the network of the host and
-# hostPath volumes: label it pod-security.kubernetes.io/enforce=privileged where that is enforced.
+# Open UDP and TCP port 7480 between the nodes. The namespace must allow host networking and hostPath
+# volumes. With Pod Security admission, label it pod-security.kubernetes.io/enforce=privileged.
 
 apiVersion: v1
 kind: Service
@@ -33,16 +33,8 @@ spec:
       port: 7481
       targetPort: http
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: rumord-nodes
-  labels: {app.kubernetes.io/name: rumord-nodes}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app.kubernetes.io/name: rumord-nodes}
----
+# There is no disruption budget: drains skip DaemonSet pods, and Kubernetes cannot compute a budget's
+# maxUnavailable for them. updateStrategy limits disruption during rollouts.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -62,13 +54,13 @@ spec:
         prometheus.io/port: "7481"
     spec:
       hostNetwork: true
-      # Names of Services, from the network of the host.
+      # Resolves Service names despite host networking.
       dnsPolicy: ClusterFirstWithHostNet
       priorityClassName: system-node-critical
-      # Longer than leave_timeout, which is 5 s.
+      # Must exceed leave_timeout (5 s by default).
       terminationGracePeriodSeconds: 20
       automountServiceAccountToken: false
-      # On every node, also on those that take no other pods.
+      # Run on tainted nodes too.
       tolerations:
         - operator: Exists
       securityContext:
@@ -79,7 +71,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       initContainers:
-        # The directory on the host is made as root; the agent is not.
+        # The kubelet creates the host directory as root, but the agent runs unprivileged.
         - name: own-data
           image: busybox:1
           command: [chown, "65532:65532", /var/lib/rumord]
@@ -101,13 +93,13 @@ spec:
             - agent
             - --name=$(NODE_NAME)
             - --cluster=$(POD_NAMESPACE)
-            - --bind=$(HOST_IP):7480
+            - --bind=$(HOST_IP)
             - --join=rumord-nodes.$(POD_NAMESPACE).svc
-            - --http=$(HOST_IP):7481
+            - --http=$(HOST_IP)
             - --data-dir=/var/lib/rumord
             - --key-file=/etc/rumord-keys/keys
           env:
-            # Arguments see only variables that are declared.
+            # Referenced as $(NAME) in args.
             - name: NODE_NAME
               valueFrom:
                 fieldRef: {fieldPath: spec.nodeName}
@@ -146,7 +138,7 @@ spec:
             requests:
               cpu: 50m
               memory: 32Mi
-            # No limit of CPU: a member that is throttled is late, and may be taken for dead.
+            # No CPU limit: a throttled agent misses probes and may be declared dead.
             limits:
               memory: 128Mi
           securityContext:

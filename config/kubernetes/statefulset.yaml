@@ -1,8 +1,8 @@
-# A cluster of rumord on Kubernetes (1.27 or later): five members with names and identities that
-# outlive their pods. Applications read the table from the Service `rumord-http`. To have a member on
-# every node instead, see daemonset.yaml.
+# Runs a five-member rumord cluster on Kubernetes (1.27 or later). Member names and identities survive
+# pod restarts. Applications use the Service `rumord-http`. For an agent on every node, see
+# daemonset.yaml.
 #
-# Build the image (../container/Containerfile), push it where the nodes can pull it, and name it below.
+# Build the image (../container/Containerfile), push it to your registry, and set `image` below.
 #
 #   kubectl create namespace rumord
 #   kubectl -n rumord create secret generic rumord-keys --from-literal=keys="$(rumord keygen)"
@@ -10,12 +10,11 @@
 #   kubectl -n rumord port-forward rumord-0 7481
 #   rumord members
 #
-# The pods find each other through the name of the headless Service, which stands for the addresses of
-# all pods, also of those that are not ready yet: without publishNotReadyAddresses none would ever be.
-# The name is looked up again for ever, so that addresses may change.
+# The pods join through the headless Service and resolve its name periodically, so their addresses may
+# change. It needs publishNotReadyAddresses, because a pod is not ready until it has joined.
 #
-# Writes over HTTP are off, because others reach it: add --http-token-file with a
-# Secret of lines NAME:TOKEN to have them. Scrape /metrics of every pod, on the port http.
+# The HTTP API is read-only because other pods can reach it. To allow writes, add --http-token-file
+# with a Secret of NAME:TOKEN lines. Scrape /metrics on the `http` port of every pod.
 
 apiVersion: v1
 kind: Service
@@ -48,7 +47,7 @@ spec:
       port: 7481
       targetPort: http
 ---
-# Drains take one member after the other: each leaves, and the rest agrees again.
+# Node drains evict one member at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -67,7 +66,7 @@ metadata:
 spec:
   serviceName: rumord
   replicas: 5
-  # None waits for another: each is of use as soon as it serves.
+  # Members can start in any order.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: rumord}
@@ -78,7 +77,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7481"
     spec:
-      # Longer than leave_timeout, which is 5 s: who is killed before it has left is dead to others.
+      # Must exceed leave_timeout (5 s by default), or a stopping member may be declared dead.
       terminationGracePeriodSeconds: 20
       automountServiceAccountToken: false
       securityContext:
@@ -101,13 +100,14 @@ spec:
             - agent
             - --name=$(POD_NAME)
             - --cluster=$(POD_NAMESPACE)
-            - --advertise=$(POD_IP):7480
+            - --advertise=$(POD_IP)
             - --join=rumord.$(POD_NAMESPACE).svc
-            - --http=0.0.0.0:7481
+            # Listens on IPv4 and IPv6.
+            - --http=[::]:7481
             - --data-dir=/var/lib/rumord
             - --key-file=/etc/rumord-keys/keys
           env:
-            # Arguments see only variables that are declared.
+            # Referenced as $(NAME) in args.
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
@@ -143,7 +143,7 @@ spec:
             requests:
               cpu: 50m
               memory: 32Mi
-            # No limit of CPU: a member that is throttled is late, and may be taken for dead.
+            # No CPU limit: a throttled agent misses probes and may be declared dead.
             limits:
               memory: 128Mi
           securityContext:

@@ -1,17 +1,17 @@
-# A sweep of rumord-sim on a Kubernetes cluster: an Indexed Job (Kubernetes 1.33 or later) with a
-# pod for each shard, and a volume on which every shard leaves one file.
+# Runs a rumord-sim sweep as an Indexed Job (Kubernetes 1.33 or later). Each shard has its own pod
+# and writes one file to a shared volume.
 #
-# The image must hold the program rumord-sim in its PATH (`cargo build --release -p rumord-sim`;
-# the program needs glibc and nothing else). To sweep something else, change the arguments after
-# `sweep`; to sweep in more parts, change 12 in `completions` and in `--shard`.
+# The image needs glibc and rumord-sim in its PATH (`cargo build --release -p rumord-sim`). To run
+# another experiment, change the arguments after `sweep`. To change the number of shards, replace 12
+# in both `completions` and `--shard`.
 #
 #   kubectl apply -f sweep-job.yaml
 #   kubectl wait --for=condition=complete --timeout=6h job/rumord-sweep
 #
-# (A job with a failed shard is never complete: `kubectl get job rumord-sweep` tells.)
+# A job with a failed shard never completes; check `kubectl get job rumord-sweep`.
 #
-# Collect the files with a pod that mounts the volume, and merge them; this prints and writes what
-# one process would have printed and written, and fails as it would have failed:
+# Copy the files from the volume and merge them. The output and exit code are the same as those of
+# an unsharded run:
 #
 #   kubectl run results --image=busybox --restart=Never --overrides='{"spec": {
 #     "volumes": [{"name": "results", "persistentVolumeClaim": {"claimName": "rumord-sweep"}}],
@@ -21,16 +21,16 @@
 #   kubectl cp results:/results results
 #   rumord-sim merge results --out report
 #
-# A shard that is missing is named by `merge`. A shard that failed with exit code 1 has found a
-# broken promise: its file is there all the same, so merge to see which.
+# `merge` reports missing shards. A shard that exits with code 1 has found a violated guarantee. It
+# still writes its file, and `merge` shows the violation.
 
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: rumord-sweep
 spec:
-  # Pods on several machines write to it. Where no storage class offers that, ReadWriteOnce with
-  # a node selector on the pods does for one machine.
+  # Pods on several nodes write to this volume. Without a ReadWriteMany storage class, use
+  # ReadWriteOnce and pin the pods to one node.
   accessModes: [ReadWriteMany]
   resources:
     requests:
@@ -42,20 +42,20 @@ metadata:
   name: rumord-sweep
 spec:
   completionMode: Indexed
-  # The shards. It must be the n of --shard.
+  # The number of shards. Must match the total in --shard.
   completions: 12
-  # How many of them at once.
+  # The number of shards that run concurrently.
   parallelism: 4
-  # Counted for each shard, so that an unlucky machine does not end the whole sweep.
+  # Retries are per shard, so one bad node does not fail the sweep.
   backoffLimitPerIndex: 3
   podFailurePolicy:
     rules:
-      # A drained or lost machine is no failure of the shard.
+      # A drained or lost node does not count as a failure.
       - action: Ignore
         onPodConditions:
           - type: DisruptionTarget
             status: "True"
-      # A broken promise: the same seeds would break it again.
+      # Violations are deterministic, so do not retry them.
       - action: FailIndex
         onExitCodes:
           containerName: sweep
@@ -63,7 +63,7 @@ spec:
           values: [1]
   template:
     spec:
-      # The Job makes a new pod instead, which the failure policy demands.
+      # Required by podFailurePolicy.
       restartPolicy: Never
       automountServiceAccountToken: false
       securityContext:
@@ -87,14 +87,14 @@ spec:
             - --threads=2
             - --out=/results
           env:
-            # Arguments see only variables that are declared.
+            # Referenced as $(NAME) in args.
             - name: JOB_COMPLETION_INDEX
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.annotations['batch.kubernetes.io/job-completion-index']
           resources:
-            # A CPU for each thread. A run of detect with 128 members takes little memory; a run
-            # of converge with 4096 members takes 5 GB for each thread.
+            # One CPU per thread. `detect` with 128 members needs little memory; `converge` with
+            # 4096 members needs 5 GB per thread.
             requests:
               cpu: "2"
               memory: 256Mi

@@ -1,4 +1,5 @@
 //! Files shipped with the program: manual, manifests and the systemd unit.
 
+mod containers;
 mod files;
 mod systemd;

@@ -35,6 +35,17 @@ pub fn find(program: &str, package: &str) -> Option<PathBuf> {
     found
 }
 
+/// Whether this user can create user, network and PID namespaces. If not, calls [`skip`].
+pub fn has_namespaces() -> bool {
+    let arguments = ["--map-root-user", "--net", "--pid", "--fork", "true"];
+    let output = Command::new("unshare").args(arguments).output();
+    let available = output.is_ok_and(|output| output.status.success());
+    if !available {
+        skip("cannot create namespaces with unshare");
+    }
+    available
+}
+
 /// Reports that the current test is skipped, or fails it if `RUMORD_REQUIRE_TOOLS=1`.
 pub fn skip(reason: &str) {
     let required = std::env::var_os(REQUIRE).is_some_and(|value| value == "1");

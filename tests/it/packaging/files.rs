@@ -1,4 +1,4 @@
-//! What is shipped beside the program: manual, completions, manifests.
+//! Man pages, shell completions and manifests.
 
 use std::fs;
 use std::process::Command;
@@ -25,8 +25,8 @@ fn there_is_a_manual_page_for_every_command() {
     let pages = dir.data("man");
     let refused = rumord(&["man", "--dir", &pages]);
     assert_eq!(refused.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(said.contains("--dir"), "{said}");
+    let output = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(output.contains("--dir"), "{output}");
     fs::create_dir(&pages).expect("a fresh directory");
     clean(&rumord(&["man", "--dir", &pages]));
     for name in [
@@ -61,9 +61,8 @@ fn generated_files_are_where_the_package_looks_for_them() {
     }
 }
 
-/// The flags of the manifests are those of the program, and their files do not contradict them.
 #[test]
-fn the_arguments_of_the_manifests_are_the_agents() {
+fn manifests_use_valid_flags_and_probes() {
     let dir = Dir::new();
     for name in &MANIFESTS[..2] {
         let data = dir.data(name);
@@ -79,13 +78,13 @@ fn the_arguments_of_the_manifests_are_the_agents() {
             })
             .collect();
         assert!(arguments.len() >= 6, "{arguments:?}");
-        // Every flag is read before the file of keys turns out not to be here.
+        // All flags are parsed before the missing key file is noticed.
         let mut all = vec!["agent"];
         all.extend(arguments.iter().map(String::as_str));
         let refused = rumord(&all);
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert_eq!(refused.status.code(), Some(78), "{name}: {said}");
-        assert!(said.contains("/etc/rumord-keys/keys"), "{name}: {said}");
+        let output = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert_eq!(refused.status.code(), Some(78), "{name}: {output}");
+        assert!(output.contains("/etc/rumord-keys/keys"), "{name}: {output}");
         let grace = "terminationGracePeriodSeconds: 20";
         assert!(
             text.contains(grace),
@@ -98,7 +97,7 @@ fn the_arguments_of_the_manifests_are_the_agents() {
 }
 
 #[test]
-fn manifests_are_of_the_schemas_of_kubernetes() {
+fn manifests_match_the_kubernetes_schemas() {
     if !has("kubernetes-validate", "none; on PyPI") {
         return;
     }

@@ -1,4 +1,4 @@
-//! An agent as a service: what it tells the manager that started it, and the unit that is shipped.
+//! Service manager notifications and the systemd unit.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -11,10 +11,10 @@ use crate::support::Dir;
 use crate::tools::{clean, has, repository, run};
 
 const UNIT: &str = "config/systemd/rumord.service";
-/// Of `systemd-analyze security`: 0 is safe, 10 is not.
+/// Limit for the `systemd-analyze security` score, which ranges from 0 (safest) to 10.
 const EXPOSURE_MAX: f64 = 3.0;
 
-/// A service manager that listens.
+/// A mock service manager.
 struct Manager(UnixDatagram);
 
 impl Manager {
@@ -24,23 +24,23 @@ impl Manager {
         Manager(socket)
     }
 
-    /// What it is told next.
-    fn hear(&self) -> String {
+    /// Receives the next notification.
+    fn receive(&self) -> String {
         let mut buffer = [0; 4096];
-        let bytes = self.0.recv(&mut buffer).expect("it is told something");
+        let bytes = self.0.recv(&mut buffer).expect("a notification");
         String::from_utf8(buffer[..bytes].to_vec()).expect("text")
     }
 
-    /// Listens until it is told `wanted`; what it was told before.
-    fn hear_until(&self, wanted: impl Fn(&str) -> bool) -> (String, Vec<String>) {
+    /// Returns the first notification that satisfies `wanted`, and those before it.
+    fn receive_until(&self, wanted: impl Fn(&str) -> bool) -> (String, Vec<String>) {
         let start = Instant::now();
         let mut before = Vec::new();
         while start.elapsed() < BOUND {
-            let told = self.hear();
-            if wanted(&told) {
-                return (told, before);
+            let message = self.receive();
+            if wanted(&message) {
+                return (message, before);
             }
-            before.push(told);
+            before.push(message);
         }
         panic!("never: {before:?}");
     }
@@ -49,54 +49,54 @@ impl Manager {
 /// Starts an agent under a manager that listens at `name`.
 fn start(name: &str) -> Agent {
     let socket = format!("NOTIFY_SOCKET={name}");
-    // A sign of life is due every 1.5 s: the kernel keeps ten messages for a manager that is held
-    // up, and further ones are lost.
+    // Ping only every 1.5 s, because the kernel queues just ten datagrams for a slow reader.
     let wrapper = ["env", &socket, "WATCHDOG_USEC=3000000"];
     Starting::spawn_by(&wrapper, "n1", &[]).ready()
 }
 
-fn follow(manager: &Manager, mut agent: Agent) {
-    let (_, before) = manager.hear_until(|told| told == "READY=1");
+fn check_lifecycle(manager: &Manager, mut agent: Agent) {
+    let (_, before) = manager.receive_until(|message| message == "READY=1");
     assert!(before.is_empty(), "{before:?}");
-    let status = |told: &str| told == "STATUS=ready as n1; 1 alive, 0 suspect, 0 dead, 0 left";
-    manager.hear_until(status);
+    let status =
+        |message: &str| message == "STATUS=ready as n1; 1 alive, 0 suspect, 0 dead, 0 left";
+    manager.receive_until(status);
     for _ in 0..2 {
-        manager.hear_until(|told| told == "WATCHDOG=1");
+        manager.receive_until(|message| message == "WATCHDOG=1");
     }
     agent.signal(Signal::HUP);
-    let (reloading, _) = manager.hear_until(|told| told.starts_with("RELOADING=1\n"));
+    let (reloading, _) = manager.receive_until(|message| message.starts_with("RELOADING=1\n"));
     let microseconds = reloading.split_once("MONOTONIC_USEC=").expect("a time").1;
     assert!(microseconds.parse::<u64>().is_ok_and(|time| time > 0));
-    manager.hear_until(|told| told == "READY=1");
-    manager.hear_until(|told| told == "WATCHDOG=1");
+    manager.receive_until(|message| message == "READY=1");
+    manager.receive_until(|message| message == "WATCHDOG=1");
     agent.signal(Signal::TERM);
-    manager.hear_until(|told| told.starts_with("STOPPING=1\n"));
+    manager.receive_until(|message| message.starts_with("STOPPING=1\n"));
     assert_eq!(agent.wait_for_end().code(), Some(0));
 }
 
 #[test]
-fn a_manager_is_told_of_start_life_reload_and_end() {
+fn manager_is_notified_of_readiness_liveness_reload_and_shutdown() {
     let dir = Dir::new();
     let path = dir.data("notify");
     let manager = Manager::at(&SocketAddr::from_pathname(&path).expect("a path"));
-    follow(&manager, start(&path));
+    check_lifecycle(&manager, start(&path));
 }
 
 #[test]
 fn a_manager_may_listen_under_an_abstract_name() {
     let name = format!("rumord-test-{}", std::process::id());
     let manager = Manager::at(&SocketAddr::from_abstract_name(&name).expect("a name"));
-    follow(&manager, start(&format!("@{name}")));
+    check_lifecycle(&manager, start(&format!("@{name}")));
 }
 
 #[test]
-fn a_manager_that_does_not_listen_holds_up_nothing() {
+fn missing_notify_socket_does_not_block_the_agent() {
     let mut agent = start("/nowhere/notify");
     agent.signal(Signal::TERM);
     assert_eq!(agent.wait_for_end().code(), Some(0));
 }
 
-/// The leave waits for a member that does not answer; whoever sends a second signal does not.
+/// A second signal interrupts a leave that is waiting for an unresponsive member.
 #[test]
 fn a_second_signal_ends_the_agent_at_once() {
     let silent = Agent::start("n1", &[]);
@@ -110,26 +110,25 @@ fn a_second_signal_ends_the_agent_at_once() {
     assert_eq!(agent.wait_for_end().code(), Some(128 + 15));
 }
 
-/// One that stands still says nothing, and is ended for it.
 #[test]
-fn a_stopped_process_gives_no_sign_of_life() {
+fn stopped_process_sends_no_watchdog_pings() {
     let dir = Dir::new();
     let path = dir.data("notify");
     let manager = Manager::at(&SocketAddr::from_pathname(&path).expect("a path"));
     let agent = start(&path);
-    manager.hear_until(|told| told == "WATCHDOG=1");
+    manager.receive_until(|message| message == "WATCHDOG=1");
     agent.signal(Signal::STOP);
     let quiet = Duration::from_secs(3);
     manager.0.set_read_timeout(Some(quiet)).expect("a length");
     let mut buffer = [0; 64];
-    // What was sent before it stood still.
+    // Discard pings sent before the stop.
     while manager.0.recv(&mut buffer).is_ok() {}
     manager.0.set_read_timeout(Some(BOUND)).expect("a length");
     agent.signal(Signal::CONT);
-    manager.hear_until(|told| told == "WATCHDOG=1");
+    manager.receive_until(|message| message == "WATCHDOG=1");
 }
 
-/// The unit with the program of this build in place of the installed one, which may not be there.
+/// Writes a copy of the unit that runs the binary under test.
 fn unit(dir: &Dir) -> String {
     let text = std::fs::read_to_string(repository(UNIT)).expect("readable");
     let here = text.replace("/usr/bin/rumord", env!("CARGO_BIN_EXE_rumord"));
@@ -140,16 +139,16 @@ fn unit(dir: &Dir) -> String {
 }
 
 #[test]
-fn systemd_finds_nothing_wrong_with_the_unit() {
+fn unit_passes_systemd_verification() {
     if !has("systemd-analyze", "systemd") {
         return;
     }
     let dir = Dir::new();
     let arguments = ["verify", "--man=no", &unit(&dir)];
     let verified = run("systemd-analyze", &arguments, "");
-    let said = String::from_utf8_lossy(&verified.stderr).into_owned();
+    let output = String::from_utf8_lossy(&verified.stderr).into_owned();
     clean(&verified);
-    let ours: Vec<&str> = said
+    let ours: Vec<&str> = output
         .lines()
         .filter(|line| line.contains("rumord"))
         .collect();
@@ -157,20 +156,20 @@ fn systemd_finds_nothing_wrong_with_the_unit() {
 }
 
 #[test]
-fn the_unit_leaves_little_exposed() {
+fn unit_has_a_low_exposure_score() {
     if !has("systemd-analyze", "systemd") {
         return;
     }
     let dir = Dir::new();
     let arguments = ["security", "--offline=yes", "--no-pager", &unit(&dir)];
-    let said = clean(&run("systemd-analyze", &arguments, ""));
-    let line = said
+    let output = clean(&run("systemd-analyze", &arguments, ""));
+    let line = output
         .lines()
         .find(|line| line.contains("Overall exposure level"));
-    let line = line.unwrap_or_else(|| panic!("no verdict in {said}"));
+    let line = line.unwrap_or_else(|| panic!("no verdict in {output}"));
     let mut numbers = line
         .split_whitespace()
         .filter_map(|word| word.parse::<f64>().ok());
     let exposure = numbers.next_back().expect("a number");
-    assert!(exposure < EXPOSURE_MAX, "{line}\n{said}");
+    assert!(exposure < EXPOSURE_MAX, "{line}\n{output}");
 }

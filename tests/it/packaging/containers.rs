@@ -1,0 +1,163 @@
+//! The container image and the Kubernetes manifests, with namespaces standing in for a pod.
+
+use std::fs;
+
+use crate::agent::{Starting, poll};
+use crate::support::{Dir, key_file, keygen};
+use crate::tools::{clean, has, has_namespaces, repository, run};
+
+/// Runs a command as PID 1 of a new namespace, all of whose processes end with `unshare`.
+const AS_INIT: [&str; 5] = [
+    "unshare",
+    "--map-root-user",
+    "--pid",
+    "--fork",
+    "--kill-child",
+];
+
+fn shipped(path: &str) -> String {
+    fs::read_to_string(repository(&format!("config/{path}"))).expect(path)
+}
+
+/// Gives the namespace the address `$1`, starts the command after `$2`, and queries it at `$2`.
+const POD: &str = r#"
+    PATH=$PATH:/usr/sbin:/sbin
+    ip link set lo up && ip address add "$1" dev lo || exit
+    http=$2; shift 2
+    "$@" >/dev/null &
+    for attempt in $(seq 600); do
+        "$1" info --format json --http "$http" 2>/dev/null && exit
+        kill -0 $! || break
+        sleep 0.1
+    done
+    exit 1
+"#;
+
+#[test]
+fn manifest_arguments_work_on_ipv4_and_ipv6() {
+    if !has_namespaces() || !has("ip", "iproute2") {
+        return;
+    }
+    for (manifest, port_forward) in [("statefulset", true), ("daemonset", false)] {
+        for (ip, host) in [("10.244.0.7", "10.244.0.7"), ("fd00:10::7", "[fd00:10::7]")] {
+            let dir = Dir::new();
+            let text = shipped(&format!("kubernetes/{manifest}.yaml"))
+                .replace("$(POD_IP)", ip)
+                .replace("$(HOST_IP)", ip)
+                .replace("$(POD_NAME)", "rumord-0")
+                .replace("$(NODE_NAME)", "node-0")
+                .replace("$(POD_NAMESPACE)", "rumord")
+                .replace("/var/lib/rumord", &dir.data("data"))
+                .replace(
+                    "/etc/rumord-keys/keys",
+                    &key_file(&dir, "keys", &[&keygen()]),
+                );
+            let items = text
+                .lines()
+                .filter_map(|line| line.trim().strip_prefix("- "));
+            let flags: Vec<&str> = items.filter(|item| item.starts_with("--")).collect();
+            // Probes connect to the pod's address, and `kubectl port-forward` to loopback.
+            for client in [host]
+                .into_iter()
+                .chain(port_forward.then_some("127.0.0.1"))
+            {
+                let url = format!("http://{client}:7481");
+                let pod = ["--net", "sh", "-c", POD, "sh", ip, &url];
+                let agent = [env!("CARGO_BIN_EXE_rumord"), "agent"];
+                let arguments = [&AS_INIT[1..], &pod, &agent, &flags].concat();
+                let info = clean(&run("unshare", &arguments, ""));
+                assert!(info.contains(&format!("{host}:7480")), "{manifest}: {info}");
+            }
+        }
+    }
+}
+
+/// A DaemonSet has no scale subresource, so a budget with `maxUnavailable` blocks every eviction.
+#[test]
+fn only_the_statefulset_has_a_disruption_budget() {
+    let budget = "kind: PodDisruptionBudget";
+    assert!(shipped("kubernetes/statefulset.yaml").contains(budget));
+    assert!(!shipped("kubernetes/daemonset.yaml").contains(budget));
+}
+
+#[test]
+fn image_and_unit_set_a_data_directory_that_the_configuration_overrides() {
+    for (file, keyword, state) in [
+        ("container/Containerfile", "ENV ", "/var/lib"),
+        ("systemd/rumord.service", "Environment=", "%S"),
+    ] {
+        let dir = Dir::new();
+        let text = shipped(file).replace(state, &dir.data("state"));
+        let mut wrapper = vec!["env"];
+        wrapper.extend(text.lines().filter_map(|line| line.strip_prefix(keyword)));
+        let config = dir.data("rumord.toml");
+        for (setting, expected) in [
+            (String::new(), "state/rumord/rumord.db"),
+            (
+                format!("data_dir = {:?}", dir.data("custom")),
+                "custom/rumord.db",
+            ),
+        ] {
+            fs::write(&config, format!("log_level = 'error'\n{setting}")).expect("write");
+            let _agent = Starting::spawn_by(&wrapper, "n1", &["--config", &config]).ready();
+            assert!(
+                fs::metadata(dir.data(expected)).is_ok(),
+                "{file}: {expected}"
+            );
+        }
+    }
+}
+
+/// Returns the children of `parent`, including zombies.
+fn children(parent: u32) -> Vec<u32> {
+    let is_child = |pid: &u32| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status"));
+        status.is_ok_and(|status| status.contains(&format!("PPid:\t{parent}\n")))
+    };
+    let entries = fs::read_dir("/proc").expect("list processes").flatten();
+    entries
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+        .filter(is_child)
+        .collect()
+}
+
+#[test]
+fn agent_as_pid_1_reaps_orphans_and_keeps_handler_exit_statuses() {
+    if !has_namespaces() {
+        return;
+    }
+    const EVENTS: usize = 10;
+    let dir = Dir::new();
+    let config = dir.data("rumord.toml");
+    let handlers = [
+        ("hangs", "sleep 60 & wait", "200ms"),
+        ("fails", "exit 7", "1m"),
+        ("detaches", "sleep 0.1 &", "1m"),
+    ]
+    .map(|(name, script, timeout)| {
+        format!(
+            "[[handler]]\nname = '{name}'\ncommand = ['sh', '-c', '{script}']\n\
+             kinds = 'user'\ntimeout = '{timeout}'\nattempts = 1\n"
+        )
+    });
+    fs::write(&config, handlers.concat()).expect("write");
+    let agent = Starting::spawn_by(
+        &AS_INIT,
+        "n1",
+        &["--config", &config, "--log-level", "error"],
+    )
+    .ready();
+    for _ in 0..EVENTS {
+        assert!(agent.command(&["event", "tick", "x"]).status.success());
+    }
+    poll("every handler's result is recorded", || {
+        let outbox = agent.get("/v1/outbox")?.body;
+        let counts =
+            ["timed out", "exit status: 7", "detaches"].map(|text| outbox.matches(text).count());
+        (counts == [EVENTS, EVENTS, 0]).then_some(())
+    });
+    let init = children(agent.pid())[0];
+    poll("no zombies remain", || {
+        children(init).is_empty().then_some(())
+    });
+}
