@@ -206,10 +206,7 @@ mod tests {
             ("alice:hunter2\nbob:hunter2", "2", "duplicate token"),
         ] {
             let error = parsed(text).expect_err(text);
-            assert!(
-                error.starts_with(&format!("t:{line}: has ")) || line == "2",
-                "{error}"
-            );
+            assert!(error.starts_with(&format!("t:{line}: ")), "{error}");
             assert!(error.contains(problem), "{error}");
             assert!(!error.contains("hunter2"), "{error}");
         }

@@ -35,7 +35,7 @@ impl Drop for Dir {
     }
 }
 
-fn made() -> Key {
+fn random_key() -> Key {
     new_key().expect("random numbers")
 }
 
@@ -52,7 +52,7 @@ fn read(path: &Path) -> Result<Keyring, String> {
 #[test]
 fn first_key_is_primary() {
     let dir = Dir::new();
-    let (one, two) = (made(), made());
+    let (one, two) = (random_key(), random_key());
     let ring = read(&dir.file(&lines(&[&two, &one]), 0o600)).expect("two keys");
     assert_eq!(ring.primary().0, two.id());
     assert_eq!(ring.keys().count(), 2);
@@ -63,7 +63,7 @@ fn first_key_is_primary() {
 #[test]
 fn unusable_files_are_refused() {
     let dir = Dir::new();
-    let text = lines(&[&made()]);
+    let text = lines(&[&random_key()]);
     let secret = text.lines().last().expect("a key").to_owned();
     for mode in [0o640, 0o604, 0o660, 0o644] {
         let error = read(&dir.file(&text, mode)).expect_err("others may read it");
@@ -72,7 +72,7 @@ fn unusable_files_are_refused() {
             "{error}"
         );
     }
-    let many: Vec<Key> = (0..9).map(|_| made()).collect();
+    let many: Vec<Key> = (0..9).map(|_| random_key()).collect();
     let many = lines(&many.iter().collect::<Vec<_>>());
     for (text, expected) in [
         ("", "contains 0 keys"),
@@ -103,7 +103,7 @@ fn saved_keyring_is_private_and_round_trips() {
     let dir = Dir::new();
     let kept = RingFile::of(&dir.0);
     assert_eq!(kept.read().expect("no file"), None);
-    let (old, new) = (made(), made());
+    let (old, new) = (random_key(), random_key());
     let mut ring = Keyring::of_file(std::slice::from_ref(&old)).expect("one key");
     let author = NameHash::from_wire([3; 8]);
     for change in [
@@ -150,7 +150,7 @@ fn saved_keyring_is_private_and_round_trips() {
 fn different_primary_keys_are_an_error() {
     let dir = Dir::new();
     let kept = RingFile::of(&dir.0);
-    let (old, new) = (made(), made());
+    let (old, new) = (random_key(), random_key());
     let mut ring = Keyring::of_file(std::slice::from_ref(&old)).expect("one key");
     let install = KeyringChange::Install(new.clone());
     ring.change(&install, NameHash::MIN).expect("room");
@@ -180,7 +180,7 @@ fn different_primary_keys_are_an_error() {
 
 #[test]
 fn a_key_is_named_by_its_id_or_by_itself() {
-    let key = made();
+    let key = random_key();
     assert_eq!(key_name(&key.id().to_string()), Ok(key.id()));
     assert_eq!(key_name(&key_text(&key)), Ok(key.id()));
     assert_eq!(key_name("no key"), Err(KeyTextError::Encoding));
@@ -188,7 +188,7 @@ fn a_key_is_named_by_its_id_or_by_itself() {
 
 #[test]
 fn key_file_may_have_a_byte_order_mark_and_crlf() {
-    let (dir, key) = (Dir::new(), made());
+    let (dir, key) = (Dir::new(), random_key());
     let text = format!("\u{feff}{}\r\n", *key_text(&key));
     let ring = read(&dir.file(&text, 0o600)).expect("one key");
     assert_eq!(ring.primary().0, key.id());

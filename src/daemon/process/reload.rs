@@ -73,7 +73,7 @@ impl Reloader {
         tracing::info!(
             changed = changed.join(" "),
             handlers_and_webhooks_changed = targets,
-            "reloaded the configuration"
+            "reloaded the configuration on SIGHUP"
         );
         if !restart.is_empty() {
             let settings = restart.join(" ");

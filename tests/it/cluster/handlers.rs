@@ -86,7 +86,7 @@ fn configured(dir: &Dir, text: &str) -> String {
 }
 
 fn calls(agent: &Agent) -> Vec<Value> {
-    let body = agent.get("/v1/outbox").expect("it serves").body;
+    let body = agent.get("/v1/outbox").expect("a response").body;
     let json: Value = serde_json::from_str(&body).expect("JSON");
     json["calls"].as_array().expect("a list").clone()
 }

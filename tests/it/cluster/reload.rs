@@ -36,12 +36,12 @@ impl Configured {
 
     /// Replaces the configuration file and sends SIGHUP.
     fn reload(&self, text: &str) {
-        fs::write(&self.settings, text).expect("it is ours");
+        fs::write(&self.settings, text).expect("write");
         self.agent.signal(Signal::HUP);
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(&self.log).expect("it logs")
+        fs::read_to_string(&self.log).expect("a log")
     }
 
     fn wait_for_log(&self, wanted: &str) {
@@ -49,7 +49,7 @@ impl Configured {
     }
 
     fn own(&self) -> Value {
-        let body = self.agent.get("/v1/self").expect("it serves").body;
+        let body = self.agent.get("/v1/self").expect("a response").body;
         serde_json::from_str(&body).expect("JSON")
     }
 
@@ -149,7 +149,7 @@ fn sighup_during_startup_is_not_fatal() {
     starting.signal(Signal::HUP);
     pipe.write_all(b"tags = [\"zone=a\"]\n").expect("it reads");
     drop(pipe);
-    let own = starting.ready().get("/v1/self").expect("it serves").body;
+    let own = starting.ready().get("/v1/self").expect("a response").body;
     assert_eq!(json(&own)["tags"], json(r#"{"zone": "a"}"#));
 }
 
@@ -234,7 +234,7 @@ fn handlers_are_added_changed_and_removed() {
         (said(&second) == "two\nthree\n").then_some(())
     });
     assert_eq!(said(&first), "one\n");
-    let calls = || json(&node.agent.get("/v1/outbox").expect("it serves").body)["calls"].clone();
+    let calls = || json(&node.agent.get("/v1/outbox").expect("a response").body)["calls"].clone();
     // Removing a handler before its result is stored would leave the delivery in the outbox.
     poll("all is settled", || (calls() == json("[]")).then_some(()));
     node.reload("# No handler any more.\n");
@@ -256,12 +256,12 @@ fn keygen() -> String {
 
 fn write_keys(path: &str, keys: &[&str]) {
     fs::write(path, keys.join("\n") + "\n").expect("written");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("write");
 }
 
 /// Returns the key ids, primary first.
 fn ring(agent: &Agent) -> Vec<String> {
-    let answer = agent.get("/v1/keys").expect("it serves");
+    let answer = agent.get("/v1/keys").expect("a response");
     let keys = json(&answer.body);
     let mut ids: Vec<(bool, String)> = keys["keys"]
         .as_array()
