@@ -69,7 +69,7 @@ pub use stats::{
 pub use table::{MEMBERS_MAX, Roster};
 pub use view::{MemberState, NodeState};
 
-// With its twelve bytes in the index a known member costs 60 bytes beside its record.
+// With its 12 bytes in the index, a member costs 60 bytes in addition to its record.
 const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 
 /// One node of the cluster.

@@ -1,34 +1,32 @@
-//! Phi accrual over heartbeat arrivals: how improbable is a silence, as a number.
+//! The phi accrual failure detector for heartbeat arrivals.
 //!
-//! phi = -log10 P(silence this long | alive), in decades: phi 3 means one chance in a thousand
-//! (Hayashibara, Defago, Yared and Katayama, "The phi accrual failure detector", SRDS 2004).
-//! Two things differ from the usual code. The normal tail is evaluated exactly and stably at any
-//! distance, where a logistic approximation is off by fourteen decades at ten deviations and
-//! `1 - cdf` overflows at eight. And a lost heartbeat is part of the model: without it one lost
-//! packet would count as twenty decades.
+//! phi = -log10 P(silence this long | alive), so phi 3 means one chance in a thousand (Hayashibara,
+//! Defago, Yared and Katayama, "The phi accrual failure detector", SRDS 2004). This implementation
+//! differs from the usual ones in two ways. It evaluates the normal tail exactly at any distance,
+//! whereas the logistic approximation is off by 14 at ten deviations and `1 - cdf` overflows at
+//! eight. It also models lost heartbeats; otherwise one lost packet would add 20 to phi.
 
 use std::f64::consts::{LN_10, PI};
 use std::time::Duration;
 
 use libm::{erfc, exp, log, log1p};
 
-/// Larger phi values are reported as this one.
+/// The cap on reported phi values.
 pub const PHI_MAX: f64 = 1e6;
 
-/// Silences beyond so many periods are far past any threshold, and all but the loss of each
-/// heartbeat no longer matters there.
+/// Beyond this many periods, phi is far past any threshold and only the loss term matters.
 const LOSS_PERIODS_MAX: usize = 4096;
-/// Q(-9) differs from 1 by less than a number can.
+/// Q(-9) equals 1 in floating point.
 const CERTAIN_DEVIATIONS: f64 = 9.0;
-/// What is smaller by a factor of e^40 does not change a sum.
+/// A term smaller by a factor of e^40 does not change a sum.
 const NEGLIGIBLE: f64 = 40.0;
 /// Depth of the continued fraction for the far tail: from 5 deviations on, more changes no digit.
 const FRACTION_DEPTH: u32 = 20;
-/// Arrivals over which the window forgets (Cassandra and Hayashibara use 1,000 samples).
+/// The effective window size in samples (Cassandra and Hayashibara use 1,000).
 const WINDOW: u16 = 1000;
-/// Intervals longer than the mean by so many deviations are outages, or the first of a new rhythm.
+/// Intervals more than this many deviations above the mean are outliers.
 const LEARN_DEVIATIONS_MAX: f32 = 6.0;
-/// How many arrivals the prior counts for.
+/// The weight of the prior, in samples.
 const PRIOR_WEIGHT: u16 = 2;
 
 /// -ln Q(z), where Q is the upper tail of the standard normal distribution.
@@ -46,18 +44,18 @@ fn neg_ln_tail(z: f64) -> f64 {
     }
 }
 
-/// phi of a silence of `elapsed` when intervals are normal with `mean` and deviation `sd`; all
-/// three in one unit, `sd` above 0. Exact to 1e-14 relative, finite for every finite silence.
+/// The phi of a silence of `elapsed` for normally distributed intervals. All arguments use the same
+/// unit, and `sd` must be positive. The result is finite, with a relative error below 1e-14.
 #[must_use]
 pub fn phi_normal(elapsed: f64, mean: f64, sd: f64) -> f64 {
     neg_ln_tail((elapsed - mean) / sd) / LN_10
 }
 
-/// phi of a silence when heartbeats come every `period` with jitter `sd` and each is lost with
-/// probability `loss` (below 1): -log10 of sum over j of (1-p) p^j Q((t - (j+1) period) / sd).
+/// The phi of a silence when heartbeats are sent every `period` with jitter `sd` and each is lost
+/// with probability `loss` (below 1): -log10 of the sum over j of (1-p) p^j Q((t - (j+1) period) /
+/// sd).
 ///
-/// It rises by -log10 `loss` per missed heartbeat, which is what one carries. `loss` = 0 gives
-/// [`phi_normal`] exactly.
+/// Each missed heartbeat adds -log10 `loss`. With `loss` = 0 this equals [`phi_normal`].
 #[must_use]
 pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
     if loss <= 0.0 {
@@ -68,12 +66,11 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
     if due > LOSS_PERIODS_MAX as f64 {
         return (due * -ln_loss / LN_10).min(PHI_MAX);
     }
-    // The loss of all that are due: what is far less probable explains nothing of the silence.
+    // Terms far less probable than losing every due heartbeat are negligible.
     let ln_least = due * ln_loss - NEGLIGIBLE;
     let mut ln_survival = f64::NEG_INFINITY;
     for missed in 0.. {
-        // All terms from here on add up to at most loss^missed, and to just that where no heartbeat
-        // is due yet: Q = 1.
+        // The remaining terms sum to at most loss^missed, and exactly that once Q = 1.
         let ln_rest = f64::from(missed) * ln_loss;
         let z = (elapsed - (f64::from(missed) + 1.0) * period) / sd;
         if z < -CERTAIN_DEVIATIONS || ln_rest < ln_survival - NEGLIGIBLE {
@@ -88,14 +85,15 @@ pub fn phi_loss_aware(elapsed: f64, period: f64, sd: f64, loss: f64) -> f64 {
     (-ln_survival / LN_10).clamp(0.0, PHI_MAX)
 }
 
-/// ln(e^a + e^b), for at least one that is finite.
+/// Computes ln(e^a + e^b). At least one argument must be finite.
 fn ln_sum(a: f64, b: f64) -> f64 {
     a.max(b) + log1p(exp(-(a - b).abs()))
 }
 
-/// The arrivals of one member's heartbeats, as moments: mean and variance of the intervals between
-/// the instants at which the *owner* counted them. Arrival times would not do: stale beats of a
-/// crashed member go on arriving for tens of seconds. Twelve bytes.
+/// The mean and variance of a member's heartbeat intervals, in 12 bytes.
+///
+/// Intervals are measured between the times at which the member produced the heartbeats. Arrival
+/// times would mislead, because old heartbeats of a crashed member circulate for tens of seconds.
 #[derive(Clone, Copy, Debug)]
 pub struct ArrivalWindow {
     mean: f32,
@@ -104,8 +102,8 @@ pub struct ArrivalWindow {
 }
 
 impl ArrivalWindow {
-    /// A window without arrivals. The prior, some periods wide, makes the silence of a member that
-    /// sent a single heartbeat grow improbable too (akka/akka-core PR#526).
+    /// Creates an empty window. Its prior, a few periods wide, lets phi grow even for a member that
+    /// sent only one heartbeat (akka/akka-core PR#526).
     #[must_use]
     pub fn new(probe_period: Duration) -> Self {
         let mean = 4.0 * probe_period.as_secs_f32();
@@ -117,10 +115,10 @@ impl ArrivalWindow {
         }
     }
 
-    /// Records a newer heartbeat, counted `interval` after the one before.
+    /// Records a heartbeat produced `interval` after the previous one.
     ///
-    /// An interval far beyond the usual counts as if it lay just beyond: a single outage teaches
-    /// little patience, and a slower rhythm, as in a grown cluster, is learnt all the same.
+    /// Outliers are clamped. A single outage then has little effect, but a lasting slowdown, as in
+    /// a growing cluster, is still learned.
     pub fn record(&mut self, interval: Duration) {
         let mut difference = interval.as_secs_f32() - self.mean;
         if difference > 0.0 {
@@ -132,13 +130,13 @@ impl ArrivalWindow {
         self.variance = (1.0 - share) * (self.variance + share * difference * difference);
     }
 
-    /// A perfectly regular sender must not make the detector infinitely sure.
+    /// The standard deviation, with a floor so that a perfectly regular sender gives a finite phi.
     fn deviation(&self) -> f32 {
         self.variance.sqrt().max(self.mean / 10.0)
     }
 
-    /// A lower bound of phi for silences far beyond the usual, without its series: so many decades
-    /// for each heartbeat that is missing, 0 to [`PHI_MAX`].
+    /// A cheap lower bound of phi for very long silences, which adds a fixed amount per missing
+    /// heartbeat. Ranges from 0 to [`PHI_MAX`].
     #[must_use]
     pub fn phi_far(&self, silence: Duration, decades: f64) -> f64 {
         let missing = silence.as_secs_f64() / f64::from(self.mean).max(0.01);
@@ -152,7 +150,7 @@ impl ArrivalWindow {
         (length(self.mean), length(self.deviation()))
     }
 
-    /// phi of a `silence` since the newest heartbeat was counted, in decades, 0 to [`PHI_MAX`].
+    /// The phi of `silence` since the latest heartbeat was produced, from 0 to [`PHI_MAX`].
     #[must_use]
     pub fn phi(&self, silence: Duration, loss: f64) -> f64 {
         let mean = f64::from(self.mean).max(0.01);
@@ -306,7 +304,7 @@ mod tests {
         assert!(before > 8.0 && after > 0.9 * before, "{before} to {after}");
     }
 
-    /// In a cluster of a thousand, news of one member comes every other minute.
+    /// In a cluster of 1,000, a given member's heartbeat arrives about every two minutes.
     #[test]
     fn a_slow_rhythm_is_learnt() {
         let interval = 100 * SECOND;

@@ -4,129 +4,133 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-/// Parameters of the protocol core. Start from a preset, change what you must, and
-/// [`check`](Config::check) it.
+/// The parameters of the protocol core. Start from a preset, adjust it and [`check`](Config::check)
+/// it.
 ///
-/// Detection takes about `pause_tolerance` plus one `probe_period`; everything else is fine print.
+/// Detecting a failure takes about `pause_tolerance` plus one `probe_period`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Who probes whom, and when.
+    /// The probe schedule.
     pub schedule: Schedule,
-    /// How news travels. Anything but the default is for experiments.
+    /// The dissemination mode. Only the default is meant for production.
     pub spreading: Spreading,
-    /// Recurrence of probes: each node pings one member per period (SWIM section 3.1).
+    /// The probe interval: each node pings one member per period (SWIM section 3.1).
     ///
-    /// Shorter finds a crash sooner and costs bytes in proportion. Range 100 ms to 1 min.
+    /// A shorter period detects crashes sooner and costs proportionally more traffic. Range 100 ms
+    /// to 1 min.
     pub probe_period: Duration,
-    /// How long a healthy process may stand still without being declared dead.
+    /// The time for which a healthy process may pause without being declared dead.
     ///
-    /// Detection time is this plus about one period. Too short, and a garbage collection or a
-    /// stalled disk becomes a death. Range `probe_period` to 10 min.
+    /// Detection takes this plus about one period. If it is too short, a garbage collection or a
+    /// stalled disk causes a false death. Range `probe_period` to 10 min.
     pub pause_tolerance: Duration,
-    /// The most by which the tolerance of a member is multiplied that was declared dead and came
-    /// back in the same life: it doubles each time, for ten minutes.
+    /// The maximum multiplier for the pause tolerance of a member that was wrongly declared dead.
+    /// Each false death doubles its tolerance for ten minutes.
     ///
-    /// 1 learns nothing. Range 1 to 64.
+    /// 1 disables this. Range 1 to 64.
     pub pause_tolerance_factor_max: u32,
-    /// How long to wait for the answer to a ping, at least; the floor under the adaptive timeout.
+    /// The lower bound of the adaptive ack timeout.
     ///
-    /// About 1.5 times the round trip's 99.9th percentile. Too short, and slow answers open cases
-    /// that evidence then has to close. Range 1 ms to `probe_period` / 4.
+    /// Use about 1.5 times the 99.9th percentile of the round-trip time. If it is too short, slow
+    /// acks cause needless indirect probes. Range 1 ms to `probe_period` / 4.
     pub ack_timeout: Duration,
-    /// How long to wait for a relay's answer before asking more relays. At least `ack_timeout`.
+    /// The time to wait for a relay before asking more relays. At least `ack_timeout`.
     pub relay_timeout: Duration,
-    /// Relays asked at the first miss (SWIM's k): a third of them where hardly anything is lost,
-    /// and up to eight times as many at later stages. 1 to 16.
+    /// The number of indirect probes after the first miss (SWIM's k). A third as many are used at
+    /// low loss, and up to eight times as many at later stages. Range 1 to 16.
     pub relays: usize,
-    /// From which lateness of its own timers on a node blames itself rather than its peers.
+    /// The timer delay above which a node attributes missing acks to itself.
     pub late_threshold: Duration,
-    /// Evidence, in decades, that turns Alive into Suspect. Range 1 to 50.
+    /// The phi at which a member becomes suspect. Range 1 to 50.
     pub phi_suspect: f64,
-    /// Evidence, in decades, that must arrive after `pause_tolerance` has passed. Range 0.1 to 50.
+    /// The phi that must accrue after `pause_tolerance` before a member is dead. Range 0.1 to 50.
     pub phi_late: f64,
-    /// Least evidence, in decades, for Dead; scaled up with the cluster's size so that the whole
-    /// cluster expects one false death a year. Range 1 to 50.
+    /// The minimum phi at which a member is dead. It is raised with the cluster size, so that the
+    /// whole cluster expects one false death per year. Range 1 to 50.
     pub phi_dead: f64,
-    /// How long news waits before its first push, so that one batch of datagrams is one push.
+    /// The delay before the first push of an update, which batches updates that arrive together.
     pub push_delay: Duration,
-    /// Shortest time between two pushes. A wider window coalesces more changes into a datagram.
+    /// The minimum time between pushes. A longer window coalesces more updates into a datagram.
     pub push_window: Duration,
-    /// Time between the rounds of one update: copies spread in time reach hosts that stalled.
+    /// The time between the push rounds of one update. Spacing the copies reaches stalled hosts.
     pub push_gap: Duration,
-    /// Bytes of prompt push per second, sustained; beyond it news coalesces. At least 4096.
+    /// The sustained push rate in bytes per second. Above it, updates coalesce. At least 4096.
     pub push_rate: u32,
-    /// Bytes of prompt push that may be sent at once. At least `push_rate`.
+    /// The push burst size in bytes. At least `push_rate`.
     pub push_burst: u32,
-    /// Bytes of user events, and of what is said of them, pushed per second, sustained; news of
-    /// members has a budget of its own. At least 4096.
+    /// The sustained rate for user events and their acks, in bytes per second. Membership updates
+    /// have a separate budget. At least 4096.
     pub event_rate: u32,
-    /// Bytes of user events that may be pushed at once. At least `event_rate`.
+    /// The burst size for user events in bytes. At least `event_rate`.
     pub event_burst: u32,
-    /// How long user events are kept for members that lack them: dead ones that return, and cut
-    /// off ones. Range 1 min to 10,000 h.
+    /// The time for which user events are retained for dead or partitioned members. Range 1 min to
+    /// 10,000 h.
     pub event_retention: Duration,
-    /// How long one link takes an event, about: who has it is told back after as many of these as
-    /// there are links behind (study of dissemination: 2 ms in a data centre). Range 100 us to 1 s.
+    /// The expected latency of one hop, about 2 ms in a data centre. A member aggregates event acks
+    /// for this long per hop below it. Range 100 us to 1 s.
     pub event_link: Duration,
-    /// How long after that the origin waits before it asks whom it has not heard of. Range
+    /// The additional time that an origin waits before it asks directly for missing acks. Range
     /// `event_link` to 1 min.
     pub event_patience: Duration,
-    /// How long a table must be unchanged before a differing fingerprint counts as a miss.
+    /// The time for which a table must be unchanged before a fingerprint mismatch starts a sync.
     pub quiet: Duration,
-    /// How long fingerprints may differ before the tables are exchanged even under steady change.
+    /// The time after which a fingerprint mismatch starts a sync even though tables keep changing.
     pub mismatch_timeout: Duration,
-    /// Largest datagram, sealing included, without IP and UDP headers. Range 1232 to 65000.
+    /// The maximum datagram size, with encryption but without IP and UDP headers. Range 1232 to
+    /// 65000.
     pub datagram_bytes_max: usize,
-    /// Heartbeats of other members that ride on each ping of the schedule. 0 to 32.
+    /// The number of other members' heartbeats piggybacked on each scheduled ping. Range 0 to 32.
     pub heartbeats_per_message: usize,
-    /// How long a verdict from the other side of a healing partition is put to the accused before
-    /// it is adopted. Too short, and a heal reports deaths that are none; a real death during a
-    /// heal is learnt that much later. Range 100 ms to 1 min.
+    /// The time that a member gets to refute a verdict from across a healing partition. If it is
+    /// too short, healing reports false deaths. It delays real deaths during healing by the same
+    /// amount. Range 100 ms to 1 min.
     pub heal_hold: Duration,
-    /// Pause before an unanswered join address is tried again; doubles up to 30 s.
+    /// The initial delay before retrying a join address. It doubles up to 30 s.
     pub join_retry: Duration,
-    /// How long dead and left members are listed and told; remembered as long again.
+    /// The time for which dead and left members are listed and gossiped. Their tombstones are kept
+    /// for as long again.
     pub dead_retention: Duration,
 }
 
 /// The two probe schedules. Both cost one ping per node and period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Schedule {
-    /// Observers take turns at the start of the member's own periods; one ping in eight periods
-    /// goes to a random member besides. A crash meets its first ping after half a period in the
-    /// mean and one at most.
+    /// Observers take turns probing a member at the start of its periods, plus one random ping
+    /// every eight periods. A crashed member is first probed after half a period on average, and
+    /// one at most.
     Slots,
-    /// SWIM's shuffled round-robin: one period in the mean, without a useful bound.
+    /// SWIM's shuffled round-robin. The first probe comes after one period on average, with no
+    /// useful bound.
     RoundRobin,
 }
 
-/// A configuration that contradicts itself. The operator's fault; the node was not made.
+/// A parameter that is out of range or inconsistent with another.
 #[derive(Debug, Clone, PartialEq, Error)]
 #[error("{key} = {value} is out of range; it must be {range}")]
 pub struct ConfigError {
     /// The parameter's name.
     pub key: &'static str,
-    /// What was given.
+    /// The given value.
     pub value: String,
-    /// What is allowed.
+    /// The allowed range.
     pub range: String,
 }
 
-/// How news travels.
+/// The dissemination mode for membership updates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Spreading {
-    /// Pushed at once, in rounds; riding on a few pings and acks besides; and tables that differ
-    /// are found by their fingerprints, answered and exchanged.
+    /// Updates are pushed at once in rounds and piggybacked on a few pings and acks. Anti-entropy
+    /// repairs remaining differences.
     #[default]
     Prompt,
-    /// Only by riding on pings and acks, on each for as good as ever: the infection of SWIM section
-    /// 4.1 alone, as the literature computes it. A missed ping leads to no further questions,
-    /// because those would carry news too: such a node detects no failure.
+    /// Updates are only piggybacked, practically without limit, as in the infection model of SWIM
+    /// section 4.1. Missed pings cause no further probes, which would carry updates too, so this
+    /// mode detects no failures.
     Infection,
 }
 
 impl Spreading {
-    /// Pings and acks on which one update rides along.
+    /// The number of messages on which one update is piggybacked.
     #[must_use]
     pub const fn rides(self) -> u8 {
         match self {
@@ -137,10 +141,10 @@ impl Spreading {
 }
 
 impl Schedule {
-    /// Both, as written in every interface.
+    /// The names of the schedules, as used in settings and output.
     pub const WORDS: &'static [&'static str] = &["slots", "round-robin"];
 
-    /// The word of this schedule.
+    /// The name of this schedule.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -149,7 +153,7 @@ impl Schedule {
         }
     }
 
-    /// The schedule that `word` stands for.
+    /// Parses the name of a schedule.
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         match word {
@@ -161,7 +165,8 @@ impl Schedule {
 }
 
 impl Config {
-    /// One data centre: round trips well under 10 ms. The default. A crash is known after 5 to 6 s.
+    /// The default preset, for one data centre with round trips well under 10 ms. Detects a crash
+    /// in 5 to 6 s.
     #[must_use]
     pub fn lan() -> Self {
         Config {
@@ -197,7 +202,7 @@ impl Config {
         }
     }
 
-    /// One machine, for trying it out and for tests. A crash is known after 2 to 3 s.
+    /// The preset for one machine, for trials and tests. Detects a crash in 2 to 3 s.
     #[must_use]
     pub fn local() -> Self {
         Config {
@@ -210,8 +215,8 @@ impl Config {
         }
     }
 
-    /// Between sites: round trips of tens to hundreds of milliseconds. A crash is known after 10 to
-    /// 12 s.
+    /// The preset for round trips of tens to hundreds of milliseconds. Detects a crash in 10 to 12
+    /// s.
     #[must_use]
     pub fn wan() -> Self {
         Config {
@@ -298,7 +303,7 @@ impl Config {
         number("push_burst", self.push_burst, self.push_rate, u32::MAX)?;
         number("phi_suspect", self.phi_suspect, 1.0, 50.0)?;
         number("phi_late", self.phi_late, 0.1, 50.0)?;
-        // Nobody is declared dead on less than what makes it suspect.
+        // Death must not need less evidence than suspicion.
         number("phi_dead", self.phi_dead, self.phi_suspect, 50.0)
     }
 }

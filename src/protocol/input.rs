@@ -1,4 +1,4 @@
-//! What goes into the core: who it is, and what happens to it.
+//! The inputs of the core.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,27 +14,27 @@ use crate::member::{
 };
 use crate::wire::{Age, RecordUpdate};
 
-/// Who a node is and what it says of itself.
+/// The identity and initial metadata of a node.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The member's name.
     pub name: NodeName,
     /// The cluster's name.
     pub cluster: String,
-    /// Restart number of this run.
+    /// The generation of this run, which grows with every restart.
     pub generation: Generation,
-    /// Tells a restart from a stranger.
+    /// The id that distinguishes a restart from another node with the same name.
     pub node_id: NodeId,
-    /// Where others reach it.
+    /// The advertised address.
     pub address: SocketAddr,
-    /// Labels.
+    /// The initial tags.
     pub tags: Tags,
-    /// Services.
+    /// The initial services.
     pub services: Vec<Service>,
 }
 
 impl Identity {
-    /// The record with which the node starts, if it keeps the rules.
+    /// Validates the identity and builds the initial record.
     pub(super) fn record(&self) -> Result<RecordUpdate, NodeError> {
         let metadata = Metadata {
             generation: self.generation,
@@ -61,185 +61,181 @@ impl Identity {
     }
 }
 
-/// How a node comes to belong to a cluster.
+/// The way a node enters a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bootstrap {
-    /// It is the first, or waits to be found: ready at once.
+    /// The node has no join addresses and is ready at once.
     Alone,
-    /// It has join addresses: ready once one of them has told it the table.
+    /// The node is ready once a join address has sent it the table.
     Join,
 }
 
-/// Something that happens to a node.
+/// An input to a node.
 #[derive(Clone, Copy, Debug)]
 pub enum Input<'a> {
-    /// A datagram has come.
+    /// A datagram was received.
     Datagram {
-        /// From where.
+        /// The source address.
         from: SocketAddr,
-        /// Its payload.
+        /// The payload.
         payload: &'a [u8],
     },
-    /// A frame has come on a stream that a peer opened.
+    /// A frame was received on an incoming stream.
     Request {
-        /// The stream, for the answer.
+        /// The stream on which to answer.
         stream: StreamId,
-        /// From where.
+        /// The source address.
         from: SocketAddr,
-        /// The frame, without its length.
+        /// The frame without its length prefix.
         frame: &'a [u8],
     },
-    /// A frame has come on a stream that this node opened.
+    /// A frame was received on an outgoing stream.
     Reply {
         /// The stream.
         exchange: ExchangeId,
-        /// The frame, without its length.
+        /// The frame without its length prefix.
         frame: &'a [u8],
     },
-    /// A stream that a peer opened is closed: its answer has arrived, or never will.
+    /// An incoming stream was closed, whether or not its answer was delivered.
     StreamClosed {
         /// The stream.
         stream: StreamId,
     },
-    /// A stream that this node opened has ended, well or not.
+    /// An outgoing stream ended, successfully or not.
     ExchangeEnded {
         /// The stream.
         exchange: ExchangeId,
     },
     /// The clock has reached the deadline. The only input that fires timers.
     Deadline,
-    /// Join through these addresses.
+    /// Joins a cluster through these addresses.
     Join {
         /// The addresses.
         addresses: &'a [SocketAddr],
     },
-    /// Members that an earlier run knew: they are looked for, and shown as dead until they are
-    /// heard of. Given before anything else.
+    /// Restores the members known to an earlier run. They are probed, and shown as dead until they
+    /// reappear. Pass this at startup.
     Remember {
-        /// The members; beyond as many as a table holds the rest is ignored.
+        /// The members. Any beyond the table's limit are ignored.
         members: &'a [Remembered],
     },
-    /// Tell everybody that this node leaves.
+    /// Leaves the cluster gracefully.
     Leave {
-        /// How long to wait for acknowledgements.
+        /// The maximum time to wait for acknowledgements.
         timeout: Duration,
     },
-    /// Change what this node says of itself; [`Event::MetadataSet`](super::Event::MetadataSet)
-    /// tells how that ended.
+    /// Changes the local metadata. The result is reported as
+    /// [`Event::MetadataSet`](super::Event::MetadataSet).
     Describe {
         /// The change.
         change: &'a MetadataChange,
     },
-    /// Somebody waits here until all members are known to agree: they are asked to tell what they
-    /// know more often.
+    /// Asks the members to exchange convergence state more often, because a caller is waiting for
+    /// it.
     AwaitAgreement {
-        /// How long it is waited for.
+        /// The duration of the request.
         length: Duration,
-        /// The pause between two messages of a node; 200 ms are enough, 50 ms to 1 s are used.
+        /// The interval between a node's messages, clamped to between 50 ms and 1 s. 200 ms is
+        /// usually enough.
         pause: Duration,
     },
-    /// Remove a member for good. How far that has come, [`Node::forgetting`] says.
-    ///
-    /// [`Node::forgetting`]: super::Node::forgetting
+    /// Removes a member for good. [`Node::forgetting`](super::Node::forgetting) reports the
+    /// progress.
     Forget {
-        /// Which.
+        /// The member's name.
         name: &'a NodeName,
     },
-    /// This node, which was forgotten, is to come back with a new generation. Ignored by one that
-    /// was not.
+    /// Rejoins with a new generation if this node was forgotten. Otherwise it is ignored.
     Return,
-    /// Events that clients sent through this node, durable and in the order of their numbers: tell
-    /// them.
+    /// Publishes local user events, which must be durable and in sequence order.
     Publish {
         /// The events.
         events: &'a [Arc<UserEvent>],
     },
-    /// Events that came out as [`Event::User`](super::Event::User) are durable here: acknowledge
-    /// them.
+    /// Confirms that events reported as [`Event::User`](super::Event::User) are durable, so that
+    /// they can be acknowledged.
     Stored {
-        /// Which.
+        /// The stored events.
         events: &'a [EventRef],
     },
-    /// What an earlier run knew of events. Given before anything else.
+    /// Restores the event state of an earlier run. Pass this at startup.
     RestoreEvents {
-        /// Those that are still kept, in the order of their numbers.
+        /// The retained events, in sequence order.
         events: &'a [Arc<UserEvent>],
-        /// How far every origin was known.
+        /// The high-water mark of each origin.
         marks: &'a [EventMark],
     },
-    /// The ring of keys that an earlier run left, or a file holds. Given before anything else;
-    /// without it nothing is told of keys.
+    /// Sets the initial keyring. Pass this at startup; without it no keys are distributed.
     Keyring {
-        /// The ring.
+        /// The keyring of this node.
         ring: &'a Arc<Keyring>,
     },
-    /// Change the ring and tell everybody; [`Event::KeyringSet`](super::Event::KeyringSet) tells
-    /// how that ended. Ignored by a node without one.
+    /// Changes the keyring and distributes it. The result is reported as
+    /// [`Event::KeyringSet`](super::Event::KeyringSet). Ignored without a keyring.
     ChangeKeyring {
         /// The change.
         change: &'a KeyringChange,
     },
-    /// Tell every alive member the ring and ask which keys it holds;
-    /// [`Event::KeyringPolled`](super::Event::KeyringPolled) brings the answers. Ignored by a node
-    /// without a ring.
+    /// Sends the keyring to every alive member and asks which keys it holds. The result is reported
+    /// as [`Event::KeyringPolled`](super::Event::KeyringPolled). Ignored without a keyring.
     PollKeyrings,
-    /// Ask the active members by every way; [`Event::Examined`](super::Event::Examined) brings how
-    /// they answered, within five seconds.
+    /// Tests every transport to the active members. The result is reported as
+    /// [`Event::Examined`](super::Event::Examined) within five seconds.
     Examine,
-    /// What the program around this node has seen of a member by its own connections. It accuses
-    /// nobody and clears nobody: a failure brings the next probe forward, at most once a period for
-    /// each member and four times a period in all. Ignored for members that are not listed.
+    /// Reports the application's own traffic with a member. It never changes a status. A failure
+    /// triggers an early probe, at most once per period for each member and four times in total.
+    /// Ignored for unlisted members.
     Traffic {
-        /// Of whom.
+        /// The member's name hash.
         member: NameHash,
-        /// What was seen since the last report.
+        /// The counts since the previous report.
         tally: TrafficTally,
     },
-    /// What the wall clock shows; at the start and after each step of it.
+    /// Sets the wall clock. Pass this at startup and after every clock step.
     WallClock {
-        /// Since the unix epoch.
+        /// The time since the Unix epoch.
         since_epoch: Duration,
     },
 }
 
-/// How often a member answered the program around a node, and how often it did not.
+/// The results of the application's own requests to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TrafficTally {
-    /// How often it did.
+    /// The number of successful requests.
     pub answered: u32,
-    /// How often it did not.
+    /// The number of failed requests.
     pub failed: u32,
 }
 
-/// Up to which number the events of one life of a member are durable here, or need not come.
+/// The high-water mark of one event sequence. Events up to it are durable or not needed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EventMark {
-    /// The last of them: that number in its sequence, and all before it.
+    /// The last event that the mark covers.
     pub upto: EventRef,
 }
 
-/// A change of what a node says of itself. It lasts until the next one, or the node's end.
+/// A change of the local metadata. It lasts until it is replaced or the node stops.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MetadataChange {
-    /// These tags replace all that there were.
+    /// Replaces all tags.
     Tags(Tags),
-    /// Offer this service; it replaces one of the same name.
+    /// Adds a service, or replaces the one with the same name.
     PutService(Service),
-    /// Do not offer the service of this name any more.
+    /// Removes the service with this name.
     RemoveService(NodeName),
-    /// Begin a maintenance, or replace the running one.
+    /// Starts a maintenance lease, or replaces the current one.
     BeginMaintenance(Lease),
-    /// End the maintenance before its time.
+    /// Ends the maintenance lease early.
     EndMaintenance,
 }
 
-/// Why a node cannot be made. The caller's fault.
+/// The reason why a node cannot be created.
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum NodeError {
-    /// The parameters contradict each other.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The own address, tags or services break a rule.
+    /// The address, tags or services are invalid.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
 }

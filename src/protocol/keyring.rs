@@ -22,33 +22,33 @@ use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
 use crate::wire::KeyringHeld;
 
-/// Messages that carry the sum of the ring in any case, after it changed and at the start.
+/// The number of messages that carry the checksum after startup or a change.
 const EAGER: u32 = 32;
-/// Then one message in so many does, by chance: messages come in a rhythm, and whoever counts them
-/// may meet the same members again and again, and others never.
+/// Afterwards, one message in this many carries it. The choice is random, because a counter could
+/// fall into step with the probe schedule and skip some members forever.
 pub const SELDOM: u32 = 8;
-/// How long the answers to a poll are waited for.
+/// The timeout of a poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Members asked in one round of a poll: a large cluster is asked in several.
+/// The maximum number of members contacted per round.
 pub const ROUND_MEMBERS_MAX: usize = 200;
 
-/// A question to all members which keys they hold. It tells them the ring.
+/// A running poll.
 #[derive(Clone, Debug)]
 struct Poll {
     until: Instant,
     silent: SortedSet<NameHash>,
     answers: SortedMap<NameHash, KeysHeld>,
-    /// The last one asked: the next round goes on behind it.
+    /// The member after which the next round continues.
     asked: NameHash,
 }
 
-/// The own ring, and a poll under way.
+/// Holds the keyring, keeps it in step with the cluster and runs polls.
 #[derive(Clone, Debug)]
 pub struct KeyManager {
     ring: Option<Arc<Keyring>>,
     sum: u64,
     eager: u32,
-    /// Whether the message that is being answered carried a sum.
+    /// Whether the ping being answered carried a checksum.
     echo: bool,
     poll: Option<Poll>,
 }
@@ -66,26 +66,23 @@ impl Default for KeyManager {
 }
 
 impl KeyManager {
-    /// The ring; none where nothing is sealed.
     #[must_use]
     fn ring(&self) -> Option<&Arc<Keyring>> {
         self.ring.as_ref()
     }
 
-    /// The ring's sum.
     #[must_use]
     fn sum(&self) -> u64 {
         self.sum
     }
 
-    /// Holds `ring` from now on.
     fn set(&mut self, ring: Arc<Keyring>) {
         self.sum = ring.sum();
         self.ring = Some(ring);
         self.eager = EAGER;
     }
 
-    /// Whether the message that is being made is to carry the sum; `drawn` is true for one in
+    /// Whether the next message carries the checksum. `drawn` is true for one message in
     /// [`SELDOM`].
     fn is_to_be_told(&mut self, drawn: bool) -> bool {
         let echo = std::mem::take(&mut self.echo);
@@ -99,7 +96,7 @@ impl KeyManager {
         (drawn && self.sum != 0) || echo
     }
 
-    /// Asks these members anew which keys they hold.
+    /// Starts a poll of `members`, replacing any running one.
     fn begin_poll(&mut self, now: Instant, members: impl Iterator<Item = NameHash>) {
         self.poll = Some(Poll {
             until: now + POLL_TIMEOUT,
@@ -109,7 +106,7 @@ impl KeyManager {
         });
     }
 
-    /// A member has said which keys it holds; whether that was asked.
+    /// Records an answer. Returns whether it was expected.
     fn note_held(&mut self, held: &KeyringHeld) -> bool {
         let Some(poll) = &mut self.poll else {
             return false;
@@ -125,14 +122,14 @@ impl KeyManager {
         true
     }
 
-    /// A member that is not active any more is not waited for.
+    /// Stops waiting for members that are no longer active.
     fn retain_asked(&mut self, is_active: impl Fn(NameHash) -> bool) {
         if let Some(poll) = &mut self.poll {
             poll.silent.retain(|&member| is_active(member));
         }
     }
 
-    /// Whom to ask in this round: those that have not answered, in turn.
+    /// The next batch of members that have not answered.
     fn next_round(&mut self) -> Vec<NameHash> {
         let Some(poll) = &mut self.poll else {
             return Vec::new();
@@ -149,7 +146,7 @@ impl KeyManager {
         round
     }
 
-    /// The answers and who gave none, once all have answered or the time is over.
+    /// Takes the answers and the silent members once the poll is complete or has timed out.
     fn take_ended(
         &mut self,
         now: Instant,
@@ -166,7 +163,6 @@ impl KeyManager {
         }
     }
 
-    /// Whether a poll is under way.
     #[must_use]
     fn is_polling(&self) -> bool {
         self.poll.is_some()

@@ -1,4 +1,4 @@
-//! What comes out of the core: transmits and events, in a buffer that the caller owns.
+//! The outputs of the core: transmits and events, in a buffer that the caller owns.
 
 mod evidence;
 mod paths;
@@ -34,7 +34,7 @@ pub struct StreamId(pub u64);
 pub enum Transmit {
     /// Send one datagram.
     Datagram {
-        /// Where to.
+        /// The destination address.
         to: SocketAddr,
         /// The whole payload, at most `datagram_bytes_max` long.
         payload: Vec<u8>,
@@ -42,38 +42,38 @@ pub enum Transmit {
     /// Open a stream, send the frames, and hand every frame that comes back to the core as
     /// `Input::Reply`; report the end as `Input::ExchangeEnded`.
     Open {
-        /// Names the stream in the inputs that follow.
+        /// The id of the stream in subsequent inputs.
         exchange: ExchangeId,
-        /// Where to.
+        /// The destination address.
         to: SocketAddr,
         /// The request, in order.
         frames: Vec<Vec<u8>>,
-        /// How long the whole exchange may take.
+        /// The timeout of the whole exchange.
         timeout: Duration,
     },
     /// Answer a request that came as `Input::Request`, then close the stream.
     Answer {
-        /// The stream the request came by.
+        /// The stream on which the request arrived.
         stream: StreamId,
-        /// The answer, in order; no frame where the request deserves none.
+        /// The frames of the answer, in order. If there are none, the stream is just closed.
         frames: Vec<Vec<u8>>,
     },
 }
 
 labels! {
-    /// What happened to a member.
+    /// The kind of membership change.
     EventKind {
-        /// A member is alive that was not: new, or back from dead or left.
+        /// A member joined, or returned after being dead or having left.
         MemberUp = "member-up",
         /// A member is suspected.
         MemberSuspect = "member-suspect",
         /// A member is dead.
         MemberDead = "member-dead",
-        /// A member announced that it leaves.
+        /// A member left gracefully.
         MemberLeft = "member-left",
-        /// A member was removed for good; reported by the removed one too, should it run.
+        /// A member was removed for good. The member reports this too if it is running.
         MemberForgotten = "member-forgotten",
-        /// A member began a new life before its old one was seen to end.
+        /// A member started a new generation before the old one was seen to end.
         MemberRestarted = "member-restarted",
         /// A member's address, tags or services changed, or a suspicion was refuted.
         MemberUpdated = "member-updated",
@@ -87,164 +87,162 @@ labels! {
 /// A change in the local membership table.
 #[derive(Clone, PartialEq, Debug)]
 pub struct MemberEvent {
-    /// What happened.
+    /// The kind of membership change.
     pub kind: EventKind,
-    /// To whom.
+    /// The member's name.
     pub member: NodeName,
-    /// Its address, when known.
+    /// The member's address, if known.
     pub address: Option<SocketAddr>,
     /// For a conflict the address of the other process, when known.
     pub rival: Option<SocketAddr>,
-    /// Its present generation.
+    /// The member's generation.
     pub generation: Generation,
-    /// Its present incarnation.
+    /// The member's incarnation, which grows with each refutation.
     pub incarnation: Incarnation,
-    /// Its status before; `None` for a member not known before.
+    /// The previous status, or `None` for a new member.
     pub from: Option<Status>,
-    /// Its status now.
+    /// The new status.
     pub to: Status,
-    /// Why, for suspect and dead.
+    /// The evidence for a change to suspect or dead.
     pub evidence: Option<Evidence>,
 }
 
-/// How a join address answered.
+/// The outcome of a join attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum JoinOutcome {
-    /// It admitted this node and told its table.
+    /// The peer admitted this node and sent its table.
     Joined {
-        /// Alive and suspect members that this node then knows, itself included.
+        /// The resulting number of alive and suspect members, including this node.
         members: usize,
     },
     /// The address is this node's own.
     Itself,
-    /// It refused, and why.
+    /// The peer refused the join.
     Refused(RefusalReason),
-    /// No answer.
+    /// The peer did not answer.
     Unreachable,
 }
 
 labels! {
-    /// Why a join was refused.
+    /// The reason why a join was refused.
     RefusalReason {
-        /// The asked node belongs to another cluster.
+        /// The peer belongs to another cluster.
         Cluster = "cluster",
         /// A running instance holds the name.
         NameConflict = "name-conflict",
-        /// The generation is more than a day ahead of the asked node's clock.
+        /// The generation is more than a day ahead of the peer's clock.
         FutureGeneration = "future-generation",
-        /// The record breaks a rule, or no wire version is common.
+        /// The record is invalid, or there is no common wire version.
         Record = "record",
         /// The member was removed from the cluster, and needs a new generation to come back.
         Forgotten = "forgotten",
-        /// The asked node is leaving or has too much to do.
+        /// The peer is leaving, is overloaded, or has yet to learn this node's new address.
         Unavailable = "unavailable",
-        /// The asked node seals with another key, or one of the two does not seal.
+        /// The peer uses another key, or only one side uses encryption.
         Key = "key",
     }
 }
 
-/// What a change of the own metadata did.
+/// The effect of a change to the local metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MetadataOutcome {
-    /// Nothing: it was so already.
+    /// The metadata already had this value.
     Unchanged,
-    /// It added something that was not there.
+    /// An item was added.
     Added,
-    /// It replaced or removed something.
+    /// An item was replaced or removed.
     Changed,
-    /// Nothing: what it was to remove is not there.
+    /// The item to remove does not exist.
     Absent,
 }
 
-/// Which keys a member holds.
+/// The keys that a member holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeysHeld {
-    /// Those that open, in the order of ids.
+    /// The keys accepted for decryption, ordered by id.
     pub keys: Vec<KeyId>,
-    /// The one that seals.
+    /// The key used for encryption.
     pub primary: KeyId,
 }
 
-/// Which members hold which keys.
+/// The result of a keyring poll.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyringReport {
-    /// The own ring.
+    /// The keyring of this node.
     pub ring: Arc<Keyring>,
-    /// What each alive member holds, this one included, sorted by name.
+    /// The keys of each alive member including this node, sorted by name.
     pub held: Vec<(NodeName, KeysHeld)>,
     /// Alive members that did not answer, sorted.
     pub silent: Vec<NodeName>,
 }
 
-/// Something the caller may want to know. Nothing depends on its being read.
+/// An event for the caller. Variants that require an action say so.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Event {
     /// The membership table changed.
     Member(MemberEvent),
-    /// A join address answered, or did not.
+    /// A join attempt ended.
     Join {
         /// The address.
         address: SocketAddr,
-        /// How it ended.
+        /// The outcome of a join attempt.
         outcome: JoinOutcome,
     },
-    /// A suspicion, or a death, was lifted in the same life: it was wrong.
+    /// A suspicion or death was refuted within the same generation, so it was a false positive.
     Mistake {
-        /// About whom.
+        /// The member's name.
         member: NodeName,
         /// Suspect or dead.
         status: Status,
-        /// How long this node showed it.
+        /// The time for which this node showed that status.
         lasted: Duration,
     },
     /// A probe was answered after this time.
     ProbeAnswered(Duration),
     /// A deadline was handled this much after it was due.
     Late(Duration),
-    /// The own wall clock has become wrong, judged by those of the other members, or is right
-    /// again. Nothing but what is shown depends on it.
+    /// The local wall clock has diverged from the other members' clocks, or agrees with them again.
+    /// This is only informational.
     ClockSkew {
-        /// How far it is ahead; negative when it is behind.
+        /// The seconds by which the clock is ahead; negative if it is behind.
         seconds: i32,
-        /// Whether that is too far.
+        /// Whether the skew exceeds the limit.
         wrong: bool,
     },
-    /// The own generation was raised past an earlier life that others remember. It must be
-    /// persisted before anything from this outbox is sent.
+    /// The local generation was raised past one that the cluster remembers. Persist it before
+    /// sending anything from this outbox.
     GenerationRaised(Generation),
-    /// How a change of the own metadata ended. Where it is an error, nothing was changed.
+    /// The result of a metadata change. After an error the metadata is unchanged.
     MetadataSet(Result<MetadataOutcome, MetadataError>),
-    /// This node did not run for so long that its table was worth nothing: it dropped it, and joins
-    /// again.
+    /// This node was suspended for so long that it discarded its table and is rejoining.
     StartedOver {
-        /// For how long it did not run.
+        /// The length of the suspension.
         slept: Duration,
     },
-    /// An event of another member has come, in the order of its origin's numbers. It is
-    /// acknowledged once it is handed back as [`Input::Stored`](super::Input::Stored).
+    /// A user event from another member, in its origin's sequence order. It is acknowledged once
+    /// the caller confirms it with [`Input::Stored`](super::Input::Stored).
     User(Arc<UserEvent>),
-    /// Events of another member are kept nowhere any more: they will not come.
+    /// Events of another member are lost, because no member retains them any more.
     UserMissed {
-        /// The first of them.
+        /// The first lost event.
         first: EventRef,
-        /// The number of the last.
+        /// The sequence number of the last lost event.
         last: u64,
     },
-    /// The ring of keys is another now: open and seal with it, after it is persisted and before
-    /// anything from this outbox is sent.
+    /// The keyring changed. Persist it and switch to it before sending anything from this outbox.
     KeyringChanged(Arc<Keyring>),
-    /// How a change of the ring ended; whether it did anything. Where it is an error, nothing was
-    /// changed.
+    /// The result of a keyring change, and whether it had an effect. After an error the keyring is
+    /// unchanged.
     KeyringSet(Result<bool, KeyringError>),
-    /// The answers to a poll.
+    /// The result of a keyring poll.
     KeyringPolled(KeyringReport),
-    /// How members answered when they were asked by every way.
+    /// The result of a path diagnosis. It has no paths if a state reset interrupted the diagnosis.
     Examined(PathsReport),
-    /// Leaving has ended: so many of the members asked have acknowledged.
+    /// The leave is complete or has timed out.
     LeaveCompleted {
-        /// Members that know.
+        /// The number of members that acknowledged it.
         acknowledged: usize,
-        /// Members that were alive.
+        /// The number of members that were notified.
         expected: usize,
     },
 }
@@ -252,20 +250,20 @@ pub enum Event {
 /// Outputs of one or more calls of `Node::handle`. The caller empties it and passes it again.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
-    /// To be sent, in order.
+    /// The bytes to send, in order.
     pub transmits: Vec<Transmit>,
-    /// To be told, in order.
+    /// The events to report, in order.
     pub events: Vec<Event>,
 }
 
 impl Outbox {
-    /// An empty outbox.
+    /// Creates an empty outbox.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Empties it, keeping its memory.
+    /// Empties the outbox and keeps its allocations.
     pub fn clear(&mut self) {
         self.transmits.clear();
         self.events.clear();

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use crate::wire::MessageKind;
 
-/// Declares an enum of label values with the word each is exported as.
+/// Declares an enum of label values and their exported names.
 macro_rules! labels {
     (
         $(#[$doc:meta])*
@@ -18,7 +18,7 @@ macro_rules! labels {
             /// Every value, in order.
             pub const ALL: &'static [$name] = &[$($name::$variant,)+];
 
-            /// The word this value is exported as.
+            /// The exported name of this value.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $($name::$variant => $word,)+ }
@@ -41,7 +41,7 @@ macro_rules! labels {
 pub(crate) use labels;
 
 labels! {
-    /// Which way a message went.
+    /// The direction of a message.
     Direction {
         /// From this node.
         Sent = "sent",
@@ -51,7 +51,7 @@ labels! {
 }
 
 labels! {
-    /// What carried a message.
+    /// The transport of a message.
     Transport {
         /// A UDP datagram.
         Datagram = "datagram",
@@ -61,19 +61,19 @@ labels! {
 }
 
 labels! {
-    /// How a member was asked whether it lives.
+    /// The kind of a probe.
     ProbeKind {
         /// A ping straight to the member.
         Direct = "direct",
         /// A ping-req through a relay.
         Relayed = "relayed",
-        /// A ping over a stream.
+        /// A ping over TCP.
         Stream = "stream",
     }
 }
 
 labels! {
-    /// How a probe ended.
+    /// The outcome of a probe.
     ProbeOutcome {
         /// The member answered in time.
         Acked = "acked",
@@ -81,21 +81,21 @@ labels! {
         Late = "late",
         /// No answer within the timeout.
         Missed = "missed",
-        /// The relay said that the member does not answer it.
+        /// The relay reported that the member did not answer.
         Nacked = "nacked",
-        /// Somebody else answered at the member's address.
+        /// Another member or generation answered at the address.
         WrongTarget = "wrong-target",
-        /// This node was late itself, so the silence says nothing.
+        /// This node was stalled, so the timeout proves nothing.
         Void = "void",
     }
 }
 
 labels! {
-    /// What became of a suspicion that this node raised.
+    /// The stages and outcomes of a suspicion raised by this node.
     SuspicionOutcome {
-        /// Raised.
+        /// The member was declared suspect.
         Raised = "raised",
-        /// The member proved that it lives.
+        /// The member proved to be alive.
         Refuted = "refuted",
         /// The member was declared dead.
         Confirmed = "confirmed",
@@ -103,41 +103,41 @@ labels! {
 }
 
 labels! {
-    /// What happened to user events, and because of them.
+    /// Counters for user events.
     EventCount {
         /// Events that clients sent through this node.
         Published = "published",
         /// Copies of events sent to other members in rounds.
         Told = "told",
-        /// Events of others that came out, in order.
+        /// Events of other members that were delivered in order.
         Delivered = "delivered",
-        /// Copies that had come before.
+        /// Duplicate copies received.
         Duplicate = "duplicate",
-        /// Events that waited for those before them.
+        /// Events buffered until earlier ones arrive.
         Held = "held",
-        /// Events sent at most once, dropped because later ones had come out.
+        /// At-most-once events dropped because later ones were already delivered.
         Late = "late",
-        /// Events too far ahead of the last one to be held.
+        /// Events too far ahead to be buffered.
         Beyond = "beyond",
-        /// Events of lives too old to be told apart.
+        /// Events of generations too old to deduplicate.
         Old = "old",
-        /// Questions straight to members that had not acknowledged.
+        /// Direct retries to members that had not acknowledged.
         Asked = "asked",
-        /// Messages received that acknowledge events, or say who has them.
+        /// Ack messages received.
         Acks = "acks",
-        /// Comparisons of heads begun.
+        /// Comparisons of high-water marks started.
         Compared = "compared",
-        /// Events that came because they were asked for.
+        /// Events fetched over TCP.
         Pulled = "pulled",
-        /// Events that are kept nowhere any more.
+        /// Events lost because no member retains them.
         Missed = "missed",
-        /// Events that are not kept any more, by age or number.
+        /// Events dropped from retention by age or size.
         Expired = "expired",
     }
 }
 
 labels! {
-    /// Why received bytes were dropped. Nothing else happens to them.
+    /// The reason why received input was dropped.
     Rejection {
         /// Shorter than a frame, or not of this protocol.
         NotOurs = "not-ours",
@@ -145,37 +145,37 @@ labels! {
         Version = "version",
         /// A frame of another cluster.
         Cluster = "cluster",
-        /// Sealed, and no key this node holds opens it.
+        /// An encrypted frame that no installed key decrypts.
         Sealing = "sealing",
-        /// Not sealed, though this node requires it.
+        /// An unencrypted frame, although encryption is required.
         Plain = "plain",
         /// A message type this node does not know.
         UnknownType = "unknown-type",
         /// A body that does not decode, is too long, or has trailing bytes.
         Malformed = "malformed",
-        /// A probe for another node or another life of this one.
+        /// A probe for another member or another generation of this one.
         WrongTarget = "wrong-target",
         /// A message that makes sense only over the other transport.
         WrongTransport = "wrong-transport",
-        /// An answer to a question this node did not ask.
+        /// A reply without a matching request.
         Unsolicited = "unsolicited",
         /// A generation more than a day ahead of the clock.
         FutureGeneration = "future-generation",
-        /// An incarnation, or a number of evictions, too far beyond the last one seen to be true.
+        /// An incarnation or eviction count that is implausibly far ahead.
         Incarnation = "incarnation",
         /// A heartbeat that is stale or implausibly far ahead.
         Heartbeat = "heartbeat",
-        /// Metadata that breaks the rules.
+        /// Invalid metadata.
         Metadata = "metadata",
-        /// A name whose hash another name holds.
+        /// A name whose hash collides with another name's.
         NameCollision = "name-collision",
-        /// Who holds a table, told in a way that contradicts the table.
+        /// A set of holders that contradicts its table.
         Agreement = "agreement",
-        /// A user event, or who has it, told by somebody or of somebody that cannot be.
+        /// A user event or ack with an impossible sender or origin.
         Event = "event",
-        /// Left over in a socket from before this node slept for long.
+        /// Input that was queued during a long suspension.
         Stale = "stale",
-        /// To a node that was removed from the cluster.
+        /// Input for a node that was removed from the cluster.
         Forgotten = "forgotten",
         /// A request beyond a stated limit.
         Limit = "limit",
@@ -183,55 +183,55 @@ labels! {
 }
 
 labels! {
-    /// What is full when something is dropped; the limits stand in the `limits` module.
+    /// A bounded resource. The [`limits`](super::limits) module lists the bounds.
     Queue {
         /// Members, dead ones included.
         Members = "members",
-        /// Members of earlier times.
+        /// Cached addresses of former members.
         Remembered = "remembered",
         /// Join addresses.
         Joins = "join",
-        /// Joins that wait for an answer of the recorded holder of their name.
+        /// Joins waiting for a probe of their name's holder.
         Admissions = "admission",
-        /// Pings for others, at a time or in a while.
+        /// Pings on behalf of other members.
         Relays = "relays",
-        /// Questions that wait for an answer.
+        /// Pending probes.
         Probes = "probes",
         /// Streams that this node opened.
         Streams = "streams",
-        /// Open cases.
+        /// Open suspicions.
         Cases = "cases",
-        /// Verdicts of a healing partition.
+        /// Deferred verdicts from a healing partition.
         HeldVerdicts = "held-verdicts",
         /// Members being forgotten.
         Forgettings = "forget",
-        /// Comparisons of tables for others, in a while.
+        /// Table comparisons for other members.
         Digests = "digest",
-        /// Requests in parts of which the changes are counted.
+        /// Incomplete multi-frame deltas.
         Adopting = "adopting",
-        /// Requests for metadata that are answered at a time.
+        /// Metadata requests being served.
         Pulls = "pull",
-        /// Members whose metadata is to be asked for.
+        /// Pending metadata fetches.
         MetadataPulls = "metadata-pulls",
-        /// Requests for events that are answered at a time.
+        /// Event requests being served.
         EventPull = "event-pull",
-        /// Events that are to be asked for.
+        /// Pending event fetches.
         EventPulls = "event-pulls",
-        /// Own events that wait to be told.
+        /// Local events waiting to be pushed.
         EventOwn = "event-own",
-        /// Events of others that wait to be told on.
+        /// Events waiting to be forwarded.
         EventToldOn = "event-told-on",
-        /// Announced events whose announcer is noted.
+        /// Announced events that have not arrived.
         EventAnnounced = "event-announced",
-        /// Origins that asked who has their events.
+        /// Origins waiting for an ack.
         EventQuestions = "event-questions",
-        /// Origins for which it is collected who has their events.
+        /// Origins for which acks are being aggregated.
         EventCollections = "event-collections",
     }
 }
 
-/// Counters, one for each value of a closed label set: an array, because counting happens for
-/// every message.
+/// One counter per value of a closed label set, stored in an array because every message is
+/// counted.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Counts<L> {
     counts: Vec<u64>,
@@ -240,7 +240,7 @@ pub struct Counts<L> {
 
 /// A closed set of values, numbered from 0.
 pub trait Label: Copy {
-    /// How many values there are.
+    /// The number of values.
     const COUNT: usize;
 
     /// The number of this value.
@@ -319,8 +319,8 @@ impl<A: Label, B: Label, C: Label> Label for (A, B, C) {
     }
 }
 
-/// Everything the core counts since it was made. Grows only in the numbers: every label is one of
-/// a closed set, none comes from a peer.
+/// All counters since the node started. Labels come from closed sets and never from a peer, so the
+/// size is fixed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stats {
     /// Messages by direction, kind and transport.
@@ -331,32 +331,31 @@ pub struct Stats {
     pub rejected: Counts<Rejection>,
     /// Ended probes by kind and outcome.
     pub probes: Counts<(ProbeKind, ProbeOutcome)>,
-    /// Suspicions this node raised, by what became of them.
+    /// Suspicions raised by this node, by outcome.
     pub suspicions: Counts<SuspicionOutcome>,
-    /// Members that this node showed as dead and that came back in the same life.
+    /// Members shown as dead that returned in the same generation.
     pub false_deaths: u64,
-    /// How often this node refuted an accusation against itself.
+    /// Claims against this node that it refuted.
     pub refutations: u64,
-    /// How many members this node evicted because they lost too much.
+    /// Members that this node evicted for packet loss.
     pub evictions: u64,
     /// Streams this node opened that ended without an answer.
     pub streams_failed: u64,
-    /// Table exchanges started.
+    /// Anti-entropy syncs started.
     pub exchanges: u64,
-    /// Table exchanges that were completed and moved nothing: two repairs met, or two tables were
-    /// just becoming equal.
+    /// Syncs that transferred nothing, because another sync or gossip was faster.
     pub exchanges_needless: u64,
-    /// Table exchanges that were given up: no answer, or the other had too much to do.
+    /// Syncs abandoned because the peer was silent or overloaded.
     pub exchanges_failed: u64,
-    /// Records that table exchanges moved, in either direction.
+    /// Records transferred by syncs, in either direction.
     pub exchanged_records: u64,
-    /// Joins and exchanges sent elsewhere because too many were served.
+    /// Joins and syncs turned away because of overload.
     pub busy: u64,
-    /// What happened to user events.
+    /// Counters for user events.
     pub events: Counts<EventCount>,
-    /// Two different self-descriptions seen under one version.
+    /// Occurrences of different metadata under one version.
     pub metadata_conflicts: u64,
-    /// What was dropped because something was full, by what.
+    /// Items dropped at a limit, by resource.
     pub dropped: Counts<Queue>,
 }
 

@@ -133,7 +133,7 @@ impl AntiEntropy {
 
     /// Compares with a random member while a difference persists.
     pub fn on_period(&self, cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober) {
-        // Fixed observers make a difference known to few: one more look, at anybody.
+        // The slotted schedule compares with only a few fixed members.
         if self.trigger.differs() {
             check_random_member(cx, piggyback, prober);
         }
@@ -173,7 +173,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Tables were seen to be equal.
+    /// Ends the batch check.
     fn on_equal_tables(&mut self, cx: &mut Context) {
         if self.batch_check.is_over() {
             cx.timers.cancel(Timer::BatchCheck);

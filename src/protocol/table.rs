@@ -1,7 +1,7 @@
-//! The membership table: records under their precedence, and what can be computed from them.
+//! The member table: merged records, the hash ring and the fingerprint.
 //!
-//! Each member costs 60 bytes, beside its record, which all holders can share: an entry of 48 and
-//! twelve in the index by hash.
+//! A member costs 60 bytes in addition to its shareable record: 48 for the entry and 12 in the
+//! index.
 
 mod entry;
 #[cfg(test)]
@@ -27,23 +27,23 @@ use crate::member::{NameHash, Record, Status, Version};
 use crate::time::Instant;
 use crate::wire::{NameHashHigh, RecordUpdate};
 
-/// Most members a table holds, dead ones included; further ones are refused.
+/// The maximum number of members in a table, including dead ones. Further members are rejected.
 pub const MEMBERS_MAX: usize = 100_000;
 
-/// The records of all members, the own one included.
+/// The records of all members, including the local one.
 #[derive(Clone, Debug)]
 pub struct Table<A> {
-    /// In no order: the indexes say where each is.
+    /// Unordered; the indexes point into it.
     entries: Vec<Entry<A>>,
-    /// Where the local member's entry is.
+    /// The index of the local entry.
     own: Option<usize>,
-    /// Who was looked up last, and where that was: a message asks for its sender several times.
+    /// The latest lookup. Handling a message looks up its sender several times.
     asked: Cell<Option<(NameHash, usize)>>,
-    /// Where on the ring was looked last: a walk around it goes on from there.
+    /// The latest ring position, from which a walk continues.
     walked: Cell<usize>,
     /// Alive and suspect members without the local one: the hash ring.
     active: Index,
-    /// Dead and left members, tombstones that are not listed any more included: what is swept.
+    /// Dead and left members, including unlisted tombstones.
     gone: Index,
     /// Listed dead members (not left), sorted.
     dead: Vec<NameHash>,
@@ -55,8 +55,8 @@ pub struct Table<A> {
 }
 
 impl<A> Table<A> {
-    /// An empty table of the node `local`. Dead and left members are listed for `retention`, and
-    /// remembered as long again.
+    /// Creates an empty table. Dead and left members are listed for `retention` and kept as
+    /// tombstones for as long again.
     #[must_use]
     pub fn new(local: NameHash, retention: Duration, now: Instant) -> Self {
         Table {
@@ -107,7 +107,7 @@ impl<A> Table<A> {
         Some(place)
     }
 
-    /// Drops what was kept of earlier searches only to make the next one quicker.
+    /// Clears the lookup caches.
     pub fn forget_searches(&mut self) {
         self.asked.set(None);
         self.walked.set(0);
@@ -126,8 +126,8 @@ impl<A> Table<A> {
         self.active.members()
     }
 
-    /// The only active member but the local one whose hash has this high half, and its position on
-    /// the ring; it is looked for `near` one first.
+    /// The ring position and entry of the only active peer whose hash has this high half. The
+    /// position `near` is tried first.
     pub fn active_with(
         &mut self,
         high: NameHashHigh,
@@ -155,8 +155,8 @@ impl<A> Table<A> {
         (self.active.members()[position], &self.entries[place])
     }
 
-    /// Where on the ring of active members the first one after `member` stands; the length of the
-    /// ring after the last.
+    /// The ring position of the first active member after `member`, or the ring's length if there
+    /// is none.
     #[must_use]
     pub fn ring_after(&self, member: NameHash) -> usize {
         let walked = self.walked.get();
@@ -169,20 +169,20 @@ impl<A> Table<A> {
         }
     }
 
-    /// Dead members, those that left excepted, sorted.
+    /// The listed dead members, sorted.
     #[must_use]
     pub fn dead(&self) -> &[NameHash] {
         &self.dead
     }
 
-    /// Alive and suspect members, the local one included.
+    /// The number of alive and suspect members, always counting the local one.
     #[must_use]
     pub fn size(&self) -> usize {
         self.active.members().len() + 1
     }
 
-    /// How many members are alive by their records, suspect ones included: equal for equal tables.
-    /// The local one counts only while its own record says so, which it does not after an eviction.
+    /// The number of alive and suspect records, which is equal for equal tables. An evicted local
+    /// member does not count.
     #[must_use]
     pub fn alive(&self) -> usize {
         self.active.members().len() + usize::from(self.is_local_alive())
@@ -195,8 +195,8 @@ impl<A> Table<A> {
         own.is_none_or(|own| own.standing.status.is_active())
     }
 
-    /// Equal for equal tables: the sum of a keyed hash of every listed record, without heartbeats
-    /// and with suspect counted as alive.
+    /// The sum of the keyed hashes of all listed records. It ignores heartbeats and counts suspect
+    /// as alive.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
@@ -208,16 +208,16 @@ impl<A> Table<A> {
         self.revision
     }
 
-    /// When the fingerprint last changed.
+    /// The time of the latest fingerprint change.
     #[must_use]
     pub fn changed_at(&self) -> Instant {
         self.changed_at
     }
 
-    /// Takes the members of `roster` in, as if each had been learnt now.
+    /// Adds the members of `roster`.
     ///
     /// # Panics
-    /// The table knows somebody beside the local member already.
+    /// The table already holds another member.
     pub fn enrol(&mut self, now: Instant, roster: &Roster, no_arrivals: A)
     where
         A: Copy,
@@ -244,8 +244,8 @@ impl<A> Table<A> {
         }
     }
 
-    /// Merges what is told. `None` when nothing changed that a reader would see, or when it is
-    /// about an unknown member and too old to be learnt, or the table is full.
+    /// Merges a record. Returns `None` if nothing visible changed, or if the member is unknown and
+    /// either its record has expired or the table is full.
     pub fn merge(
         &mut self,
         now: Instant,
@@ -264,8 +264,7 @@ impl<A> Table<A> {
         let (before, claim) = (record_before.standing, told.record.standing);
         let since = entry.since;
         let another = entry.note_since(before, claim, now, decided);
-        // A later death than the one behind a fence is listed everywhere else too, and one that
-        // has passed its retention nowhere.
+        // A newer death is listed again, as on every other node, unless it has expired too.
         if another {
             entry.listed = now.since(entry.since) < self.retention;
         }
@@ -277,7 +276,7 @@ impl<A> Table<A> {
         Some(change)
     }
 
-    /// Whether `member` is unknown, and there is no room for anybody.
+    /// Whether `member` is unknown and the table is full.
     #[must_use]
     pub fn is_full_for(&self, member: NameHash) -> bool {
         self.entries.len() >= MEMBERS_MAX && self.place_of(member).is_none()
@@ -325,7 +324,7 @@ impl<A> Table<A> {
         })
     }
 
-    /// Something beside the records that a reader sees has changed.
+    /// Increments the revision for a visible change outside the records.
     pub fn note_seen_change(&mut self) {
         self.revision += 1;
     }
@@ -340,7 +339,7 @@ impl<A> Table<A> {
         }
     }
 
-    /// Takes out all active members but the local one.
+    /// Removes all active members except the local one.
     pub fn drop_active(&mut self, now: Instant) {
         for member in self.active.members().to_vec() {
             let Some(place) = self.active.find(member) else {
@@ -353,7 +352,7 @@ impl<A> Table<A> {
         }
     }
 
-    /// Takes an entry that is in no index any more out; the last one takes its place.
+    /// Removes an unindexed entry and moves the last entry into its slot.
     fn take_out(&mut self, place: usize) {
         self.entries.swap_remove(place);
         self.asked.set(None);
@@ -373,7 +372,7 @@ impl<A> Table<A> {
         }
     }
 
-    /// The member at `place` has `status` now.
+    /// Updates the indexes for the new `status` of a member.
     fn reindex(&mut self, member: NameHash, place: usize, status: Status) {
         if member == self.local {
             self.own = Some(place);

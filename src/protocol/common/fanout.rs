@@ -1,13 +1,13 @@
 //! Push schedules: how many peers receive a message in each round.
 
-/// From this size on the first round must be wider, or it leaves somebody out at 10 % loss.
+/// Above this size the first round must be wider to reach every member at 10 % loss.
 const LARGE_CLUSTER: usize = 2000;
-/// From this share of lost packets on more copies are sent.
+/// The loss rate from which more copies are sent.
 const LOSSY: f64 = 0.15;
 const DEFAULT_ROUNDS: &[Round] = &[round(2, 3, 0), round(1, 2, 3), round(0, 2, 5)];
 const LARGE_ROUNDS: &[Round] = &[round(3, 4, 0), round(0, 2, 4), round(0, 2, 6)];
 const LOSSY_ROUNDS: &[Round] = &[round(4, 4, 0), round(2, 4, 4)];
-/// Most rounds of any plan.
+/// The number of rounds in the longest schedule.
 pub const ROUNDS_MAX: usize = 3;
 
 /// Peers of one round.

@@ -1,40 +1,39 @@
-//! Who is known to hold the own table: one bit for each member it calls alive.
+//! A bit set over the alive members of one table.
 //!
-//! Equal fingerprints are equal tables, so they are equal lists of alive members, and a place in
-//! that list is the same member on both nodes. Under another fingerprint it may be another member:
-//! the bits are emptied by any change of the own one, and never carried over.
+//! Nodes with equal fingerprints have the same list of alive members, so an index means the same
+//! member on both. That does not hold across fingerprints, so any change clears the set.
 
 use std::time::Duration;
 
 use crate::time::Instant;
 use crate::wire::{self, Centiseconds, HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
 
-/// Longest time for which a wish is told; who still waits then says so again.
+/// The maximum duration of a request for faster exchanges. A waiter renews it as needed.
 const WISH_MAX: Duration = Duration::from_secs(60);
-/// A wish that lasts shorter is not taken from others: it must end.
+/// Received requests shorter than this are ignored, so that forwarding ends.
 const WISH_MIN: Duration = Duration::from_secs(1);
-/// Bounds of the pause between two messages for a wish.
+/// Bounds of the requested message interval.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// What was told contradicts the table that it speaks of. The sender's fault.
+/// The error for a received set that contradicts the table it refers to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Implausible;
 
-/// The bits, and whether somebody waits until all are set.
+/// The members known to hold something, and any request to complete the set quickly.
 #[derive(Clone, Debug, Default)]
 pub struct HolderSet {
-    /// The fingerprint that they are about.
+    /// The fingerprint of the table that the indices refer to.
     table: u64,
-    /// How many there are.
+    /// The number of bits.
     members: usize,
-    /// How many are set.
+    /// The number of set bits.
     held: usize,
     bits: Vec<u64>,
     wish: Option<Wished>,
 }
 
-/// Somebody waits.
+/// A request for faster exchanges.
 #[derive(Clone, Copy, Debug)]
 struct Wished {
     until: Instant,
@@ -48,8 +47,7 @@ impl HolderSet {
         self.members > 0 && self.table == table
     }
 
-    /// The own table has this fingerprint from now on, and calls so many `members` alive, of which
-    /// this node, if it is among them, is the one at `own`. Of the others nothing is known.
+    /// Clears the set for a table with `members` alive members, and sets the local index `own`.
     pub fn begin(&mut self, table: u64, members: usize, own: Option<usize>) {
         self.table = table;
         self.members = members;
@@ -59,7 +57,7 @@ impl HolderSet {
         own.into_iter().for_each(|own| self.note(own));
     }
 
-    /// The member at `place` holds the table.
+    /// Adds the member at `place`.
     pub fn note(&mut self, place: usize) {
         if place < self.members && !self.holds(place) {
             self.bits[place / 64] |= 1 << (place % 64);
@@ -67,34 +65,34 @@ impl HolderSet {
         }
     }
 
-    /// Whether the member at `place` is known to hold the table.
+    /// Whether the set contains the member at `place`.
     #[must_use]
     pub fn holds(&self, place: usize) -> bool {
         let word = self.bits.get(place / 64);
         word.is_some_and(|word| word >> (place % 64) & 1 == 1)
     }
 
-    /// The places of those that are known to hold it, in order.
+    /// The indices in the set, in order.
     pub fn places(&self) -> impl Iterator<Item = usize> + '_ {
         places_of(self.bits.iter().copied())
     }
 
-    /// How many are known to hold it.
+    /// The number of members in the set.
     #[must_use]
     pub fn held(&self) -> usize {
         self.held
     }
 
-    /// Whether all are known to hold it.
+    /// Whether the set contains every member.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.held == self.members
     }
 
-    /// What a node with the same table knows.
+    /// Merges the set of a node with the same table.
     ///
     /// # Errors
-    /// It cannot be about that table; nothing of it is taken.
+    /// The set does not fit that table. Nothing is merged.
     pub fn merge(&mut self, told: &Holders) -> Result<(), Implausible> {
         let map = match told {
             Holders::Untold => return Ok(()),
@@ -121,7 +119,7 @@ impl HolderSet {
         Ok(())
     }
 
-    /// The places that are told as bits.
+    /// Decodes received indices into bits.
     fn read(&self, places: &HolderPlaces) -> Result<Vec<u64>, Implausible> {
         let mut bits = vec![0; self.bits.len()];
         match places {
@@ -160,7 +158,7 @@ impl HolderSet {
         }
     }
 
-    /// What is known, in at most `room` bytes; nothing where that is too little.
+    /// Encodes the set in at most `room` bytes, or omits it if it does not fit.
     #[must_use]
     pub fn told(&self, now: Instant, room: usize) -> Holders {
         if self.is_complete() {
@@ -191,7 +189,7 @@ impl HolderSet {
         HolderPlaces::Map(bytes.into())
     }
 
-    /// The places whose bit is `set`, as gaps.
+    /// The delta-encoded indices whose bit equals `set`.
     fn gaps(&self, set: bool) -> Vec<u32> {
         let mut next = 0;
         let sought = self.bits.iter().map(|&word| if set { word } else { !word });
@@ -204,7 +202,7 @@ impl HolderSet {
         places.map(gap).collect()
     }
 
-    /// Somebody waits on this node for `length`, and wants a message every `pause`.
+    /// Requests an exchange every `pause` for the time `length`.
     pub fn wish(&mut self, now: Instant, length: Duration, pause: Duration) {
         let until = now + length;
         let pause = pause.clamp(PAUSE_MIN, PAUSE_MAX);
@@ -217,8 +215,8 @@ impl HolderSet {
         });
     }
 
-    /// Somebody waits elsewhere. A wish is passed on for three quarters of its time: however often
-    /// it goes to and fro, and however long messages take, it ends.
+    /// Adopts a peer's request. Requests are forwarded with three quarters of their remaining time,
+    /// so they end regardless of loops and latency.
     pub fn hear_wish(&mut self, now: Instant, told: Wish) {
         let (Some(left), Some(pause)) = (told.left.duration(), told.pause.duration()) else {
             return;
@@ -239,7 +237,7 @@ impl HolderSet {
         }
     }
 
-    /// The pause between two messages, while somebody waits and not all is known.
+    /// The requested interval, while a request is active and the set is incomplete.
     #[must_use]
     pub fn wanted(&self, now: Instant) -> Option<Duration> {
         let wish = self.wish.filter(|wish| wish.until > now)?;
@@ -247,7 +245,7 @@ impl HolderSet {
     }
 }
 
-/// The places of the bits that are set in `words`, in order.
+/// The indices of the set bits in `words`, in order.
 fn places_of(words: impl Iterator<Item = u64>) -> impl Iterator<Item = usize> {
     words.enumerate().flat_map(|(number, mut word)| {
         std::iter::from_fn(move || {
@@ -283,7 +281,6 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the form in which it is told, the other one knows it then, and nothing else.
         #[test]
         fn what_is_told_is_known_and_no_more(
             members in 1..400_usize,
@@ -305,8 +302,6 @@ mod tests {
         }
     }
 
-    /// The place of a member in one list is the place of another in the next: what was known of the
-    /// table before a change says nothing of the table after it.
     #[test]
     fn any_other_fingerprint_empties_the_bits() {
         let mut agreement = agreement(3, [1, 2]);
@@ -358,7 +353,7 @@ mod tests {
         assert!(bytes(10) < 25, "{}", bytes(10));
     }
 
-    /// It goes to and fro between two nodes far apart, each way taking a tenth of a second.
+    /// The request bounces between two nodes with a latency of 100 ms.
     #[test]
     fn a_wish_ends_by_itself() {
         let (mut one, mut other) = (agreement(2, []), agreement(2, []));

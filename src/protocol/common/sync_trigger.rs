@@ -1,35 +1,34 @@
-//! When tables that differ are exchanged: rarely, because prompt push makes them equal.
+//! Decides when a fingerprint mismatch starts a sync. That is rare, because push usually suffices.
 
 use std::time::Duration;
 
 use crate::member::NameHash;
 use crate::time::Instant;
 
-/// Differing acks in a row before a difference under steady change counts.
+/// Consecutive mismatches required while tables keep changing.
 const MISMATCHES_MIN: u32 = 3;
-/// Shortest time between two exchanges of one node.
+/// The minimum time between syncs.
 const SPACING: Duration = Duration::from_millis(100);
-/// Exchanges in a row that moved nothing before they are spaced further.
+/// Consecutive syncs without effect before backing off.
 const FRUITLESS_MAX: u32 = 4;
-/// Longest spacing.
+/// The maximum backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 
-/// How an ack's fingerprint compares with the own one.
+/// The result of comparing an ack's fingerprint with the local one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Comparison {
     /// The tables are equal.
     Equal,
-    /// They differ, and one of the two had changed a moment ago: news may be under way.
+    /// The tables differ, but one changed recently, so an update may be in flight.
     Unsettled,
-    /// They differ, and neither had changed for a while: an update was missed.
+    /// The tables differ although both are quiet, so an update was missed.
     Missed,
 }
 
-/// Decides about exchanges. A difference counts at once when both sides had been quiet, and under
-/// steady change when it has lasted `mismatch_timeout`.
+/// Starts a sync at once if both tables are quiet, and otherwise after `mismatch_timeout`.
 #[derive(Clone, Debug)]
 pub struct SyncTrigger {
-    /// With whom the next exchange follows at once, and how many more may.
+    /// The peer of the next follow-up sync, and the number of follow-ups left.
     pub follow_up: Option<(NameHash, u8)>,
     mismatch_timeout: Duration,
     differing_since: Option<Instant>,
@@ -40,7 +39,6 @@ pub struct SyncTrigger {
 }
 
 impl SyncTrigger {
-    /// No difference seen yet.
     #[must_use]
     pub fn new(mismatch_timeout: Duration) -> Self {
         SyncTrigger {
@@ -54,7 +52,7 @@ impl SyncTrigger {
         }
     }
 
-    /// An ack was compared; whether to start an exchange with its sender.
+    /// Records a comparison. Returns whether to start a sync.
     pub fn compared(&mut self, now: Instant, comparison: Comparison) -> bool {
         if comparison == Comparison::Equal {
             self.differing_since = None;
@@ -71,7 +69,7 @@ impl SyncTrigger {
         start
     }
 
-    /// Starts an exchange whatever the last comparison was; false while one runs.
+    /// Starts a sync unconditionally. Returns `false` if one is running.
     pub fn begin(&mut self) -> bool {
         let start = !self.running;
         self.running = true;
@@ -84,11 +82,11 @@ impl SyncTrigger {
         self.differing > 0
     }
 
-    /// The exchange ended and moved so many records.
+    /// Records the end of a sync that transferred `moved` records.
     pub fn ended(&mut self, now: Instant, moved: usize) {
         self.running = false;
         self.fruitless = if moved == 0 { self.fruitless + 1 } else { 0 };
-        // Two repairs may race, and the loser finds nothing: only a row of such is a sign.
+        // The loser of two racing syncs finds nothing, so only a series causes backoff.
         let doublings = self.fruitless.saturating_sub(FRUITLESS_MAX).min(4);
         let spacing = if self.fruitless < FRUITLESS_MAX {
             SPACING
@@ -126,7 +124,7 @@ mod tests {
         assert!(repair.compared(now + 2000 * MS, Comparison::Unsettled));
     }
 
-    /// Two repairs race, and the loser must not back off while others are still missing.
+    /// The loser of two racing syncs must not back off while records are still missing.
     #[test]
     fn only_a_row_of_fruitless_exchanges_backs_off() {
         let mut repair = SyncTrigger::new(2000 * MS);

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
-/// A byte budget that refills steadily. It may be overdrawn by one datagram; then it must refill
-/// before the next.
+/// A budget that refills at a constant rate. One withdrawal may overdraw it; the next has to wait.
 #[derive(Clone, Debug)]
 pub struct TokenBucket {
     rate: f64,
@@ -15,7 +14,7 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// A full bucket of `burst` bytes that refills at `rate` bytes per second.
+    /// Creates a full bucket of `burst` tokens that refills at `rate` tokens per second.
     #[must_use]
     pub fn new(rate: u32, burst: u32, now: Instant) -> Self {
         let burst = f64::from(burst);
@@ -27,13 +26,13 @@ impl TokenBucket {
         }
     }
 
-    /// Takes `bytes` out.
+    /// Withdraws `bytes` tokens.
     pub fn take(&mut self, now: Instant, bytes: usize) {
         self.level = self.level_at(now) - bytes as f64;
         self.filled_at = now;
     }
 
-    /// How long until something may be sent; zero when it may be sent now.
+    /// The time until the bucket is no longer overdrawn.
     #[must_use]
     pub fn wait(&self, now: Instant) -> Duration {
         Duration::from_secs_f64((-self.level_at(now) / self.rate).max(0.0))

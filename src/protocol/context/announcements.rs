@@ -1,4 +1,4 @@
-//! Metadata too large for a datagram that this node was told of and does not hold yet.
+//! Announcements of large metadata that has not been fetched yet.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -7,30 +7,30 @@ use crate::member::{Generation, NameHash, NodeId};
 use crate::protocol::outbox::ExchangeId;
 use crate::wire::MetadataDigest;
 
-/// Most members whose metadata is awaited; what is beyond is found by comparing tables.
+/// The maximum number of pending announcements. Anti-entropy finds the rest.
 pub const WANTED_MAX: usize = 4096;
-/// Holders remembered for one member's metadata.
+/// The maximum number of queued holders per announcement.
 const SOURCES_MAX: usize = 4;
-/// Holders asked for it, before it is left to comparing tables.
+/// The number of holders to try before leaving the fetch to anti-entropy.
 const ASKED_MAX: usize = 8;
 
-/// The life that metadata describes.
+/// The process that metadata describes.
 pub type Instance = (Generation, NodeId);
 
-/// What is awaited about one member.
+/// The pending announcement of one member.
 #[derive(Clone, Debug)]
 struct Wanted {
     instance: Instance,
     digest: MetadataDigest,
     address: SocketAddr,
-    /// Who was asked last, or will be asked first.
+    /// The holder asked most recently, or the first to be asked.
     holder: NameHash,
-    /// Who has it and has not been asked, in the order in which that was heard.
+    /// Holders not asked yet, in order of discovery.
     sources: VecDeque<NameHash>,
-    /// Who has been asked: once is enough.
+    /// Holders already asked. None is asked twice.
     asked: Vec<NameHash>,
     running: Option<ExchangeId>,
-    /// Whether it had nobody to ask already when that was looked at last.
+    /// Whether there was no holder to ask at the previous sweep.
     idle: bool,
 }
 
@@ -47,33 +47,33 @@ impl Wanted {
     }
 }
 
-/// One entry for each member; each is pulled from one holder at a time.
+/// At most one announcement per member, fetched from one holder at a time.
 #[derive(Clone, Debug, Default)]
 pub struct Announcements {
     wanted: BTreeMap<NameHash, Wanted>,
 }
 
 impl Announcements {
-    /// Members whose metadata is awaited, or to be asked for.
+    /// The number of pending announcements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.wanted.len()
     }
 
-    /// Whether there is no room to note that `member` has said something new.
+    /// Whether there is no room for an announcement of `member`.
     #[must_use]
     pub fn is_full_for(&self, member: NameHash) -> bool {
         self.wanted.len() >= WANTED_MAX && !self.wanted.contains_key(&member)
     }
 
-    /// Whether nobody is being asked, or about to be.
+    /// Whether no fetch is running or ready to start.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.wanted.values().all(Wanted::is_idle)
     }
 
-    /// `source` holds what `digest` says of the life `instance` of `member`, which is reached at
-    /// `address`. Whether it was news: something newer than what is awaited already.
+    /// Records that `source` holds the announced metadata. Returns whether it is newer than the
+    /// pending one.
     pub fn announced(
         &mut self,
         member: NameHash,
@@ -108,7 +108,7 @@ impl Announcements {
         true
     }
 
-    /// A member whose metadata nobody is being asked for, and whom to ask for what.
+    /// Takes the next fetch to start: the member, its holder and the wanted version.
     pub fn next(&mut self) -> Option<(NameHash, NameHash, Instance, MetadataDigest)> {
         let waits = |(_, wanted): &(&NameHash, &mut Wanted)| {
             wanted.running.is_none() && !wanted.sources.is_empty()
@@ -120,16 +120,15 @@ impl Announcements {
         Some((member, source, wanted.instance, wanted.digest))
     }
 
-    /// The metadata of `member` is being pulled through `exchange`.
+    /// Records that `exchange` is fetching the metadata of `member`.
     pub fn started(&mut self, member: NameHash, exchange: ExchangeId) {
         if let Some(wanted) = self.wanted.get_mut(&member) {
             wanted.running = Some(exchange);
         }
     }
 
-    /// The pull of the metadata of `member` through `exchange` has ended. Without another holder
-    /// it is awaited for a little longer: the next may be heard of, and the last is not asked
-    /// again.
+    /// Records the end of a fetch. The announcement stays for a while, since another holder may
+    /// appear.
     pub fn ended(&mut self, member: NameHash, exchange: ExchangeId) {
         if let Some(wanted) = self.wanted.get_mut(&member)
             && wanted.running == Some(exchange)
@@ -138,13 +137,13 @@ impl Announcements {
         }
     }
 
-    /// Gives up what had nobody to ask for a whole turn: comparing tables will bring it.
+    /// Drops announcements that have had no holder since the previous sweep.
     pub fn sweep(&mut self) {
         self.wanted
             .retain(|_, wanted| !(wanted.is_idle() && std::mem::replace(&mut wanted.idle, true)));
     }
 
-    /// This node holds version `version` of what the life `instance` of `member` says of itself.
+    /// Drops the announcement if the table's `version` of the metadata satisfies it.
     pub fn held(&mut self, member: NameHash, instance: Instance, version: u32) {
         let settled =
             |wanted: &Wanted| (wanted.instance, wanted.digest.version) <= (instance, version);
@@ -153,25 +152,25 @@ impl Announcements {
         }
     }
 
-    /// `member` is not awaited any more.
+    /// Drops the announcement of `member`.
     pub fn drop(&mut self, member: NameHash) {
         self.wanted.remove(&member);
     }
 
-    /// Who is asked, or was asked last, for what is awaited of `member`.
+    /// The holder asked most recently, or the first to be asked.
     #[must_use]
     pub fn holder(&self, member: NameHash) -> Option<NameHash> {
         self.wanted.get(&member).map(|wanted| wanted.holder)
     }
 
-    /// What is awaited of `member`.
+    /// The announced process and digest of `member`.
     #[must_use]
     pub fn wanted(&self, member: NameHash) -> Option<(Instance, MetadataDigest)> {
         let wanted = self.wanted.get(&member)?;
         Some((wanted.instance, wanted.digest))
     }
 
-    /// Where the life `instance` of `member` is reached, as it was announced.
+    /// The announced address of the process `instance` of `member`.
     #[must_use]
     pub fn address(&self, member: NameHash, instance: Instance) -> Option<SocketAddr> {
         let wanted = self.wanted.get(&member)?;
@@ -179,14 +178,14 @@ impl Announcements {
     }
 }
 
-/// The digests of the large metadata that this node holds: taking one reads all of it.
+/// Cached digests of large metadata, which are expensive to compute.
 #[derive(Clone, Debug, Default)]
 pub struct DigestCache {
     digests: BTreeMap<NameHash, (Instance, MetadataDigest)>,
 }
 
 impl DigestCache {
-    /// The digest of what `instance` said under `version`.
+    /// The cached digest of this version of the metadata.
     #[must_use]
     pub fn get(
         &self,
@@ -198,12 +197,12 @@ impl DigestCache {
         ((held, digest.version) == (instance, version)).then_some(digest)
     }
 
-    /// Keeps one for `member`.
+    /// Caches the digest for `member`.
     pub fn keep(&mut self, member: NameHash, instance: Instance, digest: MetadataDigest) {
         self.digests.insert(member, (instance, digest));
     }
 
-    /// `member` has no large metadata any more.
+    /// Drops the digest of `member`.
     pub fn drop(&mut self, member: NameHash) {
         self.digests.remove(&member);
     }

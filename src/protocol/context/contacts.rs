@@ -9,26 +9,25 @@ use crate::member::NameHash;
 use crate::protocol::probe::PeriodStart;
 use crate::time::Instant;
 
-/// What a node keeps about a member that it has exchanged messages with, beside its entry in the
-/// table. With the slotted schedule that is a small part of a large cluster.
+/// The state for one peer. With the slotted schedule only a small part of a large cluster needs it.
 #[derive(Clone, Debug, Default)]
 pub struct Contact {
     pub round_trip: RoundTrip,
-    /// When this node asked the latest question that it has answered. Whether it lived any longer,
-    /// the answer does not say: it may have been long under way.
+    /// The send time of the latest answered request. A delayed answer proves nothing about later
+    /// times.
     pub answered_at: Option<Instant>,
-    /// When it was heard to begin a period.
+    /// The latest known start of one of the peer's probe periods.
     pub period_start: Option<PeriodStart>,
-    /// When it last told this node itself which table it holds.
+    /// The time at which the peer last sent its fingerprint.
     pub table_at: Option<Instant>,
 }
 
-/// The contacts of a node, in the order of their members' hashes.
+/// All contacts, ordered by name hash.
 #[derive(Clone, Default)]
 pub struct Contacts {
     members: Vec<NameHash>,
     contacts: Vec<Contact>,
-    /// Where somebody was found last: a message asks for its sender several times.
+    /// The index of the latest lookup. Handling a message looks up its sender several times.
     found: Cell<usize>,
 }
 
@@ -53,7 +52,7 @@ impl Contacts {
         Some(&mut self.contacts[place])
     }
 
-    /// Begins the contact with `member`, of whom there is none.
+    /// Inserts a contact for `member`, which must not have one.
     fn begin(&mut self, member: NameHash) -> &mut Contact {
         let place = self.members.partition_point(|&held| held < member);
         self.members.insert(place, member);
@@ -77,7 +76,7 @@ impl Contacts {
     }
 }
 
-/// Without where somebody was found last, which changes nothing.
+/// Omits the lookup cache, which must not affect the state hash.
 impl fmt::Debug for Contacts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()

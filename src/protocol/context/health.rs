@@ -1,36 +1,34 @@
-//! Whether this node is itself the slow one: the lateness of its own timers.
+//! Local health: detects from timer delays that this node itself is slow.
 
 use std::time::Duration;
 
 use crate::time::{Instant, nanos};
 
-/// A lateness up to this many times the usual one is usual.
+/// Delays up to this multiple of the average are normal.
 const USUAL_TIMES: u64 = 4;
-/// The usual lateness is a moving average with this weight, 1 / n.
+/// The inverse weight of one sample in the average delay.
 const USUAL_WEIGHT: u64 = 32;
 /// Worst local health.
 const SCORE_MAX: u32 = 8;
 
-/// Whether a timer fired in time, as the node's own health judges it.
+/// Whether a timer fired on time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Punctuality {
-    /// In time: what it says about others counts.
+    /// The timeout is valid evidence.
     OnTime,
-    /// Late: this node stood still, so the silence of others says nothing.
+    /// This node was stalled, so the timeout proves nothing.
     Late,
 }
 
-/// Own lateness (the local health of Dadgar, Phillips and Currey, "Lifeguard", DSN 2018, measured
-/// on the clock rather than inferred from missing answers).
+/// The local health of Dadgar, Phillips and Currey, "Lifeguard", DSN 2018, measured from timer
+/// delays instead of missing acks.
 ///
-/// What counts as late is measured against what is usual on this host. Where all timers are late by
-/// a tenth of a second, as on a machine with too many processes, a fixed threshold would void every
-/// conclusion for ever, and no crash would be found. Nothing is lost by it: what has come while a
-/// timer was late is heard before the timer fires.
+/// The threshold adapts to the host. On an overloaded machine where every timer is 100 ms late, a
+/// fixed threshold would void every timeout and no crash would be detected. Adapting is safe,
+/// because received messages are handled before a late timer fires.
 #[derive(Clone, Debug)]
 pub struct Health {
-    /// From which lateness on this node blames itself at least, and at most; and the usual one. In
-    /// nanoseconds: every deadline is judged by them.
+    /// The bounds of the threshold and the average delay, in nanoseconds for speed.
     late_threshold: u64,
     usual_max: u64,
     usual: u64,
@@ -41,8 +39,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// A healthy node. After a lateness above `late_threshold`, or above a usual one where that is
-    /// more, its own misses count for less during two probe periods. Half a period is never usual.
+    /// Creates a healthy state. The threshold adapts between `late_threshold` and half a period.
+    /// After exceeding it, the node discounts its own misses for two periods.
     #[must_use]
     pub fn new(late_threshold: Duration, probe_period: Duration) -> Self {
         let discount = 2 * probe_period;
@@ -57,10 +55,10 @@ impl Health {
         }
     }
 
-    /// A deadline was handled `lateness` after it was due.
+    /// Records that a deadline was handled `lateness` after it was due.
     pub fn woke(&mut self, now: Instant, lateness: Duration) -> Punctuality {
         let (threshold, late_by) = (self.threshold(), nanos(lateness));
-        // One long stall is not what is usual.
+        // One long stall must not dominate the average.
         let sample = late_by.min(2 * threshold);
         self.usual = (self.usual * (USUAL_WEIGHT - 1) + sample) / USUAL_WEIGHT;
         if late_by <= threshold {
@@ -72,31 +70,31 @@ impl Health {
         Punctuality::Late
     }
 
-    /// From which lateness on this node blames itself.
+    /// The current delay above which a timer is late.
     fn threshold(&self) -> u64 {
         (self.usual * USUAL_TIMES).clamp(self.late_threshold, self.usual_max)
     }
 
-    /// A whole period passed without lateness.
+    /// Improves the score after a period without late timers.
     pub fn recover(&mut self, now: Instant) {
         if now >= self.late_until {
             self.score = self.score.saturating_sub(1);
         }
     }
 
-    /// The awake clock: time in which this node slept does not count as anybody's silence.
+    /// The awake clock, which excludes the time for which this node was stalled.
     #[must_use]
     pub fn awake(&self, now: Instant) -> Instant {
         now.before(self.asleep)
     }
 
-    /// Least share of misses to assume of oneself: half, shortly after an own lateness.
+    /// The minimum miss rate to assume for this node: one half shortly after a stall.
     #[must_use]
     pub fn miss_floor(&self, now: Instant) -> f64 {
         if now < self.late_until { 0.5 } else { 0.0 }
     }
 
-    /// 0 = healthy, to 8 = always late.
+    /// The local health score, from 0 (healthy) to 8 (timers are always late).
     #[must_use]
     pub fn score(&self) -> u32 {
         self.score

@@ -94,8 +94,8 @@ impl Context {
     }
 }
 
-/// Takes over `beat`, counted at `counted_at`, where it is a newer one of the life that the entry
-/// is about; whether it can be true.
+/// Stores `beat` if it is a newer heartbeat of the entry's generation. Returns `false` if it is
+/// implausible.
 fn count_heartbeat(
     entry: &mut Entry<ArrivalWindow>,
     beat: HeartbeatState,

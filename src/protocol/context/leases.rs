@@ -1,4 +1,4 @@
-//! When the maintenances that members have announced end, counted by this node's clock.
+//! The expiry of maintenance leases, by the local clock.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,33 +6,31 @@ use std::time::Duration;
 use crate::member::{Generation, NameHash, NodeId};
 use crate::time::Instant;
 
-/// The announcement a lease belongs to: the life, and its metadata version.
+/// The process and metadata version that announced a lease.
 type Announcement = (Generation, NodeId, u32);
 
 #[derive(Clone, Copy, Debug)]
 struct Running {
     announced: Announcement,
     ends_at: Instant,
-    /// Whether readers have been told that it is over.
+    /// Whether the expiry has been made visible to readers.
     over: bool,
 }
 
-/// One lease for each member whose record holds a maintenance, over or not.
+/// One lease for each member whose record has one, expired or not.
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
     leases: BTreeMap<NameHash, Running>,
 }
 
 impl Leases {
-    /// Whether nobody has announced any.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty()
     }
 
-    /// `member` announced a maintenance under `announced`; by what was told it ends at `ends_at`.
-    /// Of two tellings of one announcement the earlier end is the truer one: time under way makes
-    /// it look later, never earlier.
+    /// Records a lease. Of two copies of one announcement the earlier end wins, because transit
+    /// time only makes it look later.
     pub fn learn(&mut self, member: NameHash, announced: Announcement, ends_at: Instant) {
         let held = self.leases.get(&member);
         let ends_at = match held {
@@ -49,26 +47,26 @@ impl Leases {
         self.leases.insert(member, running);
     }
 
-    /// `member` has no maintenance any more, or has itself gone.
+    /// Drops the lease of `member`.
     pub fn drop(&mut self, member: NameHash) {
         self.leases.remove(&member);
     }
 
-    /// When the maintenance of `member` ends; `None` without one or when it is over.
+    /// The end of the lease of `member`, unless it has expired.
     #[must_use]
     pub fn ends_at(&self, member: NameHash, now: Instant) -> Option<Instant> {
         let ends_at = self.leases.get(&member)?.ends_at;
         (ends_at > now).then_some(ends_at)
     }
 
-    /// How much of the maintenance of `member` is left.
+    /// The remaining time of the lease of `member`.
     #[must_use]
     pub fn left(&self, member: NameHash, now: Instant) -> Duration {
         let ends_at = self.ends_at(member, now);
         ends_at.map_or(Duration::ZERO, |ends_at| ends_at.since(now))
     }
 
-    /// Whether one has ended since this was asked last.
+    /// Whether a lease has expired since the previous call.
     pub fn take_ended(&mut self, now: Instant) -> bool {
         let mut ended = false;
         for lease in self.leases.values_mut() {
@@ -116,7 +114,7 @@ mod tests {
         assert!(!leases.take_ended(now + 59 * SECOND));
         assert!(leases.take_ended(now + 60 * SECOND));
         assert!(!leases.take_ended(now + 61 * SECOND));
-        // Somebody who heard of it later still counts.
+        // A delayed copy of the announcement.
         leases.learn(who(), announced(1, 2), now + 62 * SECOND);
         assert_eq!(leases.ends_at(who(), now + 61 * SECOND), None);
         leases.drop(who());

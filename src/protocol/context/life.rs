@@ -1,22 +1,22 @@
-//! Where a node is in its life.
+//! The lifecycle state of a node.
 
-/// Where a node is in its life.
+/// The lifecycle state of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Life {
     /// No join address has answered yet.
     Joining,
-    /// Part of the cluster.
+    /// The node is a member of the cluster.
     Ready,
-    /// Another process holds its name: it tells and asks nothing.
+    /// Another process holds the name, so the node neither gossips nor probes.
     Silent,
-    /// Leaves, or has left.
+    /// The node is leaving or has left.
     Leaving,
-    /// Was removed from the cluster, and keeps silent until it begins a new life.
+    /// The node was removed from the cluster and stays silent until it starts a new generation.
     Forgotten,
 }
 
 impl Life {
-    /// Where a node begins: with join addresses it waits to be admitted.
+    /// The initial state. A node with join addresses waits to be admitted.
     #[must_use]
     pub const fn at_start(joins: bool) -> Self {
         if joins { Life::Joining } else { Life::Ready }

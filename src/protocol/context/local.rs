@@ -1,18 +1,14 @@
-//! What a node knows of itself beside its record.
+//! The identity and counters of the local node.
 
 use crate::member::{Generation, NameHash, NodeId, NodeName};
 use crate::time::Instant;
 
-/// What a node knows of itself beside its record.
+/// The identity and counters of the local node.
 #[derive(Clone, Debug)]
 pub struct Local {
-    /// Its name.
     pub name: NodeName,
-    /// The hash of it.
     pub hash: NameHash,
-    /// Its present restart number.
     pub generation: Generation,
-    /// Which process holds the name.
     pub node_id: NodeId,
     /// Start of the first probe period.
     pub first_period: Instant,
@@ -23,7 +19,6 @@ pub struct Local {
 }
 
 impl Local {
-    /// At the start of a life.
     #[must_use]
     pub fn new(
         name: NodeName,

@@ -1,14 +1,14 @@
-//! How often this node's probes of live members go unanswered in time.
+//! Estimates packet loss from unanswered probes of live members.
 
-/// Share assumed before anything was measured.
+/// The initial miss rate.
 const PRIOR: f64 = 0.02;
 /// Weight of one probe.
 const WEIGHT: f64 = 1.0 / 32.0;
-/// Least share used as evidence: no answer is worth more than two decades.
+/// The minimum miss rate, which limits one missing ack to a phi of 2.
 const SHARE_MIN: f64 = 0.01;
 
-/// An exponential average of misses per probe, charged only with misses of members that later
-/// proved alive: a dead member must not teach the node that the network is bad.
+/// An exponential average of the miss rate. Only misses of members that later prove alive count, so
+/// that a dead member does not look like a bad network.
 #[derive(Clone, Copy, Debug)]
 pub struct LossEstimate {
     share: f64,
@@ -21,31 +21,30 @@ impl Default for LossEstimate {
 }
 
 impl LossEstimate {
-    /// The estimate of a node that has seen this `share` of answers go missing for long.
+    /// Creates an estimate with the miss rate `share`.
     #[must_use]
     pub fn of(share: f64) -> Self {
         LossEstimate { share }
     }
 
-    /// A probe was answered in time.
+    /// Records a timely ack.
     pub fn answered(&mut self) {
         self.share -= WEIGHT * self.share;
     }
 
-    /// A probe of a live member was not answered.
+    /// Records a lost probe.
     pub fn missed(&mut self) {
         self.share += WEIGHT * (1.0 - self.share);
     }
 
-    /// The share, 0 to 1.
+    /// The miss rate, from 0 to 1.
     #[must_use]
     pub fn share(&self) -> f64 {
         self.share
     }
 }
 
-/// Decades of evidence in one missing answer when `share` of the answers go missing anyway:
-/// -log10 of it, 0 to 2.
+/// The phi of one missing ack at the miss rate `share`: its -log10, from 0 to 2.
 #[must_use]
 pub fn decades(share: f64) -> f64 {
     -libm::log10(share.clamp(SHARE_MIN, 1.0))

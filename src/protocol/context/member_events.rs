@@ -49,7 +49,7 @@ impl Context {
     }
 }
 
-/// The event a change is, if readers should see one.
+/// The kind of event for `change`, if readers should see one.
 fn event_kind(change: &Change) -> Option<EventKind> {
     let after = change.after;
     if after.forgotten {

@@ -102,7 +102,7 @@ impl Context {
 
     /// Whether the table has been stable for the quiet period.
     pub fn is_quiet(&self) -> bool {
-        // Who waits for metadata knows why its table differs.
+        // A pending fetch already explains a fingerprint mismatch.
         self.announced.is_idle() && self.now.since(self.table.changed_at()) >= self.config.quiet
     }
 

@@ -1,4 +1,4 @@
-//! The core's random numbers, all of one seed.
+//! The random number generators, all derived from one seed.
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
@@ -6,26 +6,26 @@ use rand::{Rng, SeedableRng};
 /// One generator per consumer, so that a draw added in one place does not shift all others.
 #[derive(Clone, Debug)]
 pub struct Rngs {
-    /// Whom to probe.
+    /// Probe targets.
     pub schedule: Xoshiro256PlusPlus,
-    /// Whom to ask to relay.
+    /// Relays for indirect probes.
     pub relays: Xoshiro256PlusPlus,
-    /// Whom to tell.
+    /// Push targets.
     pub spread: Xoshiro256PlusPlus,
-    /// Which of the dead to look for.
+    /// Dead members to probe.
     pub contact: Xoshiro256PlusPlus,
-    /// Which of the remembered to look for.
+    /// Cached peers to probe.
     pub remembered: Xoshiro256PlusPlus,
-    /// When to try a join address again.
+    /// Join targets and retry jitter.
     pub join: Xoshiro256PlusPlus,
-    /// Salts and question numbers of exchanges, and with whom.
+    /// Sync peers, salts and request ids.
     pub exchange: Xoshiro256PlusPlus,
-    /// Which messages say which keys are held.
+    /// Messages that carry the keyring checksum.
     pub keys: Xoshiro256PlusPlus,
 }
 
 impl Rngs {
-    /// All generators of the seed.
+    /// Derives all generators from `rng_seed`.
     #[must_use]
     pub fn new(rng_seed: u64) -> Self {
         let fork = |consumer: u64| {
@@ -45,12 +45,12 @@ impl Rngs {
         }
     }
 
-    /// A number from 0 to 1, for the offset of the own periods.
+    /// A number from 0 to 1 for the phase of the probe period.
     pub fn share(&mut self) -> f64 {
         f64::from(self.schedule.next_u32()) / f64::from(u32::MAX)
     }
 
-    /// A number to begin counting questions at.
+    /// A random initial probe sequence number.
     pub fn first_seq(&mut self) -> u32 {
         self.relays.next_u32()
     }

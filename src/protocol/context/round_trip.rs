@@ -1,4 +1,4 @@
-//! The round trip to one member, and how long to wait for its answer.
+//! Round-trip time estimation and the adaptive ack timeout.
 
 use std::time::Duration;
 
@@ -6,9 +6,8 @@ use std::time::Duration;
 const MEAN_SHIFT: u32 = 3;
 const DEVIATION_SHIFT: u32 = 2;
 
-/// A round trip shorter than the mean by this factor shows that the path is quick, and that hosts
-/// were slow before, as when all of a cluster start at once. A node asks a member once in eight
-/// periods: by smoothing alone it would wait too long for that member's answers for minutes.
+/// A sample below the mean by this factor shows that earlier samples came from slow hosts, as in a
+/// cold start. With one sample per eight periods, smoothing alone would take minutes to recover.
 const RECOVERY: u32 = 8;
 
 /// Smoothed round trip in microseconds: eight bytes a member.
@@ -50,8 +49,8 @@ impl RoundTrip {
         (self.mean > 0).then(|| Duration::from_micros(self.mean.into()))
     }
 
-    /// How long to wait for an answer: 1.5 times the round trip's 99.9th percentile, estimated as
-    /// mean plus four deviations, and at least `floor`.
+    /// The ack timeout: 1.5 times the 99.9th percentile, estimated as the mean plus four
+    /// deviations, and at least `floor`.
     #[must_use]
     pub fn timeout(&self, floor: Duration, ceiling: Duration) -> Duration {
         let tail = u64::from(self.mean) + 4 * u64::from(self.deviation);

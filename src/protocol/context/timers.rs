@@ -8,62 +8,62 @@ use crate::wire::ProbeSeq;
 
 use crate::protocol::outbox::StreamId;
 
-/// What a deadline is for. The order decides between equal deadlines.
+/// The purpose of a timer. The variant order breaks ties between equal deadlines.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Timer {
-    /// A ping or ping-req has waited long enough.
+    /// The timeout of a ping or ping-req.
     Probe(ProbeSeq),
-    /// The next step of a case.
+    /// The next probe round of a suspicion.
     Suspicion(NameHash),
-    /// The next round of a trial.
+    /// The next round of a packet-loss test.
     LossTest(NameHash),
-    /// A suspicion raised by others has stood too long.
+    /// A suspicion raised by another member is overdue.
     ForeignSuspicion(NameHash),
-    /// The next question to the instance whose name somebody else wants.
+    /// The next probe of the holder of a contested name.
     Admission(StreamId),
     /// The next step of forgetting a member.
     Forget(NameHash),
-    /// News is due to be pushed.
+    /// The next push of membership updates.
     Push,
-    /// Something about user events is due.
+    /// The next work on user events.
     Events,
-    /// Somebody waits for agreement, and is to be told how far it is.
+    /// The next exchange of holder sets.
     Convergence,
     /// A join address is due to be tried.
     Join,
-    /// The next round of asking who knows that this node leaves.
+    /// The next round of announcing a leave.
     Leave,
-    /// The accused are due to be asked, or a verdict kept aside to be adopted.
+    /// The next deferred verdict to send or apply.
     DeferredVerdicts,
-    /// The next duty of the slotted schedule.
+    /// The next probe of the slotted schedule.
     Slot,
-    /// The partner of an exchange has been silent for long enough.
+    /// The timeout of the running sync.
     Exchange,
-    /// The next exchange after one that moved much.
+    /// The follow-up to a large sync.
     FollowUp,
-    /// The next round of asking who holds which key.
+    /// The next round of a keyring poll.
     Keys,
-    /// The next round of asking members by every way.
+    /// The next round of a path diagnosis.
     Diagnosis,
-    /// A look whether a batch of changes has reached everybody.
+    /// The check that a batch of changes has spread.
     BatchCheck,
-    /// The own probe period.
+    /// The start of the next probe period.
     Period,
 }
 
-/// How many timers there is one of each.
+/// The number of timers without a key.
 const SINGLES: usize = 13;
 
-/// Which timer is due when. Setting replaces, cancelling removes: nothing in here is ever stale.
+/// The set of armed timers. Setting a timer replaces its deadline, so none is ever stale.
 #[derive(Clone, Default, Debug)]
 pub struct Timers {
-    /// Timers of which there is one each, in the order that decides between equal deadlines.
+    /// The deadlines of the timers without a key, in variant order.
     singles: [Instant; SINGLES],
-    /// One bit for each of those that are set, which are two at most times.
+    /// A bit for each armed timer in `singles`.
     set: u16,
-    /// The others, sorted: a few at most times, and then nothing is quicker than a list.
+    /// The keyed timers, sorted. There are usually so few that a list is fastest.
     keyed: Vec<(Instant, Timer)>,
-    /// The earliest: it is asked for far more often than it changes.
+    /// The earliest timer, cached because it is read far more often than it changes.
     first: Option<(Instant, Timer)>,
 }
 
@@ -84,7 +84,7 @@ impl Timer {
         Timer::Period,
     ];
 
-    /// Its place among the timers of which there is one each.
+    /// The index of a timer without a key.
     const fn single(self) -> Option<usize> {
         match self {
             Timer::Push => Some(0),
@@ -106,7 +106,7 @@ impl Timer {
 }
 
 impl Timers {
-    /// The only timer so far is this one, due `after` so long.
+    /// Creates a set that contains only `timer`.
     #[must_use]
     pub fn beginning_with(timer: Timer, now: Instant, after: Duration) -> Self {
         let mut timers = Timers::default();
@@ -114,8 +114,8 @@ impl Timers {
         timers
     }
 
-    /// Sets `timer` to fire `length` after `now`, and at the earliest a microsecond later, so that
-    /// firing timers always comes to an end.
+    /// Arms `timer` to fire `length` after `now`. The minimum of one microsecond ensures that
+    /// firing due timers terminates.
     pub fn set(&mut self, timer: Timer, now: Instant, length: Duration) {
         let deadline = now + length.max(Duration::from_micros(1));
         if let Some(place) = timer.single() {
@@ -137,7 +137,7 @@ impl Timers {
     /// Removes `timer`, if set.
     #[inline]
     pub fn cancel(&mut self, timer: Timer) {
-        // After every input those are cancelled that are seldom set.
+        // Fast path: most cancellations concern a timer that is not armed.
         if timer.single().is_none_or(|place| self.is_set(place)) {
             self.remove(timer);
         }

@@ -13,59 +13,43 @@ use crate::wire::{
     self, Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender,
 };
 
-/// How long a stream that carries a table may take.
+/// The timeout of a stream that carries a table.
 pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a question came.
+/// The transport on which a request arrived.
 #[derive(Clone, Copy, Debug)]
 pub enum RequestSource {
-    /// As a datagram of so many bytes.
-    Datagram {
-        /// From where.
-        from: SocketAddr,
-        /// Its payload.
-        bytes: usize,
-    },
-    /// On a stream.
+    Datagram { from: SocketAddr, bytes: usize },
     Stream(StreamId),
 }
 
-/// What a stream that this node opened is for.
+/// The purpose of an outgoing stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exchange {
-    /// Asking to be admitted.
+    /// A join request.
     Join {
-        /// Which join address it is about.
+        /// The seed on whose behalf the request is sent.
         address: SocketAddr,
-        /// Whom: who listens there, or whom that named.
+        /// The destination: the seed itself or a member it redirected to.
         asked: SocketAddr,
     },
-    /// A question of an exchange of tables.
+    /// An anti-entropy request.
     Tables,
     /// The local record, pushed after an address change.
     Announce,
-    /// Asking for the metadata of this member.
-    Pull {
-        /// Whose.
-        member: NameHash,
-    },
-    /// Comparing with this member up to where there are user events.
-    EventHeads {
-        /// Whom.
-        member: NameHash,
-    },
-    /// Asking this member for user events.
-    EventPull {
-        /// Whom.
-        member: NameHash,
-    },
-    /// A ping; its question is in the probe book.
+    /// A fetch of this member's metadata.
+    Pull { member: NameHash },
+    /// A comparison of event high-water marks with this member.
+    EventHeads { member: NameHash },
+    /// A fetch of user events from this member.
+    EventPull { member: NameHash },
+    /// A ping, tracked as a pending probe.
     Ping,
-    /// A ping to the holder of a name that somebody else wants, on whose stream.
+    /// A ping to the holder of a contested name.
     AskHolder {
-        /// The newcomer's.
+        /// The joiner's stream.
         stream: StreamId,
-        /// Ending before this without an answer means that nobody listens there.
+        /// If the stream ends unanswered before this time, the connection was refused.
         until: Instant,
     },
 }

@@ -18,8 +18,8 @@ impl Subsystems {
     pub(super) fn answer_ping(&mut self, cx: &mut Context, ping: &Ping, budget: usize) -> Message {
         let own = (cx.local.hash, cx.local.generation);
         if (ping.target.member, ping.target.generation) != own {
-            // hashicorp/serf#116, habitat-sh/habitat#5865: a ping for the former owner of this
-            // address. It is not acknowledged, and nothing that rode on it is believed.
+            // A ping for a former owner of this address gets no ack, and its gossip is ignored
+            // (hashicorp/serf#116, habitat-sh/habitat#5865).
             cx.reject(Rejection::WrongTarget);
             return probe::build_wrong_target(cx, ping, budget);
         }
@@ -230,8 +230,8 @@ impl Subsystems {
                 self.lifecycle
                     .on_cached_peer_reply(cx, probe.target.member, address);
             }
-            // Another life answers at the address: who asks this relay must hear of it, or nobody
-            // ever is a witness, and the former owner stays listed for good.
+            // Without a nack the requester would never get a confirmation, and the former owner of
+            // the address would stay listed forever.
             Purpose::Relay { requester, seq, .. } => {
                 probe::send_nack(cx, requester, seq, probe.target.member);
             }

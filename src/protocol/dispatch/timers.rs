@@ -6,7 +6,7 @@ use crate::protocol::metadata;
 use crate::protocol::outbox::Event;
 use crate::time::Instant;
 
-/// Timers handled at one deadline; what is left fires at the next, at once.
+/// The maximum number of timers fired per deadline. The rest fire at the next, immediately.
 const TIMERS_PER_DEADLINE_MAX: usize = 10_000;
 
 impl Subsystems {
@@ -123,7 +123,7 @@ impl Subsystems {
         }
         lifecycle.retry_lost_seeds(cx);
         lifecycle.retry_if_silent(cx);
-        // Who has not been admitted asks nobody: its claims would spread past the admission.
+        // Probing before admission would spread this node's record without the name check.
         if cx.life == Life::Ready {
             membership.force_overdue_verdicts(cx, &mut piggyback.gossip, prober);
             prober.on_period(cx, piggyback);

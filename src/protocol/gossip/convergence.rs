@@ -18,30 +18,30 @@ use crate::protocol::stats::Rejection;
 use crate::time::Instant;
 use crate::wire::{Fingerprint, Flags, Gossip, Heartbeats, Holders, List, Message, News, Sender};
 
-/// How far the members agree on the table that a node holds.
+/// The convergence of the cluster on a node's table.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AgreementState {
-    /// The table as a number.
+    /// The fingerprint of the table.
     pub fingerprint: u64,
-    /// Members that are alive or suspect in it, this node included unless it was evicted.
+    /// The number of alive or suspect members, including this node unless it was evicted.
     pub alive: usize,
-    /// Those of them that are known to have held it, and were not given up since by a node without
-    /// contact to anybody.
+    /// The number of those known to have held the table, excluding any declared dead during
+    /// isolation.
     pub agree: usize,
-    /// The others, sorted by name.
+    /// The remaining members, sorted by name.
     pub laggards: Vec<Laggard>,
-    /// Whether there are no others, and this node belongs to the cluster and has contact to it.
+    /// Whether there are no laggards and this node is a connected member of the cluster.
     pub converged: bool,
-    /// For how long this node's own table has been the same.
+    /// The time since the table last changed.
     pub stable_for: Duration,
 }
 
 /// A member that is not known to hold the table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Laggard {
-    /// Who.
+    /// The member's name.
     pub name: NodeName,
-    /// How long ago it last told this node itself which table it holds; `None` if it never did.
+    /// The time since the member last sent its fingerprint to this node, if it ever did.
     pub heard: Option<Duration>,
 }
 

@@ -11,17 +11,16 @@ use crate::wire::{
     HeartbeatEntry, Heartbeats, Holders, List, NameHashHigh, StatusUpdate, Update, VersionLow,
 };
 
-/// Upper bound of one heartbeat's bytes.
+/// The maximum encoded size of a heartbeat.
 const HEARTBEAT_BYTES_MAX: usize = 10;
-/// Heartbeats older than this are not passed on: ten minutes, in nanoseconds as all ages here,
-/// because there are several in every message.
+/// The maximum age of a forwarded heartbeat: ten minutes, in nanoseconds for speed.
 const HEARTBEAT_AGE_MAX: u64 = 600_000_000_000;
-/// Upper bound of a message's bytes without its updates and heartbeats.
+/// The maximum size of a message without updates and heartbeats.
 const FIXED_BYTES_MAX: usize = HEADER_BYTES + 76;
-/// Updates that are too large for the room that is left, before a message counts as full.
+/// The number of updates that may fail to fit before a message counts as full.
 const MISFITS_MAX: usize = 8;
 
-/// What rides on one message, and the room that is left for more.
+/// The gossip collected for one message, and the remaining room in bytes.
 pub(super) struct Payload {
     pub(super) room: usize,
     pub(super) heartbeats: Heartbeats,
@@ -41,7 +40,7 @@ impl Payload {
         }
     }
 
-    /// Puts `update` about `member` in, if it is not there and fits; whether it is there now.
+    /// Adds `update` unless `member` already has one. Returns `false` if it does not fit.
     pub(super) fn put(&mut self, member: NameHash, update: Update) -> bool {
         if self.members.contains(&member) {
             return true;
@@ -101,7 +100,7 @@ impl Disseminator {
             .config
             .heartbeats_per_message
             .min(cargo.room / HEARTBEAT_BYTES_MAX);
-        // A bounded look: members without a recent heartbeat are passed over.
+        // The scan is bounded and skips members without a recent heartbeat.
         let ring = cx.table.active().len();
         let mut position = cx.table.ring_after(self.heartbeat_cursor);
         let (mut looks, mut picked) = (ring.min(4 * wanted), 0);
@@ -177,7 +176,7 @@ pub fn bare_gossip(cx: &Context, updates: Vec<Update>) -> Gossip {
     }
 }
 
-/// Room for saying who holds the table in a message of `budget` bytes that carries nothing else.
+/// The room for gossip in an otherwise empty message of `budget` bytes.
 pub(super) fn holders_room(budget: usize) -> usize {
     budget.saturating_sub(FIXED_BYTES_MAX)
 }
@@ -203,7 +202,7 @@ mod tests {
             gossip: Gossip::default(),
         };
         let payload = wire::encode(ClusterTag::of("c"), &Message::Ping(ping));
-        // A list of more than 250 would need two more bytes for its length; none is so long.
+        // A list of over 250 items would need a longer length prefix, but none is that long.
         assert!(payload.len() <= FIXED_BYTES_MAX, "{}", payload.len());
     }
 }

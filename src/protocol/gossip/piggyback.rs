@@ -8,15 +8,14 @@ use crate::protocol::events::UserEvents;
 use crate::protocol::keyring::KeyManager;
 use crate::wire::{Fingerprint, Flags, Gossip, Message, News};
 
-/// What a message is filled with.
+/// The content to piggyback on a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fill {
-    /// News that has not ridden often enough.
+    /// Queued updates that have retransmissions left.
     Riders,
-    /// Heartbeats of others too: on the pings of the schedule, which come at a steady rate, and not
-    /// on the many messages that a missed answer leads to.
+    /// Also heartbeats. Only scheduled pings carry them, because their rate is steady.
     Heartbeats,
-    /// The latest changes too, for a peer whose table differs.
+    /// Also recent changes, for a peer whose table differs.
     Recent,
 }
 
@@ -49,7 +48,7 @@ impl Piggyback {
         flags: Flags,
         fill: Fill,
     ) -> Gossip {
-        // Who has fallen silent says nothing about anybody.
+        // A silent node gossips nothing.
         let mut cargo = Payload::new(if cx.is_silent() { 0 } else { budget });
         add_peer_status(cx, peer, &mut cargo);
         self.add_checksums(cx, &mut cargo);
@@ -67,7 +66,7 @@ impl Piggyback {
         if let Some(reports) = self.gossip.piggyback_reports(cx, &mut cargo.room) {
             cargo.extensions.put_first(reports);
         }
-        // News goes first: who holds a table matters once it rests.
+        // Holders come last, because they matter only once updates have stopped.
         let holders = self.gossip.encode_holders(cx, cargo.room);
         Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),

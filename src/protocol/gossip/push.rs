@@ -62,7 +62,7 @@ impl Disseminator {
             }
             done.push(member);
         }
-        // Every update fits an empty datagram; if one did not, it would still not hold up others.
+        // Every update fits into an empty datagram, but one that did not must not block the queue.
         if done.is_empty() {
             done.extend(batch.first().map(|&(member, _)| member));
         }

@@ -1,10 +1,9 @@
-//! Which news is told next: prompt push in rounds, and piggyback.
+//! The queue of updates to push and piggyback.
 //!
-//! A change is pushed at once to a few random members, which makes it fast (log N hops), and to
-//! the next members on the hash ring, which makes it complete: everybody is the ring target of
-//! exactly as many nodes, so nobody is missed by chance. Later rounds go to further ring members:
-//! copies apart in time reach hosts that stalled. After its rounds an update is told no more; what
-//! was missed is found by comparing fingerprints, not by telling for longer.
+//! A change is pushed to a few random members, which is fast (log N hops), and to the successors on
+//! the hash ring, which is complete: every member is the ring target of equally many nodes. Later
+//! rounds go to further successors and reach hosts that were stalled. After its rounds an update is
+//! dropped; fingerprint comparison finds anything that was missed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,10 +12,10 @@ use crate::member::NameHash;
 use crate::protocol::config::Spreading;
 use crate::time::Instant;
 
-/// Latest changes that answer a differing fingerprint.
+/// The number of recent changes kept for peers with a different fingerprint.
 const RECENT_MAX: usize = 64;
 
-/// How an update is written.
+/// The encoding of an update.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Form {
     /// The status only, for members that the receivers know.
@@ -25,16 +24,16 @@ pub enum Form {
     Record,
 }
 
-/// How eagerly an update is told. The order is the order of telling.
+/// The priority of an update, highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Urgency {
-    /// Refutations and the own record.
+    /// Refutations and the local record.
     First,
     /// Deaths and leaves.
     Verdict,
     /// Everything else.
     Normal,
-    /// Suspicions: they ride along and go to the accused, but are not pushed.
+    /// Suspicions, which are piggybacked and sent to the suspect but not pushed.
     Narrow,
 }
 
@@ -47,19 +46,17 @@ struct Item {
     rides: u8,
 }
 
-/// News about members, one item each: the content is read from the table when it is told, so the
-/// newest is told and nothing piles up.
+/// The members whose state is being disseminated, with one entry each.
 #[derive(Clone, Debug)]
 pub struct UpdateQueue {
     spreading: Spreading,
     items: BTreeMap<NameHash, Item>,
-    /// The items that are due, in order: the earliest is asked for after every message.
+    /// The scheduled pushes in order. The earliest is read after every input.
     due: BTreeSet<(Instant, NameHash)>,
     recent: VecDeque<NameHash>,
 }
 
 impl UpdateQueue {
-    /// No news yet.
     #[must_use]
     pub fn new(spreading: Spreading) -> Self {
         UpdateQueue {
@@ -70,7 +67,7 @@ impl UpdateQueue {
         }
     }
 
-    /// `member` has changed and is to be told.
+    /// Queues an update about `member`.
     pub fn publish(&mut self, member: NameHash, form: Form, urgency: Urgency, due: Instant) {
         let form = self
             .items
@@ -100,27 +97,26 @@ impl UpdateQueue {
         self.due.extend(due.map(|at| (at, member)));
     }
 
-    /// `member` has changed; remembered for peers whose table differs, but not told by itself.
+    /// Adds `member` to the recent changes without queueing an update.
     pub fn note_recent(&mut self, member: NameHash) {
         self.recent.retain(|&held| held != member);
         self.recent.push_front(member);
         self.recent.truncate(RECENT_MAX);
     }
 
-    /// When the next push is due.
+    /// The time of the next push.
     #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
         self.due.first().map(|&(at, _)| at)
     }
 
-    /// How many updates are being told.
+    /// The number of updates being disseminated.
     #[must_use]
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// What is due up to `until`, most urgent first, all of one round: that round's number and the
-    /// updates.
+    /// The number of a round and its updates that are due by `until`, most urgent first.
     #[must_use]
     pub fn due_batch(&self, until: Instant) -> Option<(usize, Vec<(NameHash, Form)>)> {
         let mut due: Vec<_> = self
@@ -141,7 +137,7 @@ impl UpdateQueue {
         Some((number, batch.collect()))
     }
 
-    /// The updates of `members` were pushed; their next round of `rounds` comes `gap` later.
+    /// Records a push of `members` and schedules their next round, if any, after `gap`.
     pub fn pushed(&mut self, members: &[NameHash], now: Instant, gap: Duration, rounds: usize) {
         for member in members {
             if let Some(item) = self.items.get_mut(member) {
@@ -153,7 +149,7 @@ impl UpdateQueue {
         }
     }
 
-    /// Updates that may ride along, those that have ridden least first.
+    /// The updates to piggyback, least transmitted first.
     #[must_use]
     pub fn riders(&self) -> Vec<(NameHash, Form)> {
         let mut riders: Vec<_> = self
@@ -169,7 +165,7 @@ impl UpdateQueue {
             .collect()
     }
 
-    /// The update of `member` rode along.
+    /// Records that the update of `member` was piggybacked.
     pub fn rode(&mut self, member: NameHash) {
         if let Some(item) = self.items.get_mut(&member) {
             item.rides += 1;

@@ -1,8 +1,8 @@
-//! What observers tell of the members that they do not reach: the newest report of each.
+//! The latest reachability report of each observer.
 //!
-//! An observer counts its reports, tells a new one when something has changed, and the same again
-//! now and then as long as it is not empty. A report ends with its age, so that those of observers
-//! that have gone vanish, and an old one that comes late is not taken.
+//! An observer numbers its reports. It sends a new one after a change and refreshes non-empty ones
+//! periodically. Reports expire, so those of departed observers vanish and delayed ones are
+//! ignored.
 
 use std::time::Duration;
 
@@ -11,66 +11,63 @@ use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{Age, Centiseconds, GenerationLow, ReachReport, Unreached};
 
-/// Observers whose reports are kept.
+/// The maximum number of stored reports.
 const OBSERVERS_MAX: usize = 256;
-/// Members in one report.
+/// The maximum number of members in one report.
 const SUBJECTS_MAX: usize = 16;
-/// A report is told again after this, as long as it is not empty.
+/// The refresh interval of a non-empty report.
 const REFRESH: Duration = Duration::from_secs(30);
-/// Changes are told at most this often.
+/// The minimum time between changed reports.
 const CHANGE_GAP: Duration = Duration::from_secs(2);
-/// Older reports are not believed: three refreshments have failed to come.
+/// The lifetime of a report: three missed refreshes.
 const EXPIRY: Duration = Duration::from_secs(100);
-/// Most reports that may have been missed between two that others pass on; an observer itself may
-/// say what it likes.
+/// The maximum jump in the number of a forwarded report. Direct reports are not limited.
 const MISSED_MAX: u32 = 10_000;
-/// Messages that a report rides on, and as many more for each doubling of the cluster.
+/// The base number of transmissions of a report, added again for each doubling of the cluster.
 const RIDES: u32 = 3;
 const RIDES_PER_DOUBLING: u32 = 2;
 
-/// How this node came to know a report.
+/// The source of a report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Hand {
-    /// Another than the observer told it.
+    /// Forwarded by another member.
     Second,
-    /// The observer told it.
+    /// Sent by the observer itself.
     First,
 }
 
 /// One report.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// In which life of the observer.
     pub generation: GenerationLow,
     number: u32,
     hand: Hand,
     made: Instant,
     rides: u32,
-    /// Whom it does not reach, and since when.
+    /// The unreachable members, each with the time at which its path became blocked.
     pub unreached: Vec<(Unreached, Instant)>,
 }
 
-/// The reports of all observers, the own one included.
+/// The reports of all observers, including this node.
 #[derive(Clone, Debug, Default)]
 pub struct ReachReports {
     reports: SortedMap<NameHash, Report>,
     number: u32,
 }
 
-/// What became of a report that somebody told.
+/// The result of merging a report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Heard {
-    /// It is kept.
+    /// The report was stored.
     Kept,
-    /// Nothing new.
+    /// The report was not new.
     Known,
-    /// It is not to be believed.
+    /// The report was rejected.
     Refused,
 }
 
 impl ReachReports {
-    /// The node `own` does not reach `unreached`, each since an instant: its report, when that
-    /// differs from the last one or is due again.
+    /// Updates the local report if `unreached` has changed or a refresh is due.
     pub fn observe(
         &mut self,
         now: Instant,
@@ -102,7 +99,7 @@ impl ReachReports {
         }
     }
 
-    /// Somebody told `report` about another observer than this node.
+    /// Merges the report of another observer.
     pub fn hear(&mut self, now: Instant, report: &ReachReport, hand: Hand, size: usize) -> Heard {
         let Some(age) = report.age.duration().filter(|age| *age < EXPIRY) else {
             return Heard::Known;
@@ -134,8 +131,7 @@ impl ReachReports {
         Heard::Kept
     }
 
-    /// Somebody told a report of this node, `number`: an earlier life's, or a made-up one. The next
-    /// own one goes beyond it.
+    /// Makes the next local report supersede a stale or forged one with this `number`.
     pub fn hear_own(&mut self, number: u32) {
         if number > self.number && number - self.number <= MISSED_MAX {
             self.number = number;
@@ -146,7 +142,7 @@ impl ReachReports {
         self.reports.len() < OBSERVERS_MAX || self.reports.contains_key(&observer)
     }
 
-    /// The reports that are to ride on the next message, those that have ridden least first.
+    /// The reports to piggyback, least transmitted first.
     #[must_use]
     pub fn riders(&self, now: Instant) -> Vec<ReachReport> {
         let mut riders: Vec<_> = self
@@ -159,21 +155,20 @@ impl ReachReports {
         riders.into_iter().map(tell).collect()
     }
 
-    /// The report of `observer` has ridden on a message.
+    /// Records that the report of `observer` was piggybacked.
     pub fn rode(&mut self, observer: NameHash) {
         if let Some(report) = self.reports.get_mut(&observer) {
             report.rides = report.rides.saturating_sub(1);
         }
     }
 
-    /// Forgets reports that are too old, and those of observers that `lives` does not confirm.
+    /// Drops expired reports and those whose observer fails `lives`.
     pub fn sweep(&mut self, now: Instant, lives: impl Fn(NameHash, GenerationLow) -> bool) {
         self.reports.retain(|&observer, report| {
             now.since(report.made) < EXPIRY && lives(observer, report.generation)
         });
     }
 
-    /// Whether there is none, which is so where all is well.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.reports.is_empty()
@@ -194,7 +189,7 @@ impl ReachReports {
 }
 
 impl Report {
-    /// Whether it says the same, whatever has grown older.
+    /// Whether the content is equal, ignoring ages.
     fn says(&self, unreached: &[(Unreached, Instant)]) -> bool {
         let key = |(told, _): &(Unreached, Instant)| (told.subject, told.ways);
         self.unreached.iter().map(key).eq(unreached.iter().map(key))
@@ -215,7 +210,7 @@ impl Report {
     }
 }
 
-/// Messages of one node on which a report rides in a cluster of `size`.
+/// The number of times each node transmits a report in a cluster of `size`.
 fn rides(size: usize) -> u32 {
     RIDES + RIDES_PER_DOUBLING * size.max(1).ilog2()
 }
@@ -333,8 +328,7 @@ mod tests {
         assert!(reports.is_empty());
     }
 
-    /// A peer can speak for others: the observer itself has the last word, and nobody can make a
-    /// report that it could not replace.
+    /// An observer must be able to replace any report forged in its name.
     #[test]
     fn made_up_reports_are_corrected_by_the_observer() {
         let mut reports = ReachReports::default();
@@ -348,7 +342,7 @@ mod tests {
         assert_eq!(reports.hear(now, &word, Hand::Second, 20), Heard::Known);
         assert_eq!(reports.hear(now, &word, Hand::First, 20), Heard::Kept);
         assert_eq!(number(&reports, 1), Some(6));
-        // And the observer goes beyond what it hears of itself.
+        // The observer's next number exceeds the forged one.
         let mut own = ReachReports::default();
         own.observe(now, (who(1), LIFE), vec![(unreached(2), now)], 20);
         own.hear_own(500);

@@ -8,55 +8,55 @@ use crate::protocol::stats::{Rejection, labels};
 use crate::time::Instant;
 use crate::wire::{Extension, GenerationLow, ReachReport, Unreached, Ways};
 
-/// Bytes of reports on one message.
+/// The maximum size of the reports on one message.
 const REPORT_BYTES_MAX: usize = 500;
 
 labels! {
-    /// How a member is reached by one transport.
+    /// The reachability of a member over one transport.
     Reach {
-        /// It answers.
+        /// The member answers.
         Reachable = "reachable",
-        /// It does not answer.
+        /// The member does not answer.
         Unreachable = "unreachable",
-        /// It answers short datagrams, not the largest.
+        /// The member answers small datagrams but not full-size ones.
         ShortOnly = "short-only",
-        /// It was not asked.
+        /// The transport was not tested.
         Unknown = "unknown",
     }
 }
 
 labels! {
-    /// Why an observer does not reach a member, as far as both their reports tell.
+    /// The likely cause of a blocked path, inferred from the reports of both ends.
     ReachCause {
-        /// Datagrams pass in neither direction, streams do.
+        /// UDP is blocked in both directions, but TCP works.
         UdpBlocked = "udp-blocked",
-        /// Streams do not pass, datagrams do.
+        /// TCP is blocked, but UDP works.
         TcpBlocked = "tcp-blocked",
-        /// What the observer sends does not arrive, what the subject sends does.
+        /// Only the direction from the observer to the subject is blocked.
         OneWayThere = "one-way",
-        /// What the observer sends arrives, what the subject sends does not.
+        /// Only the direction from the subject to the observer is blocked.
         OneWayBack = "one-way",
-        /// The largest datagrams do not pass.
+        /// Full-size datagrams are dropped.
         Mtu = "mtu",
-        /// Neither datagrams nor streams pass, though others reach the subject.
+        /// UDP and TCP are both blocked, although other members reach the subject.
         NoPath = "no-path",
     }
 }
 
-/// An observer that does not reach a member which others, or streams, show to be alive.
+/// A blocked path to a member that is known to be alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreachedPair {
-    /// Who does not reach.
+    /// The member that reports the blocked path.
     pub observer: NodeName,
-    /// Whom.
+    /// The member that it cannot reach.
     pub subject: NodeName,
-    /// By datagram.
+    /// The reachability over UDP.
     pub datagram: Reach,
-    /// By stream.
+    /// The reachability over TCP.
     pub stream: Reach,
     /// Whether datagrams of the subject arrive at the observer.
     pub heard: bool,
-    /// Since when, in this node's time.
+    /// The time at which the path became blocked, by the local clock.
     pub since: Instant,
     /// The likely cause.
     pub cause: ReachCause,

@@ -37,7 +37,7 @@ impl KeyManager {
     fn replace_ring(&mut self, cx: &mut Context, ring: Arc<Keyring>) {
         self.set(Arc::clone(&ring));
         if self.is_polling() {
-            // What members said is of before.
+            // The answers so far refer to the old keyring.
             self.restart_poll(cx);
         }
         cx.emit(Event::KeyringChanged(ring));
@@ -99,8 +99,7 @@ impl KeyManager {
             return;
         }
         cx.observe_sender(&told.sender);
-        // Only to the recorded address, and a larger answer than the question only to who has shown
-        // that it listens there.
+        // The reply may be larger than the request, so it requires a verified address.
         if told.ring.sum() != self.sum() && cx.answered_recently(sender) {
             self.send_ring(cx, sender, false);
         }

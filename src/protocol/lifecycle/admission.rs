@@ -16,20 +16,20 @@ use crate::protocol::stats::{Queue, Rejection};
 use crate::time::Instant;
 use crate::wire::{List, Message, RecordUpdate, RefusalCode, Superseded};
 
-/// Joins that wait for an answer of the recorded holder of their name.
+/// The maximum number of joins waiting for a probe of their name's holder.
 pub const ADMISSIONS_MAX: usize = 64;
-/// Members named to a joiner that is sent elsewhere.
+/// The number of members named in a redirect.
 const REDIRECTS: usize = List::<(), 8>::MAX;
-/// Pause between two questions to the recorded holder.
+/// The minimum interval between probes of the holder.
 const ADMISSION_PAUSE: Duration = Duration::from_millis(300);
-/// Joins that are served in a second, while others could serve them too.
+/// The join rate above which joiners are redirected.
 pub const JOINS_PER_SECOND: u32 = 20;
 
-/// A newcomer whose name is held by another instance, which is being asked whether it runs.
+/// A joiner that waits while the holder of its name is probed.
 #[derive(Clone, Debug)]
 pub(super) struct Admission {
     record: RecordUpdate,
-    /// When silence admits the newcomer: a holder may stand still for the pause tolerance.
+    /// The time at which a silent holder loses the name, after the pause tolerance.
     until: Instant,
 }
 
@@ -89,8 +89,8 @@ impl Lifecycle {
         let held = cx.table.get(member);
         let elsewhere = held.is_some_and(|held| is_elsewhere(&held.record, &record.record));
         if !elsewhere && cx.target(member).map(|target| target.generation) == Some(claimed) {
-            // A ping names a life by its generation: the newcomer, at the holder's address, would
-            // answer for the holder. It has to take another one first.
+            // With the same address and generation, the joiner would answer the ping meant for the
+            // holder. It must take another generation first.
             supersede(cx, stream, claimed);
             return;
         }
@@ -152,8 +152,8 @@ impl Lifecycle {
     /// Counts an admission against the rate limit and ends this node's own joining state.
     pub fn on_admitted(&mut self, cx: &mut Context, events: &mut UserEvents) {
         self.join_budget.take(cx.now, 1);
-        // Serving a join is an exchange of tables too; but a life that is years ahead of all clocks
-        // is listed by nobody, and must not take itself for a member.
+        // Serving a join makes this node a member, unless the cluster rejects its generation as
+        // being in the future.
         if !self.clock_ahead {
             become_ready(cx, events);
         }
@@ -183,8 +183,8 @@ fn supersede(cx: &mut Context, stream: StreamId, generation: Generation) {
 fn is_contested(cx: &Context, member: NameHash, joiner: &RecordUpdate) -> bool {
     cx.table.get(member).is_some_and(|held| {
         let (standing, claimed) = (held.record.standing, joiner.record.standing);
-        // With the same node id a later life is a restart. What is not later and elsewhere is a
-        // copy of the same identity.
+        // With the same node id, a later generation is a restart. Any other at a different address
+        // is a copy of the identity.
         let copied =
             claimed.generation <= standing.generation && is_elsewhere(&held.record, &joiner.record);
         standing.status.is_active() && (standing.node_id != claimed.node_id || copied)
@@ -223,7 +223,7 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
     true
 }
 
-/// Whether two records about one name are of processes at different addresses.
+/// Whether two records advertise different addresses.
 fn is_elsewhere(one: &Record, other: &Record) -> bool {
     let address = |record: &Record| record.current_metadata().map(|metadata| metadata.address);
     match (address(one), address(other)) {

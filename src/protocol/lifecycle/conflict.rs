@@ -27,33 +27,33 @@ use crate::wire::{
     RecordUpdate, Target, Update,
 };
 
-/// A conflict is reported, and the other process told, at most this often.
+/// The minimum interval between conflict reports and notifications of the rival.
 const REPORT_PERIOD: Duration = Duration::from_secs(60);
-/// A node that does not give way shows a conflict for so long after it has last met the other.
+/// The time for which the winner keeps showing a conflict after the last contact.
 const SHOWN_FOR: Duration = Duration::from_secs(180);
-/// How often a silent node asks to be admitted.
+/// The interval between a silent node's attempts to rejoin.
 const RETURN_PERIOD: Duration = Duration::from_secs(30);
 
 /// Another process that runs under this node's name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rival {
-    /// Where it is reached; unknown until its own record has come.
+    /// The rival's address, once its record has arrived.
     pub address: Option<SocketAddr>,
-    /// Its restart number.
+    /// The rival's generation.
     pub generation: Generation,
-    /// Its node id; the same as this node's for a copied data directory.
+    /// The rival's node id. It equals this node's if the data directory was copied.
     pub node_id: NodeId,
-    /// Whether this node gives way: it is silent, and not ready.
+    /// Whether the rival wins. This node is then silent and not ready.
     pub prevails: bool,
 }
 
-/// What a node keeps of a conflict about its name.
+/// The state of a conflict about this node's name.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Conflict {
     rival: Option<Rival>,
     met_at: Instant,
     reported_at: Option<Instant>,
-    /// The question by which the rival was told.
+    /// The ping that notified the rival.
     asked: Option<ProbeSeq>,
     return_at: Instant,
 }
@@ -76,10 +76,10 @@ impl Lifecycle {
         told: &Record,
     ) -> bool {
         match self.rank(cx, told) {
-            // The past: this very process, or one before it.
+            // This process or a predecessor.
             None | Some(Ordering::Less) => false,
             Some(order) => {
-                // Who has not been admitted is told so by those that it asks.
+                // A joining node learns of a conflict from the refusal of its join.
                 if cx.life == Life::Ready || cx.is_silent() {
                     self.on_rival(cx, prober, membership, told, order);
                 }
@@ -102,7 +102,7 @@ impl Lifecycle {
         let (own, told) = (own.current_metadata()?, told.current_metadata()?);
         (told.address != own.address).then(|| match told.cmp(own) {
             Ordering::Greater => Ordering::Greater,
-            // It was told, so it is there; but this one stays.
+            // The copy exists but ranks lower.
             _ => Ordering::Equal,
         })
     }
@@ -140,7 +140,7 @@ impl Lifecycle {
             self.fall_silent(cx, membership);
         }
         if !told.standing.status.is_active() {
-            // A later life of this name that has gone: nobody to be told, and the way is free.
+            // The rival has already gone, so the name is free.
             let soon = cx.now + cx.config.probe_period;
             self.conflict.return_at = self.conflict.return_at.min(soon);
             return;
@@ -226,7 +226,7 @@ impl Lifecycle {
         if sound && ping.gossip.extensions.iter().any(yields) && !cx.is_silent() {
             self.on_rival(cx, prober, membership, &told, Ordering::Equal);
         } else if let Some(order) = self.rank(cx, &told).filter(|_| sound) {
-            // Who has not been admitted gives way to who has been, whatever their generations.
+            // A joining node yields to an admitted one regardless of generations.
             let joining = cx.life == Life::Joining;
             let order = if joining { Ordering::Greater } else { order };
             self.on_rival(cx, prober, membership, &told, order);

@@ -21,32 +21,32 @@ use crate::sorted::SortedSet;
 use crate::time::Instant;
 use crate::wire::Update;
 
-/// Members whose forgetting is followed at a time.
+/// The maximum number of removals tracked at once.
 pub const FORGETTINGS_MAX: usize = 64;
-/// Added to the pause tolerance: the time the accused has to answer.
+/// The time that the member gets to answer, in addition to the pause tolerance.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
-/// Pause between two questions to the accused, and relays that ask it too each time.
+/// The interval between liveness probes, and the number of relays for each.
 const ASK_PAUSE: Duration = Duration::from_millis(500);
 const ASK_RELAYS: usize = 3;
-/// How long the answer of the accused is remembered; then it is asked anew.
+/// The time for which an answer blocks another liveness check.
 const REFUSED_FOR: Duration = Duration::from_secs(60);
-/// Pause between two rounds of asking who knows, the members asked in one, and when to give up.
+/// The interval, batch size and timeout for confirming a tombstone.
 const TELL_PAUSE: Duration = Duration::from_millis(200);
 const TOLD_AT_ONCE: usize = 100;
 const TELL_FOR: Duration = Duration::from_secs(600);
 
-/// Where the forgetting of one member stands.
+/// The stage of one removal.
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
-    /// The accused is asked.
+    /// The member is being probed.
     Asking {
         life: Generation,
         since: Instant,
         until: Instant,
     },
-    /// It has answered.
+    /// The member answered, so it stays.
     Refused { life: Generation, at: Instant },
-    /// The members are told, each until it acknowledges.
+    /// The tombstone is sent to each member until it acknowledges.
     Telling {
         told: SortedSet<NameHash>,
         cursor: NameHash,
@@ -56,34 +56,34 @@ pub(super) enum Stage {
     Told,
 }
 
-/// How far the forgetting of a member has come, at the node that is asked.
+/// The progress of forgetting a member, as seen by the node that was asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Forgetting {
     /// There is no such member.
     Unknown,
-    /// It is this node, which leaves rather.
+    /// The member is this node, which should leave instead.
     Itself,
     /// This node is not part of the cluster.
     NotReady,
-    /// This node has no contact to anybody, and cannot tell whether the member runs.
+    /// This node is isolated and cannot determine whether the member is running.
     Isolated,
     /// Too many members are being forgotten.
     Busy,
-    /// It may be running, and is asked.
+    /// The member may be running and is being probed.
     Asking {
-        /// How long it still has to answer.
+        /// The time that it has left to answer.
         left: Duration,
     },
-    /// It has answered: it runs, and stays.
+    /// The member answered, so it stays.
     Refused {
-        /// How long ago.
+        /// The time since its answer.
         ago: Duration,
     },
-    /// It is forgotten.
+    /// The member is forgotten.
     Spreading {
-        /// Alive members that are known to know, this node included.
+        /// The number of alive members known to have the tombstone, including this node.
         known: usize,
-        /// Alive members, this node included.
+        /// The number of alive members, including this node.
         alive: usize,
     },
 }
@@ -226,11 +226,11 @@ impl Lifecycle {
         let now = cx.now;
         match self.removals.get_mut(&member) {
             Some(Stage::Asking { life, since, until }) => {
-                // A node that stood still has not heard the answer yet.
+                // After a local stall the answer may still be queued.
                 if punctuality == Punctuality::Late {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
-                // Nor does one know anything that hears nobody, unless the accused is all there is.
+                // Silence proves nothing until some other member answers, if there is one.
                 if membership.last_contact() < *since && cx.table.active().len() > 1 {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
@@ -258,7 +258,7 @@ impl Lifecycle {
         };
         let held = entry.record.standing;
         if held.generation != life {
-            // Another life has begun: it runs.
+            // A new generation shows that the member is running.
             let refused = Stage::Refused {
                 life: held.generation,
                 at: cx.now,
@@ -299,7 +299,7 @@ impl Lifecycle {
             since: cx.now,
         };
         self.removals.insert(member, stage);
-        // The push is given a moment: most then know already, and only have to say so.
+        // Let the push go first, so that most members only need to confirm.
         let pause = cx.config.push_window;
         cx.timers.set(Timer::Forget(member), cx.now, pause);
     }

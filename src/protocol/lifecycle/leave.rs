@@ -12,22 +12,22 @@ use crate::protocol::probe::{Prober, Purpose};
 use crate::sorted::SortedSet;
 use crate::time::Instant;
 
-/// Pause between two rounds of telling those that have not acknowledged.
+/// The interval between retries to members that have not acknowledged.
 const ROUND: Duration = Duration::from_millis(100);
-/// How long the answer to a join is waited for: it says who is to be told.
+/// The time to wait for a pending join, whose answer names the members to notify.
 const ADMISSION_WAIT: Duration = Duration::from_secs(1);
-/// Members told in one round: a large cluster is told in several.
+/// The maximum number of members contacted per round.
 const ROUND_MEMBERS_MAX: usize = 200;
 
 /// The state of leaving.
 #[derive(Clone, Debug)]
 pub(super) struct Leaving {
-    /// Who is to know.
+    /// The members to notify.
     expected: SortedSet<NameHash>,
-    /// Who of them has not acknowledged.
+    /// The members that have not acknowledged.
     untold: SortedSet<NameHash>,
     acknowledged: usize,
-    /// Whether nobody is to know, because the name is another process's.
+    /// Whether to notify nobody, because another process holds the name.
     silent: bool,
     since: Instant,
     until: Instant,
@@ -46,7 +46,7 @@ impl Lifecycle {
         if self.leaving.is_some() {
             return;
         }
-        // The name of a silent node is another process's, and that one does not leave.
+        // A silent node must not announce a leave on behalf of the name's holder.
         let silent = std::mem::replace(&mut cx.life, Life::Leaving) == Life::Silent;
         if !silent {
             let standing = cx.own_standing().with_status(Status::Left);
@@ -154,7 +154,7 @@ fn is_being_admitted(cx: &Context) -> bool {
 }
 
 fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, member: NameHash) {
-    // Each of these pings must carry the leave, however often it rode already.
+    // Queue the update again, so that every ping carries it.
     let due = cx.now + cx.config.push_gap;
     let urgency = Urgency::First;
     piggyback

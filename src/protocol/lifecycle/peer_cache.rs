@@ -1,4 +1,4 @@
-//! Members of earlier times that the table does not list: where they were reached.
+//! The addresses of former members that the table no longer lists.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,27 +7,27 @@ use std::time::Duration;
 use crate::member::{Generation, NameHash, Remembered};
 use crate::time::Instant;
 
-/// Most of them that are remembered for their address alone; those that were seen last stay.
+/// The maximum number of peers kept only for their address. The most recently seen stay.
 pub const ADDRESSES_MAX: usize = 256;
-/// After so long without an answer an address is asked less often.
+/// The silence after which an address is probed less often.
 const PATIENCE: Duration = Duration::from_secs(600);
-/// Pause between two questions to such an address.
+/// The probe interval for such an address.
 const SILENT_PAUSE: Duration = Duration::from_secs(30);
-/// Pause after an answer: it leads to a join, which may be refused.
+/// The pause after a reply, whose resulting join may be refused.
 const ANSWERED_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 struct Held {
     member: Remembered,
-    /// The silence in `member` is as of this instant.
+    /// The time to which the silence in `member` refers.
     noted_at: Instant,
-    /// Since when its address has not answered, as far as this run has asked.
+    /// The time since which this run has had no reply from the address.
     silent_since: Instant,
-    /// When it may be asked next.
+    /// The earliest time of the next probe.
     due: Instant,
 }
 
-/// All of them, by the hash of their names.
+/// The cached peers by name hash.
 #[derive(Clone, Debug, Default)]
 pub struct PeerCache {
     held: BTreeMap<NameHash, Held>,
@@ -35,7 +35,7 @@ pub struct PeerCache {
 }
 
 impl PeerCache {
-    /// Remembers `member` from `now` on.
+    /// Adds `member` to the cache.
     pub fn remember(&mut self, member: Remembered, now: Instant) {
         self.revision += u64::from(member.stored);
         let held = Held {
@@ -47,8 +47,8 @@ impl PeerCache {
         self.held.insert(held.member.name.hash(), held);
     }
 
-    /// Forgets whom the table lists, as `is_listed` says. Who has been silent for `retention` is
-    /// no longer shown, and only so many of those keep their place. Returns how many did not.
+    /// Drops peers that the table lists, and hides those silent for `retention`. Returns the number
+    /// of hidden peers dropped because of the limit.
     pub fn tidy(
         &mut self,
         now: Instant,
@@ -74,7 +74,7 @@ impl PeerCache {
         surplus.len()
     }
 
-    /// All, in the order of their hashes, as of `now`.
+    /// All peers as of `now`, ordered by name hash.
     pub fn iter(&self, now: Instant) -> impl Iterator<Item = (NameHash, Remembered)> + '_ {
         self.held.iter().map(move |(&member, held)| {
             let silence = held.silence(now);
@@ -86,35 +86,33 @@ impl PeerCache {
         })
     }
 
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
-    /// Whether some were told to this node within `patience` and may be shown: its earlier run knew
-    /// them.
+    /// Whether visible peers were restored from an earlier run within `patience`.
     #[must_use]
     pub fn is_expecting(&self, now: Instant, patience: Duration) -> bool {
         let mut held = self.held.values();
         held.any(|held| held.member.stored && now.since(held.noted_at) < patience)
     }
 
-    /// Those that may be asked at `now`.
+    /// The peers that may be probed at `now`.
     #[must_use]
     pub fn due(&self, now: Instant) -> Vec<NameHash> {
         let due = self.held.iter().filter(|(_, held)| held.due <= now);
         due.map(|(&member, _)| member).collect()
     }
 
-    /// Where and by which generation `member` was reached.
+    /// The last known address and generation of `member`.
     #[must_use]
     pub fn reached(&self, member: NameHash) -> Option<(SocketAddr, Generation)> {
         let member = &self.held.get(&member)?.member;
         Some((member.address, member.generation))
     }
 
-    /// `member` is being asked.
+    /// Records a probe of `member`.
     pub fn asked(&mut self, member: NameHash, now: Instant) {
         if let Some(held) = self.held.get_mut(&member)
             && now.since(held.silent_since) >= PATIENCE
@@ -123,7 +121,7 @@ impl PeerCache {
         }
     }
 
-    /// Somebody has answered where `member` was reached.
+    /// Records a reply from the address of `member`.
     pub fn answered(&mut self, member: NameHash, now: Instant) {
         if let Some(held) = self.held.get_mut(&member) {
             held.silent_since = now;
@@ -131,7 +129,7 @@ impl PeerCache {
         }
     }
 
-    /// Counts the changes that a reader of the shown members sees, beside those of the table.
+    /// A counter of the changes visible to readers.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision

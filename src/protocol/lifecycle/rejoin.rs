@@ -20,15 +20,14 @@ use crate::protocol::table::MEMBERS_MAX;
 use crate::time::Instant;
 use crate::wire::{Fingerprint, Flags, Gossip, Target};
 
-/// Remembered addresses asked by the whole cluster, per period.
+/// The number of cached addresses probed per period by the whole cluster.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
-/// How long a node that was started again looks for the members of its earlier run before it takes
-/// itself for the whole cluster.
+/// The time for which a restarted node looks for its former peers before it assumes that it is
+/// alone.
 const RETURN_PATIENCE: Duration = Duration::from_secs(30);
-/// Members whose addresses a node that starts over asks to be admitted, beside its join addresses.
+/// The number of members to rejoin through after a reset, in addition to the seeds.
 const KNOWN_MAX: usize = 16;
-/// For how long after waking nothing that comes is believed: sockets and queues hold what is older
-/// than the node's own table was.
+/// The time for which input is discarded after a long suspension, to drain stale queues.
 const DEAF: Duration = Duration::from_secs(1);
 
 impl Lifecycle {

@@ -1,4 +1,4 @@
-//! The addresses this node was told to join through, and when each is tried again.
+//! The seed addresses to join through, and their retry schedule.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,38 +11,38 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
-/// Most join addresses.
+/// The maximum number of seeds.
 pub const JOIN_ADDRESSES_MAX: usize = 256;
-/// Longest pause between two tries of an address in its first ten minutes, and after them.
+/// The maximum retry interval during the first ten minutes, and afterwards.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_MAX_LATER: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Addresses that were not given but heard from, at most: a sender's address can be forged.
+/// The maximum number of seeds learned from source addresses, which can be forged.
 const HEARD_MAX: usize = 4;
 
-/// Members asked instead of one address that was busy, before it is tried again itself.
+/// The maximum number of redirects followed before the seed itself is retried.
 const DETOURS_MAX: u8 = 16;
 
-/// How many addresses are asked at a time.
+/// The number of seeds tried at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Concurrency {
-    /// One, and the next when that does not answer soon: one table is enough to join.
+    /// One at a time, moving on if it does not answer quickly.
     InTurn,
     /// All that are due.
     AtOnce,
 }
 
-/// Where a join address stands.
+/// The state of a seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JoinState {
-    /// Is tried at this instant.
+    /// The next attempt is due at this time.
     Waiting(Instant),
-    /// A stream to it, or to one that it named, is open since then.
+    /// A request to the seed or its redirect has been open since this time.
     Asking(Instant),
-    /// This member has admitted this node there.
+    /// This member admitted the node.
     Joined(NameHash),
-    /// Is this node's own.
+    /// The seed is this node itself.
     Itself,
 }
 
@@ -51,28 +51,26 @@ struct JoinAddress {
     state: JoinState,
     tries: u32,
     silent_since: Instant,
-    /// How it came into the book.
     origin: Origin,
-    /// Where to go on, as who was busy there said.
+    /// The remaining redirect targets.
     others: Vec<SocketAddr>,
-    /// How often that was done since it was tried itself.
+    /// The number of redirects followed in this attempt.
     detours: u8,
 }
 
-/// How an address came into the book.
+/// The reason why an address is a seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// It is to be asked, whoever is known there.
+    /// Explicitly requested. It is tried even if a known member has that address.
     Wished,
-    /// It is one of several, any of which will do: who is known there need not be asked.
+    /// One of several alternatives. It is skipped if a known member has that address.
     Listed,
-    /// Heard from, not given, and not joined through yet.
+    /// Learned from the source of a ping, and not yet joined through.
     Heard,
 }
 
-/// All join addresses. None is given up while there is room: an island must find the others when
-/// they appear. A name whose addresses change for ever would fill it; then the address that has
-/// been tried in vain for longest makes room.
+/// All seeds. They are retried forever, so that separate groups find each other. At the limit,
+/// which a changing DNS name can reach, the seed that has failed for longest is dropped.
 #[derive(Clone, Debug, Default)]
 pub struct Seeds {
     addresses: SortedMap<SocketAddr, JoinAddress>,
@@ -80,8 +78,7 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// No addresses; an unanswered one is tried again after `first_pause`, then after twice that,
-    /// and so on.
+    /// Creates an empty set whose exponential backoff starts at `first_pause`.
     #[must_use]
     pub fn new(first_pause: Duration) -> Self {
         Seeds {
@@ -90,7 +87,7 @@ impl Seeds {
         }
     }
 
-    /// Has `address` tried at once. False when there are too many, and none was tried in vain.
+    /// Schedules `address` immediately. Returns `false` if there is no room.
     pub fn wish(&mut self, address: SocketAddr, now: Instant, origin: Origin) -> bool {
         if let Some(held) = self.addresses.get_mut(&address) {
             held.origin = origin;
@@ -106,8 +103,8 @@ impl Seeds {
         true
     }
 
-    /// Somebody at `address` has shown that this node is listed there. It is tried once, at once,
-    /// if no other address is just being asked. Whether it will be.
+    /// Schedules a single attempt at the source of a ping, unless a join is in flight. Returns
+    /// whether it did.
     pub fn hear(&mut self, address: SocketAddr, now: Instant) -> bool {
         let asking = self
             .addresses
@@ -137,7 +134,7 @@ impl Seeds {
         self.addresses.insert(address, fresh);
     }
 
-    /// Drops the address that has been tried in vain for longest, if there is one.
+    /// Drops the seed that has been failing for longest, if any.
     fn make_room(&mut self) -> bool {
         let in_vain =
             |held: &JoinAddress| held.tries > 0 && matches!(held.state, JoinState::Waiting(_));
@@ -150,7 +147,7 @@ impl Seeds {
         oldest.is_some_and(|address| self.addresses.remove(&address).is_some())
     }
 
-    /// Before when no further address is asked.
+    /// The earliest time at which another attempt may start.
     fn not_before(&self, manner: Concurrency) -> Option<Instant> {
         let asked = self.addresses.values().filter_map(|held| match held.state {
             JoinState::Asking(since) if manner == Concurrency::InTurn => Some(since),
@@ -159,7 +156,7 @@ impl Seeds {
         asked.max().map(|since| since + self.first_pause)
     }
 
-    /// When the next address is due.
+    /// The time of the next attempt.
     #[must_use]
     pub fn next_due(&self, manner: Concurrency) -> Option<Instant> {
         let due = |address: &JoinAddress| match address.state {
@@ -170,8 +167,8 @@ impl Seeds {
         Some(first.max(self.not_before(manner).unwrap_or(first)))
     }
 
-    /// An address that is due at `now`, any one: a fleet that starts together has the same list.
-    /// It counts as asked from here on.
+    /// Takes a due seed and marks it as in flight. The choice is random, because a fleet shares one
+    /// list.
     pub fn take_due(
         &mut self,
         now: Instant,
@@ -188,7 +185,7 @@ impl Seeds {
         Some((address, held.origin))
     }
 
-    /// Who listens at `address` has too much to do, and named `others`: one to be asked instead.
+    /// Stores the redirect targets of a busy seed and returns the first to try.
     pub fn redirect(
         &mut self,
         address: SocketAddr,
@@ -199,7 +196,7 @@ impl Seeds {
         self.detour(address, now)
     }
 
-    /// One of those named instead of `address` that was not asked yet, to be asked now.
+    /// Takes the next redirect target of `address`.
     pub fn detour(&mut self, address: SocketAddr, now: Instant) -> Option<SocketAddr> {
         let held = self.addresses.get_mut(&address)?;
         let other = held.others.pop()?;
@@ -208,7 +205,7 @@ impl Seeds {
         (held.detours <= DETOURS_MAX).then_some(other)
     }
 
-    /// `address` has admitted this node, or is its own.
+    /// Sets the state of `address` and resets its backoff.
     pub fn settle(&mut self, address: SocketAddr, state: JoinState) {
         if let Some(held) = self.addresses.get_mut(&address) {
             held.state = state;
@@ -221,8 +218,7 @@ impl Seeds {
         }
     }
 
-    /// `address` did not admit this node: it is tried again after a pause, with jitter so that a
-    /// fleet that started together does not ask together.
+    /// Schedules a retry with backoff, and with jitter so that a fleet does not retry in step.
     pub fn retry(&mut self, address: SocketAddr, now: Instant, rng: &mut Xoshiro256PlusPlus) {
         let heard = |held: &JoinAddress| held.origin == Origin::Heard;
         if self.addresses.get(&address).is_some_and(heard) {
@@ -261,8 +257,7 @@ impl Seeds {
             })
     }
 
-    /// Has every address that admitted this node, or is just being asked, tried at once: what came
-    /// of it is void.
+    /// Schedules every seed other than this node immediately.
     pub fn resume(&mut self, now: Instant) {
         for held in self.addresses.values_mut() {
             if held.state != JoinState::Itself {
@@ -272,7 +267,7 @@ impl Seeds {
         }
     }
 
-    /// Whether nothing but this node itself is behind the addresses, or there are none.
+    /// Whether there is no seed other than this node.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.addresses
@@ -336,7 +331,7 @@ mod tests {
         assert!(book.is_alone());
     }
 
-    /// The sender of a datagram can be forged: what is heard must not drive out what was given.
+    /// Forged source addresses must not displace configured seeds.
     #[test]
     fn few_heard_addresses_are_tried_and_each_once() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
@@ -395,7 +390,7 @@ mod tests {
         assert!(book.next_due(AtOnce).is_some());
     }
 
-    /// One table is enough to join; but an address that does not answer holds nobody up.
+    /// One table is enough to join, but a silent seed must not delay the others.
     #[test]
     fn in_turn_the_next_is_asked_when_one_does_not_answer_soon() {
         let mut book = Seeds::new(300 * MS);
@@ -422,7 +417,7 @@ mod tests {
         assert!(taken(&mut book, now, InTurn).is_some_and(|next| next != first));
     }
 
-    /// Who always names another must not be followed for ever.
+    /// Endless redirects must not be followed.
     #[test]
     fn detours_end() {
         let mut book = Seeds::new(300 * MS);

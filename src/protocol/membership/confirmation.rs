@@ -15,45 +15,42 @@ use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 
-/// Relays asked by the stages of an open case, in units of a sixth of `relays`: more at each, until
-/// loss explains the silence no longer. Where little is lost, hardly any of those first missed are
-/// in trouble, and the first stage asks one.
+/// The relays per stage, in sixths of `Config::relays`. The number grows until loss cannot explain
+/// the silence. At low loss most first misses are harmless, so the first stage is smaller.
 const STAGES: [usize; 5] = [6, 12, 24, 48, 48];
 const STAGES_OF_CALM: [usize; 5] = [2, 6, 18, 48, 48];
-/// Up to this share of misses, of which a loss of 13 % makes as much, a network is calm.
+/// The miss rate below which the smaller stages apply. It corresponds to 13 % packet loss.
 const CALM: f64 = 0.25;
-/// The same unit for each stage after these, one per period.
+/// The relays for each later stage, one per period, in the same unit.
 const LATER_STAGE: usize = 24;
 const STAGE_UNIT: usize = 6;
-/// In small clusters few relays exist, and each is asked again sooner and more often.
+/// Small clusters have few relays, so each is asked sooner and more often.
 const SMALL_CLUSTER_GAP: Duration = Duration::from_millis(110);
 const SMALL_CLUSTER_STAGES: usize = 40;
-/// Pace of the rounds while a suspicion waits for the pause tolerance; where hardly anybody can be
-/// asked, they are asked more often.
+/// The round interval during the pause tolerance, and a shorter one for very small clusters.
 const ROUND: Duration = Duration::from_millis(500);
 const ROUND_OF_FEW: Duration = Duration::from_millis(250);
-/// Pace of the pings while an announced maintenance runs, which may be long.
+/// The ping interval during maintenance, which may last long.
 const EXCUSED_ROUND: Duration = Duration::from_secs(10);
-/// Relays asked per such round.
+/// The relays per round during the pause tolerance.
 const ROUND_RELAYS: usize = 2;
-/// At this stage, and then so many rounds apart, the accused is asked over a stream as well: where
-/// only its datagrams are blocked, it answers there.
+/// The stage of the first TCP ping, and the rounds between later ones, in case only UDP is blocked.
 const STREAM_STAGE: usize = 2;
 const STREAM_ROUNDS: u32 = 4;
-/// Rounds of the late window in quick succession, and most relays in one.
+/// The number of quick rounds after the pause tolerance, and the maximum relays per round.
 const QUICK_FINAL_ROUNDS: u32 = 3;
 const FINAL_RELAYS_MAX: usize = 32;
-/// Members looked at for one that is to be asked, and at least so many.
+/// The candidates sampled per wanted relay, and the minimum sample size.
 const CANDIDATES_PER_RELAY: usize = 3;
 const CANDIDATES_MIN: usize = 32;
-/// Clusters up to this size hear of every heartbeat soon; and the most that their absence says.
+/// The largest cluster in which missing heartbeats count as evidence, and their maximum phi.
 const HEARTBEAT_CLUSTER_MAX: usize = 20;
 const HEARTBEAT_DECADES_MAX: f64 = 2.0;
-/// Relays that a zone must have for its word about a member of it to suffice.
+/// The number of relays that a zone needs to test its own members.
 const BESIDE_MIN: usize = 3;
-/// Added to the pause tolerance, so that a pause of just that length passes.
+/// Added to the pause tolerance, so that a pause of exactly that length is tolerated.
 const FINAL_MARGIN: Duration = Duration::from_millis(5);
-/// The tag by which members say where they stand.
+/// The tag that names a member's zone.
 const ZONE_TAG: &str = "zone";
 
 impl Membership {
@@ -337,7 +334,7 @@ pub(super) fn round_interval(cx: &Context) -> Duration {
     }
 }
 
-/// The zone that a member stands in, by its own account.
+/// The zone that a member advertises.
 fn zone_of(entry: &Entry<ArrivalWindow>) -> Option<&str> {
     let tags = &entry.record.current_metadata()?.tags;
     tags.get(ZONE_TAG).map(String::as_str)

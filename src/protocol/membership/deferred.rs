@@ -1,9 +1,9 @@
-//! Verdicts that a healing partition brings, kept aside until the accused has had its say.
+//! Verdicts from across a healing partition, deferred so that their subjects can refute them.
 //!
-//! After a partition each side holds the other dead. Dead beats alive at equal incarnation, so a
-//! naive merge of the two tables teaches each side that *itself* is dead. A verdict from across is
-//! therefore kept for a moment: it is not told on and not part of the fingerprint, it goes straight
-//! to the accused, and it is adopted only if no refutation comes in time.
+//! After a partition each side considers the other dead. Dead beats alive at equal incarnation, so
+//! a plain merge would make each side declare its own members dead. Such a verdict is therefore
+//! kept out of the table and sent directly to its subject. It is applied only if no refutation
+//! arrives in time.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,43 +12,42 @@ use std::time::Duration;
 use crate::member::{NameHash, Standing};
 use crate::time::Instant;
 
-/// How long somebody that was held dead counts as coming from the other side.
+/// The time for which a returned member counts as being from the other side.
 const RETURNING: Duration = Duration::from_secs(10);
-/// Verdicts kept at a time; further ones are dropped, and the next exchange brings them again.
+/// The maximum number of deferred verdicts. The next sync repeats any that are dropped.
 pub const KEPT_MAX: usize = 16_384;
-/// Returning members remembered at a time; further ones are taken for members of this side.
+/// The maximum number of tracked returns. Further members count as being from this side.
 const RETURNED_MAX: usize = 65_536;
-/// Accused asked at a time, and the pause between: a half of the cluster is asked in a fraction of
-/// the patience, without a burst that drops itself.
+/// The batch size and interval for sending verdicts: fast enough for half a cluster, without a
+/// burst that causes loss.
 const ASKED_AT_ONCE: usize = 16;
 const PACE: Duration = Duration::from_millis(5);
-/// Ways of asking one accused within the patience: the question or its answer may be lost.
+/// The number of times each verdict is sent, since it or the refutation may be lost.
 const QUESTIONS: u32 = 4;
 
-/// One verdict kept aside.
+/// A deferred verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Kept {
-    /// The claim.
     pub standing: Standing,
-    /// When it was decided, in this node's time: its age goes on while it is kept.
+    /// The time of the decision by the local clock, so that the verdict keeps ageing.
     pub decided: Instant,
     until: Instant,
     ask_at: Instant,
 }
 
-/// What is kept, and from whom verdicts are kept.
+/// The deferred verdicts, and the members whose verdicts are deferred.
 #[derive(Clone, Debug)]
 pub struct DeferredVerdicts {
     local: NameHash,
     patience: Duration,
     kept: BTreeMap<NameHash, Kept>,
     returned: BTreeMap<NameHash, Instant>,
-    /// When the accused were last asked.
+    /// The time at which the latest batch was sent.
     asked_at: Instant,
 }
 
 impl DeferredVerdicts {
-    /// Nothing kept. The accused have `patience` to refute.
+    /// Creates an empty set. Subjects get `patience` to refute.
     #[must_use]
     pub fn new(local: NameHash, patience: Duration) -> Self {
         DeferredVerdicts {
@@ -60,27 +59,27 @@ impl DeferredVerdicts {
         }
     }
 
-    /// `member` was held dead, by this node or this node by it, and is not any more.
+    /// Records that a partition between `member` and this node has ended.
     pub fn note_return(&mut self, member: NameHash, now: Instant) {
         if self.returned.len() < RETURNED_MAX || self.returned.contains_key(&member) {
             self.returned.insert(member, now);
         }
     }
 
-    /// Whether `member` came back a moment ago.
+    /// Whether `member` returned recently.
     #[must_use]
     pub fn is_returning(&self, member: NameHash, now: Instant) -> bool {
         let at = self.returned.get(&member);
         at.is_some_and(|at| now.since(*at) < RETURNING)
     }
 
-    /// Drops what is known of members that came back long ago.
+    /// Drops old returns.
     pub fn expire(&mut self, now: Instant) {
         self.returned.retain(|_, at| now.since(*at) < RETURNING);
     }
 
-    /// Keeps a verdict about `member` that was `decided` then. Hearing it again changes nothing: a
-    /// real death is adopted `patience` after it was heard first. False when there is no room.
+    /// Defers a verdict. Repeating it does not extend the deadline. Returns `false` if there is no
+    /// room.
     pub fn keep(
         &mut self,
         member: NameHash,
@@ -109,7 +108,7 @@ impl DeferredVerdicts {
         true
     }
 
-    /// `member` is now held in `standing`: a verdict that it beats is void.
+    /// Drops the verdict about `member` if `standing` supersedes it.
     pub fn settle(&mut self, member: NameHash, standing: Standing) {
         if let Some(kept) = self.kept.get(&member)
             && standing >= kept.standing
@@ -118,13 +117,12 @@ impl DeferredVerdicts {
         }
     }
 
-    /// Verdicts kept.
     #[must_use]
     pub fn len(&self) -> usize {
         self.kept.len()
     }
 
-    /// Takes out the verdicts that stood unrefuted for the whole patience.
+    /// Takes the verdicts that were not refuted in time.
     pub fn take_unrefuted(&mut self, now: Instant) -> Vec<(NameHash, Kept)> {
         let ripe = |kept: &Kept| kept.until <= now;
         if !self.kept.values().any(ripe) {
@@ -136,8 +134,8 @@ impl DeferredVerdicts {
         unrefuted
     }
 
-    /// The accused whose turn it is to be asked; each node begins behind itself on the ring of
-    /// hashes, so that those that keep the same verdicts ask different ones first.
+    /// The next batch of verdicts to send. Each node starts at its own ring position, so that nodes
+    /// with the same verdicts contact different members first.
     pub fn ask_now(&mut self, now: Instant) -> Vec<(NameHash, Kept)> {
         let (local, pause) = (self.local, self.patience / QUESTIONS);
         let mut asked = Vec::new();
@@ -157,7 +155,7 @@ impl DeferredVerdicts {
         asked
     }
 
-    /// When there is something to be asked or adopted.
+    /// The time at which the next verdict is sent or applied.
     #[must_use]
     pub fn next_at(&self) -> Option<Instant> {
         if self.kept.is_empty() {
@@ -215,8 +213,8 @@ mod tests {
         assert_eq!(hold.len(), 0);
     }
 
-    /// Every accused is asked several times within the patience, a few at a time, first those
-    /// behind the asker on the ring.
+    /// Each verdict is sent several times, in small batches, starting at the sender's ring
+    /// position.
     #[test]
     fn the_accused_are_asked_in_turn_and_again() {
         let mut hold = hold();

@@ -16,19 +16,18 @@ use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
 use crate::time::Instant;
 use crate::wire::Nack;
 
-/// Most cases at a time; a further miss waits for its next probe.
+/// The maximum number of open suspicions. Further misses are ignored until the next probe.
 pub const CASES_MAX: usize = 64;
-/// Most cases beside these against members whose maintenance runs: planned absences of many,
-/// however long, must not keep others from being looked after.
+/// A separate limit for members in maintenance, so that planned absences cannot block detection.
 pub const EXCUSED_CASES_MAX: usize = 1024;
 /// Counting reachable members stops here.
 const REACHABLE_ENOUGH: usize = 3;
-/// Expected false deaths of a whole cluster: one a year, at one decision per member and second.
+/// Scales the death threshold to one false death per cluster and year, at one decision per member
+/// and second.
 const SECONDS_PER_YEAR: f64 = 3.15e7;
-/// An answer that comes so long after its question proves life only for then: it may have been
-/// under way since before the member's end.
+/// An ack slower than this may have been in flight since before the member failed.
 const STALE_PROOF: Duration = Duration::from_secs(1);
-/// With more cases than this a node has enough to look after.
+/// With more open suspicions than this, the members that a suspect monitored are not probed early.
 const WARDED_CASES_MAX: usize = 8;
 
 impl Membership {
@@ -70,7 +69,7 @@ impl Membership {
         }
         let opened = !self.suspicions.contains_key(&member);
         if opened && probe.purpose == Purpose::Suspicion {
-            // The case it was sent for is closed. The member's next answer counts it as lost.
+            // The suspicion is already closed. The member's next ack counts this probe as lost.
             return;
         }
         if opened && !self.open_suspicion(cx, member, probe) {
@@ -89,7 +88,7 @@ impl Membership {
         self.evaluate(cx, piggyback, prober, member);
     }
 
-    /// A relay asked in a case was not heard of.
+    /// Counts a relay that sent neither an ack nor a nack.
     fn record_silent_relay(&mut self, probe: &Probe) {
         if let Purpose::Relayed { .. } = probe.purpose
             && let Some(case) = self.suspicions.get_mut(&probe.target.member)
@@ -148,7 +147,7 @@ impl Membership {
             })
             .take(REACHABLE_ENOUGH)
             .count();
-        // Where only evicted members answer, this node is not cut off, and has nobody to ask.
+        // If only evicted members answer, this node is connected but has no relays.
         let is_left = reachable == 0 && answering.clone().any(|(other, _)| was_evicted(cx, other));
         Conditions {
             cluster: if is_left { 2 } else { cluster },
@@ -173,7 +172,7 @@ impl Membership {
     ) {
         let member = probe.target.member;
         self.sample_nack(cx, prober, member, nack);
-        // The nack may have been long under way, but it was written after its question.
+        // The nack may have been delayed, but it was written after the request was sent.
         let answered_at = nack
             .answered
             .duration()
@@ -184,7 +183,7 @@ impl Membership {
                 .get(&member)
                 .is_some_and(|case| at > case.began)
         {
-            // It answered the witness after this case began.
+            // The member answered the relay after this suspicion began.
             self.clear_suspicion(cx, prober, member);
             return;
         }
@@ -198,7 +197,7 @@ impl Membership {
         );
     }
 
-    /// A relay says that `member` does not answer it.
+    /// Adds a relay's nack to the evidence against `member`.
     fn add_confirmation(
         &mut self,
         cx: &mut Context,
@@ -300,7 +299,7 @@ impl Membership {
         match case.verdict(&circumstances) {
             Verdict::Undecided => {}
             Verdict::Suspect => self.suspect(cx, piggyback, prober, member),
-            // A maintenance of which this node heard only now.
+            // The lease arrived only just now.
             Verdict::Dead if cx.in_maintenance(member) => {}
             Verdict::Dead => self.declare_dead(cx, piggyback, prober, member),
         }
@@ -405,7 +404,7 @@ impl Membership {
             old.map(|(&member, _)| member).collect()
         };
         for member in overdue {
-            // Whom it hears of is not braked, though nobody answers it: the way there is cut.
+            // Its heartbeats still arrive, so only the outgoing direction is blocked.
             if self.silence_of(cx, member) <= limit {
                 continue;
             }
@@ -440,7 +439,7 @@ impl Membership {
         if entry.isolated_verdict {
             self.end_isolation(cx);
         } else if entry.record.standing.status == Status::Suspect {
-            // Its refutation may have been lost: ask for it until it comes.
+            // The refutation may have been lost, so keep probing until it arrives.
             cx.timers.set(
                 Timer::ForeignSuspicion(member),
                 cx.now,

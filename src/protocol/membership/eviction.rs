@@ -14,7 +14,7 @@ use crate::protocol::probe::{Prober, Purpose};
 use crate::time::Instant;
 use crate::wire::{Nack, ProbeSeq};
 
-/// Trials at a time; a further one begins when its reason comes again.
+/// The maximum number of concurrent loss tests. A skipped one starts at its next trigger.
 const TRIALS_MAX: usize = 4;
 /// The rule by which a lossy member is declared dead.
 pub(super) const RULE: &str = ledger::DEGRADED;
@@ -55,7 +55,7 @@ impl Membership {
         let (Some(target), false) = (cx.target(member), full) else {
             return;
         };
-        // Where much is lost no relay counts, few are not enough, and datagrams may be blocked.
+        // The test is meaningless with high local loss, too few relays or blocked UDP.
         let proves_nothing = cx.loss.share() >= RELAY_MISSES_MAX
             || cx.table.active().len() <= WITNESSES
             || prober.is_udp_blocked(member);
@@ -122,7 +122,7 @@ impl Membership {
         member: NameHash,
         punctuality: Punctuality,
     ) {
-        // That it answers no datagrams is nothing new then, and streams reach it.
+        // Blocked UDP explains the loss, and the member is reachable over TCP.
         if prober.is_udp_blocked(member) {
             self.drop_loss_test(cx, member);
             return;
@@ -142,7 +142,7 @@ impl Membership {
                     .set(Timer::LossTest(member), now, loss_test::ROUND);
             }
             Finding::Cleared => self.drop_loss_test(cx, member),
-            // Somebody announced that it may be absent, and is not judged meanwhile.
+            // Members in maintenance are not evicted.
             Finding::Lossy if cx.in_maintenance(member) => self.drop_loss_test(cx, member),
             Finding::Lossy => self.evict(cx, piggyback, prober, member),
         }

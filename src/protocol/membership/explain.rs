@@ -21,9 +21,9 @@ use crate::protocol::table::Entry;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
 
-/// Questions in the report of a case, the latest.
+/// The number of latest probes in a suspicion report.
 const REPORTED_PROBES_MAX: usize = 16;
-/// Witnesses in it, the weightiest.
+/// The number of witnesses in a suspicion report, by descending phi.
 const REPORTED_WITNESSES_MAX: usize = 12;
 
 impl Membership {

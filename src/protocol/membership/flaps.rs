@@ -1,8 +1,8 @@
-//! Members that were declared dead and came back in the same life: how long they may be silent.
+//! Extends the pause tolerance of members that were wrongly declared dead.
 //!
-//! Who stood still for longer than the pause tolerance once is likely to do so again. Its tolerance
-//! doubles with every death it survives, for a while. That nobody learns from a partition, those
-//! that come back in a crowd are not counted.
+//! A member that once paused for longer than the tolerance is likely to do so again, so each false
+//! death doubles its tolerance for a while. Members that return in a group are not counted, since
+//! that indicates a partition.
 
 use std::time::Duration;
 
@@ -10,30 +10,30 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
-/// How long a survived death is remembered.
+/// The time for which a false death counts.
 const REMEMBERED: Duration = Duration::from_secs(600);
-/// Members remembered; while there are more, nothing further is learnt.
+/// The maximum number of tracked members.
 const MEMBERS_MAX: usize = 1024;
-/// Those that come back within so long of each other are a crowd if they are more than this share
-/// of the cluster, and more than one.
+/// Returns within this time form a group if there are several and they exceed this share of the
+/// cluster.
 const CROWD_WITHIN: Duration = Duration::from_secs(10);
 const CROWD_SHARE: usize = 8;
 
-/// What was learnt of one member.
+/// The false deaths of one member.
 #[derive(Clone, Copy, Debug)]
 struct Survivor {
     deaths: u32,
     back_at: Instant,
 }
 
-/// All survivors of the last minutes.
+/// The recent false deaths of all members.
 #[derive(Clone, Debug, Default)]
 pub struct FlapHistory {
     survivors: SortedMap<NameHash, Survivor>,
 }
 
 impl FlapHistory {
-    /// `member` was dead and is back, in the life it had.
+    /// Records that `member` returned from death in the same generation.
     pub fn survived(&mut self, member: NameHash, now: Instant) {
         self.survivors
             .retain(|_, it| now.since(it.back_at) < REMEMBERED);
@@ -48,12 +48,12 @@ impl FlapHistory {
         self.survivors.insert(member, survivor);
     }
 
-    /// `member` lives anew: a process that was restarted may do better.
+    /// Clears the history of a restarted member.
     pub fn forget(&mut self, member: NameHash) {
         self.survivors.remove(&member);
     }
 
-    /// By how much the silence that `member`, one of `cluster`, is granted is longer than usual.
+    /// The multiplier for the pause tolerance of `member` in a cluster of size `cluster`.
     #[must_use]
     pub fn factor(&self, member: NameHash, now: Instant, cluster: usize) -> u32 {
         let Some(survivor) = self.survivors.get(&member) else {

@@ -1,8 +1,7 @@
-//! The evidence ledger: what this node remembers of its dealings with members, in rings of fixed
-//! sizes, so that a verdict can be explained after the fact.
+//! Records evidence in fixed-size ring buffers, so that verdicts can be explained afterwards.
 //!
-//! What goes as it should is written into one ring for all members: a slot, and no look-up. A
-//! member that was in doubt has a ledger of its own. Nothing is worked out before somebody asks.
+//! Routine acks of all members share one buffer, which needs no lookup. A member that has been
+//! under suspicion gets its own ledger. Reports are computed only on request.
 
 mod notes;
 pub(super) mod traffic;
@@ -22,34 +21,34 @@ pub use traffic::TrafficNote;
 
 use traffic::TrafficLog;
 
-/// Answers in time that are kept, of all members together: the latest.
+/// The number of routine acks kept for all members together.
 const ROUTINE_MAX: usize = 128;
-/// Members with a ledger of their own; the one written to least lately makes room.
+/// The maximum number of per-member ledgers. The least recently written is evicted.
 pub const LEDGERS_MAX: usize = 256;
-/// Own verdicts kept, one for each member, also when nothing else is known of it any more.
+/// The number of local verdicts kept, one per member. They outlive the member's ledger.
 const VERDICTS_MAX: usize = 64;
-/// Changes of status that others told: the latest.
+/// The number of received status changes kept.
 const HEARSAY_MAX: usize = 256;
-/// Questions kept for each member.
+/// Probes kept for each member.
 pub const PROBES_MAX: usize = 32;
 /// Samples of phi kept for each member.
 pub const PHI_SAMPLES_MAX: usize = 16;
 /// Accusations kept for each member.
 pub const ACCUSATIONS_MAX: usize = 8;
-/// Tellers kept of one accusation: who came first counts, and others make no room for it.
+/// The number of senders kept per accusation. The earliest stay.
 const TELLERS_MAX: usize = 3;
 /// Refutations kept for each member.
 pub const REFUTATIONS_MAX: usize = 8;
-/// Witnesses kept for each case; a round asks no more.
+/// Witnesses kept per suspicion, which is the maximum asked in one round.
 const WITNESSES_MAX: usize = 32;
-/// Own latenesses kept, each the sum of those within a second.
+/// The number of local stalls kept. Stalls within a second are summed.
 const LATENESSES_MAX: usize = 16;
-/// The rule that evicts whom most packets fail to reach.
+/// The name of the rule that evicts a member for packet loss.
 pub const DEGRADED: &str = "degraded";
-/// phi is sampled no more often.
+/// The minimum interval between phi samples.
 const SAMPLE_GAP: Duration = Duration::from_secs(1);
 
-/// The latest `N` of a sequence.
+/// A ring buffer of the latest `N` items.
 #[derive(Clone, Debug)]
 pub struct Ring<T, const N: usize>(VecDeque<T>);
 
@@ -72,58 +71,49 @@ impl<T, const N: usize> Ring<T, N> {
         self.0.iter()
     }
 
-    /// The newest.
     pub fn last(&self) -> Option<&T> {
         self.0.back()
     }
 }
 
-/// An own verdict.
+/// A verdict made by this node.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VerdictNote {
-    /// About whom.
     pub member: NameHash,
-    /// When.
     pub at: Instant,
-    /// What the member was held for from then on.
+    /// The resulting member state.
     pub standing: Standing,
-    /// What it rests on.
     pub evidence: Evidence,
     revision: u64,
 }
 
-/// A status taken over from somebody.
+/// A status change received through gossip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RemoteVerdict {
-    /// Whose.
     pub member: NameHash,
-    /// Who told it.
+    /// The sender.
     pub by: Option<NameHash>,
-    /// When.
     pub at: Instant,
-    /// What the member was held for from then on.
+    /// The resulting member state.
     pub standing: Standing,
-    /// Whether that evicted it for losing packets.
+    /// Whether the change was an eviction.
     evicted: bool,
     revision: u64,
 }
 
-/// What there is beyond questions for a member that is or was in doubt.
+/// The evidence other than probes about a member that is or was under suspicion.
 #[derive(Clone, Debug, Default)]
 pub struct SuspicionHistory {
-    /// phi over the latest case.
     pub phi: Ring<PhiNote, PHI_SAMPLES_MAX>,
-    /// Who accused it.
     accusations: Ring<AccusationNote, ACCUSATIONS_MAX>,
-    /// What lifted that.
     pub refutations: Ring<RefutationNote, REFUTATIONS_MAX>,
-    /// When the case began to which the witnesses belong.
+    /// The start of the suspicion to which the witnesses belong.
     witnesses_of: Instant,
     witnesses: Vec<WitnessNote>,
 }
 
 impl SuspicionHistory {
-    /// The witnesses of the case that began at `began`.
+    /// The witnesses of the suspicion that started at `began`.
     #[must_use]
     pub fn witnesses(&self, began: Instant) -> &[WitnessNote] {
         if self.witnesses_of == began {
@@ -134,17 +124,17 @@ impl SuspicionHistory {
     }
 }
 
-/// What is kept of one member.
+/// The evidence about one member.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    /// The latest questions, those beside the routine.
+    /// The latest probes, apart from those in the shared buffer.
     probes: Ring<ProbeNote, PROBES_MAX>,
-    /// The rest, for members that have been in doubt.
+    /// Present once the member has been under suspicion.
     pub doubt: Option<Box<SuspicionHistory>>,
     revision: u64,
 }
 
-/// An answer in time of a member without a ledger.
+/// A timely ack from a member without a ledger.
 #[derive(Clone, Copy, Debug)]
 struct Routine {
     member: NameHash,
@@ -160,15 +150,13 @@ pub struct Ledgers {
     verdicts: VecDeque<VerdictNote>,
     hearsay: VecDeque<RemoteVerdict>,
     lateness: Ring<(Instant, Duration), LATENESSES_MAX>,
-    /// What the program around this node saw.
     traffic: TrafficLog,
-    /// Counts the entries ever written; a ledger is stamped with the one of its latest.
+    /// The number of entries ever written. Each ledger stores the revision of its latest.
     revision: u64,
 }
 
 impl Ledgers {
-    /// A question about `member` has ended, or, if `amended`, ended once more: with an answer after
-    /// its time.
+    /// Records a finished probe. With `amended`, a late ack replaces its timeout.
     pub fn note_probe(&mut self, member: NameHash, note: ProbeNote, amended: bool) {
         let in_time = note.outcome == ProbeOutcome::Acked && !amended;
         if in_time && (self.members.is_empty() || !self.members.contains_key(&member)) {
@@ -195,14 +183,14 @@ impl Ledgers {
         self.make_room();
     }
 
-    /// Notes phi, if the last time is long enough ago.
+    /// Records a phi sample, subject to the sampling interval.
     pub fn note_phi(&mut self, member: NameHash, note: PhiNote) {
         let samples = &mut self.doubt(member).phi;
         samples.push(note);
         self.make_room();
     }
 
-    /// Whether phi of `member` may be noted again.
+    /// Whether another phi sample of `member` is due.
     #[must_use]
     pub fn is_phi_due(&self, member: NameHash, now: Instant) -> bool {
         let doubt = self.get(member).and_then(|held| held.doubt.as_ref());
@@ -210,7 +198,7 @@ impl Ledgers {
         last.is_none_or(|last| now.since(last.at) >= SAMPLE_GAP)
     }
 
-    /// `witness` gets no answer of `member`, in the case that began at `began`.
+    /// Records a nack from `witness` in the suspicion that started at `began`.
     pub fn note_witness(
         &mut self,
         member: NameHash,
@@ -238,8 +226,8 @@ impl Ledgers {
         self.make_room();
     }
 
-    /// Somebody says that `member` is suspect or dead. Kept for members that something else is kept
-    /// of, and once for each teller and accusation.
+    /// Records a claim that `member` is suspect or dead, once per sender and only if it has a
+    /// ledger.
     pub fn note_accusation(&mut self, member: NameHash, note: AccusationNote) {
         if !note.is_doubt() || !self.members.contains_key(&member) {
             return;
@@ -252,13 +240,13 @@ impl Ledgers {
         }
     }
 
-    /// Something lifted a suspicion or a verdict.
+    /// Records the refutation of a suspicion or verdict.
     pub fn note_refutation(&mut self, member: NameHash, note: RefutationNote) {
         self.doubt(member).refutations.push(note);
         self.make_room();
     }
 
-    /// This node has reached a verdict; it replaces the one before about the same member.
+    /// Records a local verdict, replacing the previous one about the member.
     pub fn note_verdict(
         &mut self,
         member: NameHash,
@@ -280,7 +268,7 @@ impl Ledgers {
         });
     }
 
-    /// A status was taken over.
+    /// Records a received status change.
     pub fn note_hearsay(
         &mut self,
         member: NameHash,
@@ -302,19 +290,19 @@ impl Ledgers {
         });
     }
 
-    /// The program was answered so often by `member`, and so often not.
+    /// Adds the application's successes and failures with `member`.
     pub fn note_traffic(&mut self, member: NameHash, counts: (u32, u32), now: Instant) {
         self.revision += 1;
         self.traffic.note(member, counts, (now, self.revision));
     }
 
-    /// What the program has reported of `member`.
+    /// The application's traffic with `member`.
     #[must_use]
     pub fn traffic(&self, member: NameHash) -> Option<&TrafficNote> {
         self.traffic.get(member)
     }
 
-    /// An own timer was too late.
+    /// Records a local stall.
     pub fn note_lateness(&mut self, now: Instant, lateness: Duration) {
         match self.lateness.0.back_mut() {
             Some((at, sum)) if now.since(*at) < SAMPLE_GAP => *sum += lateness,
@@ -322,25 +310,25 @@ impl Ledgers {
         }
     }
 
-    /// When own timers were too late, and by how much, oldest first.
+    /// The times and durations of local stalls, oldest first.
     pub fn lateness(&self) -> impl DoubleEndedIterator<Item = (Instant, Duration)> {
         self.lateness.iter().copied()
     }
 
-    /// The latest questions about `member`, in the order of their sending.
+    /// The latest probes of `member`, ordered by send time.
     #[must_use]
     pub fn probes(&self, member: NameHash) -> Vec<ProbeNote> {
         let routine = self.routine.iter().filter(|held| held.member == member);
         let own = self.get(member).map(|ledger| ledger.probes.iter());
         let routine = routine.map(|held| held.note);
         let mut notes: Vec<ProbeNote> = routine.chain(own.into_iter().flatten().copied()).collect();
-        // They were entered when they ended.
+        // Probes are recorded in order of completion.
         notes.sort_by_key(|note| note.sent_at);
         let surplus = notes.len().saturating_sub(PROBES_MAX);
         notes.split_off(surplus)
     }
 
-    /// Who told that `member` is suspect or dead, oldest first.
+    /// The received claims that the member is suspect or dead, oldest first.
     #[must_use]
     pub fn accusations(&self, member: NameHash) -> Vec<AccusationNote> {
         let doubt = self.get(member).and_then(|held| held.doubt.as_deref());
@@ -357,7 +345,7 @@ impl Ledgers {
         notes.split_off(surplus)
     }
 
-    /// How the question about `member` ended that was entered last.
+    /// The most recently recorded probe of `member`.
     #[must_use]
     pub fn last_probe(&self, member: NameHash) -> Option<&ProbeNote> {
         match self.get(member) {
@@ -369,25 +357,25 @@ impl Ledgers {
         }
     }
 
-    /// What is kept of `member` beside its routine.
+    /// The ledger of `member`, if it has one.
     #[must_use]
     pub fn get(&self, member: NameHash) -> Option<&Ledger> {
         self.members.get(&member)
     }
 
-    /// The latest own verdict about `member`.
+    /// The latest local verdict about `member`.
     #[must_use]
     pub fn verdict(&self, member: NameHash) -> Option<&VerdictNote> {
         self.verdicts.iter().find(|held| held.member == member)
     }
 
-    /// The latest that was taken over about `member`.
+    /// The latest received status change of `member`.
     #[must_use]
     pub fn hearsay(&self, member: NameHash) -> Option<&RemoteVerdict> {
         self.hearsay.iter().rev().find(|held| held.member == member)
     }
 
-    /// Whether `member`, held for `standing`, is so because it was evicted for losing packets.
+    /// Whether `standing` resulted from an eviction of `member`.
     #[must_use]
     pub fn was_evicted(&self, member: NameHash, standing: Standing) -> bool {
         let own = self.verdict(member).filter(|it| it.standing == standing);
@@ -395,7 +383,7 @@ impl Ledgers {
         own.is_some_and(|it| it.evidence.rule == DEGRADED) || told.is_some_and(|it| it.evicted)
     }
 
-    /// Begins the ledger of `member`.
+    /// Creates a ledger for `member`.
     pub fn begin(&mut self, member: NameHash) {
         self.doubt(member);
         self.make_room();
@@ -407,7 +395,7 @@ impl Ledgers {
         self.revision
     }
 
-    /// The members with entries later than `revision`; a member may come more than once.
+    /// The members with entries after `revision`, possibly with duplicates.
     pub fn changed_since(&self, revision: u64) -> impl Iterator<Item = NameHash> {
         let members = self.members.iter();
         let members = members.map(|(&member, ledger)| (member, ledger.revision));

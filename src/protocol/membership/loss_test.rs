@@ -1,10 +1,9 @@
-//! Whether a member loses so many packets that it is better evicted: a binomial test.
+//! A binomial test of whether a member loses so many packets that it should be evicted.
 //!
-//! A case asks whether a member is silent. One that loses four packets of five answers now and
-//! then, which closes every case against it. Whoever suspects it, or closes a case after more
-//! silence than the network explains, therefore tries it: relays ask it again and again, and their
-//! results are counted. Failures count only from times in which it did answer, so that somebody who
-//! stood still is not taken for lossy.
+//! A member that loses four packets in five still answers occasionally, which closes every
+//! suspicion. A node that suspects it, or sees more misses than the network explains, therefore
+//! probes it repeatedly through relays. Failures count only between nearby acks, so a pause is not
+//! mistaken for loss.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,70 +12,67 @@ use crate::member::NameHash;
 use crate::time::Instant;
 use crate::wire::{ProbeSeq, Target};
 
-/// Time from one round of questions to the next.
+/// The interval between probe rounds.
 pub const ROUND: Duration = Duration::from_millis(200);
 /// Relays asked in a round while the member answers, and while it is silent.
 const RELAYS: usize = 32;
 const RELAYS_OF_SILENT: usize = 2;
-/// A result waits so long before it counts, a failure in case that an answer comes late. It counts
-/// if the member answered somebody in time within so long before, and within so long after.
+/// The delay before a result counts, which allows for late acks. A result also needs a timely ack
+/// within this time both before and after it.
 const MATURITY: Duration = Duration::from_millis(1500);
-/// A trial that proves nothing ends.
+/// The timeout of an inconclusive test.
 const LENGTH_MAX: Duration = Duration::from_secs(30);
-/// Relays whose own share of misses is not below this one say nothing about the member.
+/// The miss rate from which a relay's nacks are ignored.
 pub const RELAY_MISSES_MAX: f64 = 0.3;
-/// The share of answers below which a member is lossy: so much where nothing else is lost, and so
-/// much of what this node itself gets.
+/// The ack rate below which a member is lossy: in absolute terms, and relative to this node's.
 const LOSSY_SHARE: f64 = 0.42;
 const LOSSY_OF_USUAL: f64 = 0.6;
-/// Decades by which a share of answers above it must be ruled out.
+/// The phi with which a higher ack rate must be ruled out.
 const DECADES: f64 = 9.0;
 /// Distinct relays that must have failed to get an answer.
 pub const WITNESSES: usize = 3;
-/// Results before a trial may end for the better.
+/// The number of results needed to clear the member.
 const RESULTS_MIN: usize = 8;
-/// A closed case begins a trial when so few answers would be rarer than this in a healthy member.
+/// The phi of a closed suspicion's ack rate that starts a test.
 const CLOSED_CASE_DECADES: f64 = 2.5;
-/// Results that wait; a trial asks fewer in that time.
+/// The maximum number of results waiting to count. A test produces fewer.
 const PENDING_MAX: usize = 512;
 
-/// What a trial amounts to so far.
+/// The current result of a test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Finding {
-    /// Nothing yet.
+    /// Undecided.
     Open,
     /// The member answers well enough, or nothing can be proved.
     Cleared,
-    /// It loses too much.
+    /// The member loses too many packets.
     Lossy,
 }
 
-/// The trial of one member, in one life of it.
+/// The loss test of one generation of a member.
 #[derive(Clone, Debug)]
 pub struct LossTest {
-    /// Whom, and which life.
     pub target: Target,
     began: Instant,
     answers: usize,
     failures: usize,
     witnesses: Vec<NameHash>,
-    /// Results that wait, oldest first.
+    /// Results that do not count yet, oldest first.
     pending: VecDeque<Outcome>,
-    /// When the member answered in time, as far back as it matters, oldest first.
+    /// The times of recent timely acks, oldest first.
     answered: VecDeque<Instant>,
 }
 
-/// What one relay got.
+/// The result of one indirect probe.
 #[derive(Clone, Copy, Debug)]
 struct Outcome {
     seq: ProbeSeq,
     at: Instant,
-    /// Who got no answer; `None` for an answer.
+    /// The relay that sent a nack, or `None` for an ack.
     failed: Option<NameHash>,
 }
 
 impl LossTest {
-    /// A trial that begins now.
     #[must_use]
     pub fn new(target: Target, now: Instant) -> Self {
         LossTest {
@@ -90,7 +86,8 @@ impl LossTest {
         }
     }
 
-    /// Relays to ask in this round. While the member is silent a case, if `open`, asks enough.
+    /// The number of relays for this round. For a silent member, an `open` suspicion already asks
+    /// enough.
     #[must_use]
     pub fn relays(&self, now: Instant, open: bool) -> usize {
         let answering = self.answered.back();
@@ -101,7 +98,7 @@ impl LossTest {
         }
     }
 
-    /// The member answered a relay in time.
+    /// Records a timely ack.
     pub fn answered(&mut self, seq: ProbeSeq, now: Instant) {
         if self.answered.len() == PENDING_MAX {
             self.answered.pop_front();
@@ -110,7 +107,7 @@ impl LossTest {
         self.wait(seq, None, now);
     }
 
-    /// The member answered late, after the relay had said that it did not: slow is not lossy.
+    /// Records an ack that followed a nack. A slow member is not lossy.
     pub fn answered_late(&mut self, seq: ProbeSeq) {
         let result = self.pending.iter_mut().find(|result| result.seq == seq);
         if let Some(result) = result {
@@ -118,7 +115,7 @@ impl LossTest {
         }
     }
 
-    /// A relay got no answer from the member.
+    /// Records a nack.
     pub fn failed(&mut self, seq: ProbeSeq, relay: NameHash, now: Instant) {
         self.wait(seq, Some(relay), now);
     }
@@ -129,13 +126,12 @@ impl LossTest {
         }
     }
 
-    /// This node stood still itself: what waits says nothing.
+    /// Discards waiting results after a local stall.
     pub fn excuse(&mut self) {
         self.pending.clear();
     }
 
-    /// Counts what has waited long enough, and says what it all amounts to when this node's own
-    /// questions go unanswered with probability `misses`.
+    /// Counts the matured results and evaluates the test for the local miss rate `misses`.
     pub fn judge(&mut self, now: Instant, misses: f64) -> Finding {
         self.settle(now);
         let usual = 1.0 - misses;
@@ -192,7 +188,7 @@ impl LossTest {
         }
     }
 
-    /// Answers, failures counted, and decades against its answering as a healthy member does.
+    /// The counted acks and failures, and the phi against the member being healthy.
     #[must_use]
     pub fn evidence(&self, misses: f64) -> (usize, usize, f64) {
         let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * (1.0 - misses));
@@ -207,20 +203,19 @@ impl LossTest {
     }
 }
 
-/// What became of the questions of a case that an answer has closed. Relays that got none say so
-/// later than others pass an answer on, and mostly after it.
+/// The probe results of a suspicion closed by an ack. Nacks take longer than acks, so most arrive
+/// afterwards.
 #[derive(Clone, Copy, Debug)]
 pub struct ClosedSuspicion {
     at: Instant,
     answers: usize,
     nacks: usize,
-    /// Added up over the nacks: with which probability the relay's own questions go unanswered.
+    /// The sum of the miss rates reported in nacks.
     misses: f64,
 }
 
 impl ClosedSuspicion {
-    /// A case that is closed now, after so many relays had got no answer, whose own questions go
-    /// unanswered with probability `misses` in the mean.
+    /// Starts from the nacks so far, whose relays had the mean miss rate `misses`.
     #[must_use]
     pub fn new(now: Instant, nacks: usize, misses: f64) -> Self {
         ClosedSuspicion {
@@ -231,25 +226,24 @@ impl ClosedSuspicion {
         }
     }
 
-    /// Whether no relay is awaited any more.
+    /// Whether no more replies are expected.
     #[must_use]
     pub fn is_over(&self, now: Instant) -> bool {
         now.since(self.at) > MATURITY
     }
 
-    /// A further relay got an answer.
+    /// Records an ack.
     pub fn answered(&mut self) {
         self.answers += 1;
     }
 
-    /// A further relay got none.
+    /// Records a nack.
     pub fn failed(&mut self, misses: f64) {
         self.nacks += 1;
         self.misses += misses;
     }
 
-    /// Whether the member answers worse than others do. The first question counts, too: it went
-    /// unanswered.
+    /// Whether the ack rate is abnormally low, counting the initial miss.
     #[must_use]
     pub fn is_odd(&self) -> bool {
         let results = 1 + self.nacks + self.answers;
@@ -258,8 +252,8 @@ impl ClosedSuspicion {
     }
 }
 
-/// -log10 of the probability that of `results` at most `answers` are answers, each being one with
-/// probability `share`.
+/// -log10 of the probability of at most `answers` successes in `results` trials with success rate
+/// `share`.
 fn rarity(results: usize, answers: usize, share: f64) -> f64 {
     let share = share.clamp(1e-6, 1.0 - 1e-6);
     let (n, k) = (results as f64, answers as f64);
@@ -355,7 +349,7 @@ mod tests {
         assert_eq!(healthy.judge(at(400), 0.02), Finding::Cleared);
     }
 
-    /// Somebody stands still for four seconds: all relays fail, and nothing of it counts.
+    /// The member pauses for four seconds. All relays fail, and no failure counts.
     #[test]
     fn a_pause_is_not_loss() {
         let mut paused = trial();
@@ -371,13 +365,13 @@ mod tests {
         assert_eq!(paused.relays(at(4100), false), RELAYS_OF_SILENT);
         paused.answered(ProbeSeq(999), at(4200));
         let counted = paused.evidence(0.02).1;
-        // Only the edges of the pause lie near answers on both sides, and it has none.
+        // No failure has a nearby ack on both sides.
         assert_eq!(counted, 0);
         paused.judge(at(6000), 0.02);
         assert_eq!(paused.evidence(0.02).1, 0);
     }
 
-    /// Four of five questions are lost on the way, or one of five.
+    /// Compares 80 % loss with 20 % loss.
     #[test]
     fn a_closed_case_tells_a_lossy_member_from_an_unlucky_one() {
         let mut lossy = ClosedSuspicion::new(at(0), 0, 0.0);

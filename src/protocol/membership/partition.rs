@@ -10,7 +10,7 @@ use crate::protocol::probe::Prober;
 use crate::protocol::stats::Queue;
 use crate::wire::{Age, Message, News, RecordUpdate, StatusUpdate, Update};
 
-/// Deaths whose dates are corrected in one answer; a status takes less than 28 bytes.
+/// The maximum number of age corrections per message. Each takes less than 28 bytes.
 const CORRECTED_MAX: usize = 32;
 
 impl Membership {

@@ -1,24 +1,24 @@
-//! What a member does that was evicted for losing packets: it waits, and then tries itself.
+//! The quarantine of a node that was evicted for packet loss.
 //!
-//! An eviction raises the member's strikes. Only the member may claim that number for itself, and
-//! it does so after a time that doubles with every strike, once it has convinced itself that most
-//! of its questions are answered again.
+//! An eviction raises the member's eviction count (`strikes`), and only the member can declare
+//! itself alive at that count. It first waits for a time that doubles with each eviction, and then
+//! verifies that most of its probes are answered again.
 
 use std::time::Duration;
 
 use crate::time::Instant;
 
-/// The first quarantine; each further one is twice as long, up to the longest.
+/// The length of the first quarantine, and the maximum number of doublings.
 const SHORTEST: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u16 = 5;
-/// Questions of one try, how many are asked at a time, and how many must be answered.
+/// The probes of one recovery test: the total, the batch size and the acks required.
 const QUESTIONS: usize = 40;
 const QUESTIONS_AT_ONCE: usize = 4;
 const ANSWERS_MIN: usize = 27;
-/// How long an answer may take.
+/// The time to wait for the last acks.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The time of an evicted member, from the eviction to its return.
+/// The state of this node between its eviction and its return.
 #[derive(Clone, Debug)]
 pub struct Quarantine {
     ends: Instant,
@@ -27,19 +27,18 @@ pub struct Quarantine {
     last_asked: Instant,
 }
 
-/// What is to be done now.
+/// The next action during quarantine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// Wait.
     Wait,
-    /// Ask so many members, or as many as there are; [`Quarantine::asked`] is told how many.
+    /// Probe up to this many members, and pass the actual number to [`Quarantine::asked`].
     Ask(usize),
-    /// Enough questions were answered: come back.
+    /// Enough probes were answered to return.
     Return,
 }
 
 impl Quarantine {
-    /// The quarantine after so many strikes.
+    /// Starts the quarantine for the eviction count `strikes`.
     #[must_use]
     pub fn new(strikes: u16, now: Instant) -> Self {
         let doublings = strikes.saturating_sub(1).min(DOUBLINGS_MAX);
@@ -51,25 +50,24 @@ impl Quarantine {
         }
     }
 
-    /// When it ends; after that the member tries itself.
+    /// The time at which the recovery test starts.
     #[must_use]
     pub fn ends(&self) -> Instant {
         self.ends
     }
 
-    /// So many questions of the try were asked at `now`. A small cluster has fewer to ask at once,
-    /// and the try takes longer there.
+    /// Records sent probes. A small cluster allows fewer per batch, so its test takes longer.
     pub fn asked(&mut self, questions: usize, now: Instant) {
         self.asked += questions;
         self.last_asked = now;
     }
 
-    /// A question of the try was answered.
+    /// Records an ack.
     pub fn answered(&mut self) {
         self.answered += 1;
     }
 
-    /// What is to be done, once a period.
+    /// Returns the next action. Call this once per period.
     pub fn step(&mut self, now: Instant) -> Step {
         if now < self.ends {
             return Step::Wait;
@@ -94,7 +92,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Runs a quarantine with so many answers of ten among many members; when it ended.
+    /// Runs a quarantine in a large cluster with the given acks per ten probes, and returns its
+    /// end.
     fn run(strikes: u16, answered: usize, most: u32) -> Option<u32> {
         run_among(100, (strikes, answered), most)
     }
@@ -130,8 +129,7 @@ mod tests {
         assert_eq!(run(u16::MAX, 10, 4000), Some(32 * 60 + 11));
     }
 
-    /// With one or two others the try could never have enough answers, and who was evicted stayed
-    /// out for good.
+    /// The test must be able to collect enough acks from only one or two peers.
     #[test]
     fn a_small_cluster_takes_its_member_back() {
         assert_eq!(run_among(3, (1, 10), 4000), Some(75));

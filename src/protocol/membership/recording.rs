@@ -23,9 +23,9 @@ impl Membership {
     /// Records a finished probe. A late ack amends the earlier timeout.
     pub(super) fn record_probe(&mut self, cx: &Context, probe: &Probe, outcome: ProbeOutcome) {
         let (way, other) = match probe.purpose {
-            // Not asked of a member as one.
+            // These probe an address or a name and say nothing about the member's status.
             Purpose::Remembered { .. } | Purpose::Admission(_) => return,
-            // Many at once, which would take the place of what a verdict rests on.
+            // These come in bursts that would displace real evidence.
             Purpose::Examined(_) | Purpose::CallBack { .. } => return,
             Purpose::Relayed { relay, .. } => (ProbeWay::Relayed, relay),
             Purpose::Relay { asker, .. } => (ProbeWay::AskedFor, asker),
@@ -187,7 +187,7 @@ impl Membership {
         let Some(name) = cx.name_of(member).filter(|_| wrong) else {
             return;
         };
-        // Who loses most packets and was evicted for it was alive; that was no mistake.
+        // An evicted member was known to be alive, so its return reveals no mistake.
         let evicted = self.ledgers.was_evicted(member, before);
         let note = RefutationNote {
             how: Refutation::Incarnation,

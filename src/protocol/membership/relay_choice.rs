@@ -1,24 +1,23 @@
-//! Which members to ask to relay a ping.
+//! Chooses the relays for indirect probes.
 
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
 
-/// A member that could be asked, and what speaks for it.
+/// A possible relay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Candidate<'a> {
-    /// Who.
     pub member: NameHash,
-    /// Whether it was asked in this case already.
+    /// Whether it was already asked during this suspicion.
     pub asked: bool,
-    /// Whether it observes the accused: it had an answer of it not long ago, and says when.
+    /// Whether it observes the suspect, and so can report a recent ack.
     pub observer: bool,
-    /// Where it stands, by its own account; `None` when it says nothing.
+    /// Its advertised zone.
     pub zone: Option<&'a str>,
 }
 
-/// The `wanted` best of `candidates`: those not asked yet come first, then observers of the accused
-/// and else the order given, which should be random. Zones take turns, so that loss between two
-/// places is not taken for a fault of the accused: some of the relays stand beside it.
+/// Chooses the `wanted` best candidates: unasked ones first, then observers, then in the given
+/// order, which should be random. Zones alternate, so that loss between two zones is not blamed on
+/// the suspect.
 #[must_use]
 pub fn choose(mut candidates: Vec<Candidate<'_>>, wanted: usize) -> Vec<NameHash> {
     candidates.sort_by_key(|it| (it.asked, !it.observer));

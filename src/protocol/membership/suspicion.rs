@@ -1,10 +1,10 @@
-//! One case: the evidence that this node has collected against one silent member.
+//! Accrues the evidence against one silent member.
 //!
-//! The unit of evidence is a *nack*: a witness that reaches us and is reached by us gets no answer
-//! from the member. Each adds -log10 of the witness's own miss rate (a likelihood ratio in
-//! decades; Wald's sequential test). Loss must be improbable at both ends of the pause tolerance:
-//! an early window fixes when the silence began to count, a late one shows that it lasted.
-//! Nothing is taken over from other deciders.
+//! The unit of evidence is a nack from a *witness*: a relay that this node reaches and that gets no
+//! ack from the member. Each nack adds -log10 of the witness's own miss rate to phi, as in Wald's
+//! sequential likelihood-ratio test. Loss must be ruled out at both ends of the pause tolerance: an
+//! early window establishes the start of the silence and a late window shows that it lasted.
+//! Evidence is never copied from other nodes' suspicions.
 
 use std::time::Duration;
 
@@ -12,67 +12,62 @@ use crate::member::NameHash;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
 
-/// Witnesses a death needs, where so many can be reached.
+/// The witnesses required for a death, if that many are reachable.
 const WITNESSES_FOR_DEATH: usize = 3;
-/// Witnesses a suspicion needs, where so many can be reached.
+/// The witnesses required for the status suspect, if that many are reachable.
 const WITNESSES_FOR_SUSPICION: usize = 2;
-/// Late evidence that a cluster of two needs, where no witness exists.
+/// The late phi required in a cluster of two, which has no witnesses.
 const LATE_PHI_OF_TWO: f64 = 0.7;
-/// Least decades one observer may contribute before it counts no more.
+/// The lower bound of the cap on one observer's phi.
 const OBSERVER_DECADES_MIN: f64 = 6.0;
-/// Clusters up to this size have so few witnesses that each may speak again sooner while the case
-/// is open; in those up to the other, also later.
+/// Up to this cluster size, a witness may count again sooner during the open phase.
 pub const SMALL_CLUSTER: usize = 9;
-/// See [`SMALL_CLUSTER`].
+/// Up to this cluster size, that applies to later phases too.
 pub const FEW: usize = 5;
-/// Relays that must have been asked for their silence to tell how much is lost.
+/// The number of relays needed to estimate loss from their silence.
 const RELAYS_FOR_SHARE: usize = 6;
-/// For how old a miss an answer vouches: that somebody is heard now says nothing about a link that
-/// was deaf long before.
+/// The maximum age of a miss that a reply can validate. Contact now says nothing about the distant
+/// past.
 const VOUCHED_WITHIN: Duration = Duration::from_secs(1);
 
-/// How far a case has come.
+/// The phase of a suspicion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
     /// A ping went unanswered; relays are being asked.
     Open,
-    /// Loss no longer explains the silence; waiting whether a pause does.
+    /// Packet loss cannot explain the silence, but a pause still could.
     Suspect {
-        /// When the early window was passed, on the awake clock.
+        /// The end of the early window, on the awake clock.
         since: Instant,
     },
     /// The pause tolerance has passed; fresh evidence is being collected.
     Final {
-        /// As in `Suspect`.
         since: Instant,
         /// Rounds begun.
         rounds: u32,
     },
 }
 
-/// What the decider knows of its own standing when it judges.
+/// The connectivity and thresholds under which evidence is evaluated.
 #[derive(Clone, Copy, Debug)]
 pub struct Conditions {
-    /// Members of the cluster, the decider and the accused included.
+    /// The cluster size, including this node and the suspect.
     pub cluster: usize,
-    /// Members with which the decider has had recent two-way contact; counting stops at three.
+    /// The number of members with recent two-way contact, capped at three.
     pub reachable: usize,
-    /// Decades that make a suspicion.
+    /// The phi at which a member becomes suspect.
     pub phi_suspect: f64,
-    /// Decades that must come from the late window.
+    /// The phi that must accrue after the pause tolerance for a death.
     pub phi_late: f64,
-    /// Decades that make a death.
+    /// The total phi required for a death.
     pub phi_dead: f64,
 }
 
-/// What the evidence amounts to.
+/// The conclusion that the evidence supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Not enough.
     Undecided,
-    /// Enough to suspect.
     Suspect,
-    /// Enough to declare dead.
     Dead,
 }
 
@@ -82,20 +77,19 @@ struct Tally {
     counted_at: Instant,
 }
 
-/// The evidence against one member, in one life of it: a new life ends the case.
+/// The evidence against one generation of a member.
 #[derive(Clone, Debug)]
 pub struct Suspicion {
-    /// When the first unanswered ping was sent: later proofs of life close the case.
+    /// The send time of the first missed ping. A later proof of life closes the suspicion.
     pub began: Instant,
-    /// When the case was opened, on the awake clock.
+    /// The time at which the suspicion was opened, on the awake clock.
     pub opened: Instant,
-    /// How far it has come.
     pub phase: Phase,
     /// Stages of relays asked while open.
     pub stages: usize,
     /// Rounds of waiting for the pause tolerance.
     pub rounds: u32,
-    /// Whether others suspected the member already when this case came to suspect it.
+    /// Whether the member was already suspect when this node reached that verdict.
     pub seconds_others: bool,
     suspected_at: Option<Instant>,
     phi: f64,
@@ -103,17 +97,17 @@ pub struct Suspicion {
     observers: SortedMap<NameHash, Tally>,
     witnesses: SortedSet<NameHash>,
     asked: SortedSet<NameHash>,
-    /// Relays that said they got no answer, and relays of which nothing was heard.
+    /// The numbers of nacks and of silent relays.
     nacks: usize,
     unheard: usize,
-    /// Sum of the shares of misses that the witnesses told.
+    /// The sum of the miss rates reported by witnesses.
     witness_misses: f64,
-    /// The latest own miss that nobody has vouched for yet.
+    /// The latest local miss that has not been validated.
     pending: Option<(Instant, f64)>,
 }
 
 impl Suspicion {
-    /// A case against a member whose ping sent at `began` went unanswered.
+    /// Opens a suspicion for a missed ping sent at `began`.
     #[must_use]
     pub fn new(began: Instant, awake: Instant) -> Self {
         Suspicion {
@@ -136,8 +130,8 @@ impl Suspicion {
         }
     }
 
-    /// Whether the member's having answered a question of `asked_at` ends the case. A `stale`
-    /// answer does not end a suspicion whose evidence is younger than its question.
+    /// Whether an ack to a probe sent at `asked_at` closes the suspicion. A `stale` ack does not if
+    /// the evidence is newer than its probe.
     #[must_use]
     pub fn is_disproved_by(&self, asked_at: Instant, stale: bool) -> bool {
         match self.suspected_at {
@@ -146,25 +140,24 @@ impl Suspicion {
         }
     }
 
-    /// Decades collected.
+    /// The accrued phi.
     #[must_use]
     pub fn phi(&self) -> f64 {
         self.phi
     }
 
-    /// What each observer has contributed, in decades; together they are phi.
+    /// The contribution of each observer to phi.
     pub fn tallies(&self) -> impl Iterator<Item = (NameHash, f64)> {
         let tallies = self.observers.iter();
         tallies.map(|(&observer, tally)| (observer, tally.decades))
     }
 
-    /// Decades collected in the late window.
+    /// The phi accrued after the pause tolerance.
     #[must_use]
     pub fn late_phi(&self) -> f64 {
         self.late_phi
     }
 
-    /// Distinct witnesses heard.
     #[must_use]
     pub fn witnesses(&self) -> usize {
         self.witnesses.len()
@@ -187,46 +180,43 @@ impl Suspicion {
         self.asked.insert(relay);
     }
 
-    /// A witness says that the member does not answer it.
+    /// Adds a nack from a witness.
     pub fn witnessed(&mut self, witness: NameHash, decades: f64, now: Instant, c: &Conditions) {
         self.witnesses.insert(witness);
         self.nacks += 1;
         self.count(witness, decades, now, c);
     }
 
-    /// Relays that said they got no answer, those that said so again counted again.
+    /// The number of nacks, including repeated ones.
     #[must_use]
     pub fn nacks(&self) -> usize {
         self.nacks
     }
 
-    /// Notes which share of its own questions goes unanswered, as a witness said.
+    /// Records the miss rate that a witness reported.
     pub fn note_witness_misses(&mut self, share: f64) {
         self.witness_misses += share;
     }
 
-    /// The mean of what the witnesses said of their own misses: how much is usually lost, by those
-    /// who do not look at this member all the time.
+    /// The mean miss rate of the witnesses, as a baseline that this member barely affects.
     #[must_use]
     pub fn witness_misses(&self) -> f64 {
         self.witness_misses / self.nacks.max(1) as f64
     }
 
-    /// A relay that was asked was not heard of in time.
+    /// Records a relay that did not reply in time.
     pub fn unheard(&mut self) {
         self.unheard += 1;
     }
 
-    /// This node was cut off from all, and is not any more: who was not heard of until now says
-    /// nothing of how much is being lost.
+    /// Discards the silent relays after isolation, since they say nothing about packet loss.
     pub fn reconnected(&mut self) {
         self.unheard = 0;
     }
 
-    /// In the late window, which share of all relays asked was not heard of: how much is being lost
-    /// now, however little it was when it was last measured at leisure. 0 before, and after few;
-    /// and in a cluster of two, where nobody is left to be asked: those that were asked in vain
-    /// while there were others would speak against every verdict for good.
+    /// The share of silent relays, as an up-to-date loss estimate for the late window. It is 0
+    /// before that window and with few samples. It is also 0 in a cluster of two, where former
+    /// relays would otherwise block a verdict forever.
     #[must_use]
     pub fn unheard_share(&self, c: &Conditions) -> f64 {
         let asked = self.nacks + self.unheard;
@@ -237,15 +227,15 @@ impl Suspicion {
         self.unheard as f64 / asked as f64
     }
 
-    /// The member's heartbeats have failed to come as well, by so many decades: one more observer.
+    /// Adds the phi of missing heartbeats, as one more observer.
     pub fn missed_heartbeats(&mut self, decades: f64) {
         self.phi += decades;
         self.late_phi += decades;
     }
 
-    /// An own ping, sent at `sent_at`, went unanswered. It counts once somebody else has answered
-    /// this node after it was sent (`contact` is the latest such answer): before that the fault may
-    /// be this node's own link. In a cluster of two nobody can vouch, and it counts at once.
+    /// Adds a missed local ping. It counts only once another member has replied after `sent_at`
+    /// (`contact` is the latest reply), because the local link may be at fault. In a cluster of two
+    /// it counts at once.
     pub fn missed(
         &mut self,
         own: NameHash,
@@ -261,9 +251,8 @@ impl Suspicion {
         }
     }
 
-    /// Somebody answered this node: its latest miss is vouched for, if it is not old. One answer
-    /// vouches for one miss: a node that was deaf has missed many, and the first answer it hears
-    /// must not turn them all into evidence.
+    /// Counts the latest miss, if recent, after a reply from another member. One reply validates
+    /// one miss, so that the end of a local outage does not turn all its misses into evidence.
     pub fn vouched(&mut self, own: NameHash, now: Instant, c: &Conditions) {
         if let Some((sent_at, decades)) = self.pending.take()
             && now.since(sent_at) <= VOUCHED_WITHIN
@@ -274,7 +263,7 @@ impl Suspicion {
 
     fn count(&mut self, observer: NameHash, decades: f64, now: Instant, c: &Conditions) {
         if matches!(self.phase, Phase::Final { .. }) {
-            // Without cap: few observers have used theirs up by now.
+            // Uncapped, because a few observers would already have reached their caps.
             self.late_phi += decades;
         }
         let gap = observer_gap(self.phase, c.cluster);
@@ -292,7 +281,7 @@ impl Suspicion {
         }
     }
 
-    /// What the evidence amounts to now.
+    /// The verdict that the evidence supports now.
     #[must_use]
     pub fn verdict(&self, c: &Conditions) -> Verdict {
         let pair = c.cluster <= 2;
@@ -322,7 +311,7 @@ impl Suspicion {
         self.phase = Phase::Suspect { since: awake };
     }
 
-    /// Begins the late window anew, or its next round.
+    /// Starts the late window or its next round.
     pub fn begin_final_round(&mut self) {
         self.phase = match self.phase {
             Phase::Final { since, rounds } => Phase::Final {
@@ -337,7 +326,7 @@ impl Suspicion {
         };
     }
 
-    /// This node was late itself: what it was about to conclude is void.
+    /// Discards the late window after a local stall.
     pub fn fall_back(&mut self) {
         if let Phase::Final { since, .. } = self.phase {
             self.late_phi = 0.0;
@@ -345,8 +334,8 @@ impl Suspicion {
         }
     }
 
-    /// How many relays the late window's next round needs when an answer is worth `decades` and
-    /// goes missing with probability `miss`: enough for what is still lacking, 3 to `max`.
+    /// The number of relays, from 3 to `max`, needed to reach the threshold if a nack adds
+    /// `decades` and is lost with probability `miss`.
     #[must_use]
     pub fn relays_needed(&self, c: &Conditions, decades: f64, miss: f64, max: usize) -> usize {
         let lacking = (c.phi_dead - self.phi)
@@ -357,7 +346,7 @@ impl Suspicion {
     }
 }
 
-/// How soon one observer may count again.
+/// The minimum interval between counted results of one observer.
 fn observer_gap(phase: Phase, cluster: usize) -> Duration {
     if phase == Phase::Open && cluster <= SMALL_CLUSTER {
         Duration::from_millis(100)
@@ -368,7 +357,7 @@ fn observer_gap(phase: Phase, cluster: usize) -> Duration {
     }
 }
 
-/// How much one observer may contribute.
+/// The maximum phi from one observer.
 fn observer_cap(c: &Conditions) -> f64 {
     let others = c.cluster.saturating_sub(1).max(1) as f64;
     OBSERVER_DECADES_MIN.max(1.1 * c.phi_dead / others)
@@ -419,8 +408,7 @@ mod tests {
         assert_eq!(case.verdict(&c), Verdict::Dead);
     }
 
-    /// All relays were asked in vain, and then there were none any more: the one that is left must
-    /// not stay in doubt for good.
+    /// Silent relays that have since departed must not block the verdict forever.
     #[test]
     fn relays_that_are_gone_do_not_speak_for_the_accused() {
         let c = circumstances(3, 0);
@@ -434,8 +422,7 @@ mod tests {
         assert_eq!(case.unheard_share(&c), 0.0);
     }
 
-    /// A node was deaf while a case was open. The first answer it hears says nothing about all the
-    /// answers that it had not heard before.
+    /// The first reply after a local outage must not validate all earlier misses.
     #[test]
     fn one_answer_does_not_vouch_for_a_time_of_deafness() {
         let c = circumstances(14, 3);
@@ -458,7 +445,7 @@ mod tests {
         assert_eq!(case.verdict(&c), Verdict::Undecided);
     }
 
-    /// The miss is known before anybody can vouch for it: it must wait, not be lost. N = 3.
+    /// In a cluster of three, a miss must wait for validation and not be dropped.
     #[test]
     fn an_own_miss_counts_once_somebody_answers() {
         let c = circumstances(3, 1);
@@ -471,7 +458,7 @@ mod tests {
         assert_eq!(case.phi(), 2.0, "vouching twice does not count twice");
     }
 
-    /// Caps used up before the late window must not block it. N = 2: no witness exists.
+    /// In a cluster of two, caps reached before the late window must not block it.
     #[test]
     fn two_nodes_decide_without_witness() {
         let c = circumstances(2, 0);
@@ -509,7 +496,7 @@ mod tests {
         assert_eq!((case.phi(), case.verdict(&c)), (0.0, Verdict::Undecided));
     }
 
-    /// One of two that can be reached suffices where only one can be: 2|2 must not freeze.
+    /// One witness suffices if only one is reachable, so that a 2|2 split reaches a verdict.
     #[test]
     fn requirements_shrink_with_what_can_be_reached() {
         let c = circumstances(4, 1);

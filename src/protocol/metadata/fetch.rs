@@ -9,9 +9,9 @@ use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::{Queue, Rejection};
 use crate::wire::{self, Announcement, Message, Pull, RecordUpdate};
 
-/// Pulls that this node has under way at a time.
+/// The maximum number of concurrent fetches.
 const PULLS_MAX: usize = 8;
-/// How long one pull may take.
+/// The timeout of a fetch.
 const PULL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Abandons all pending fetches.
@@ -31,7 +31,7 @@ pub fn accept_announcement(cx: &mut Context, told: &Announcement) -> Option<(Rec
     let record = Record {
         name: told.name.clone(),
         standing: told.standing,
-        // Of a copy of this process the address is all that betrays it.
+        // Only the address reveals a copy of this process.
         metadata: own.then(|| bare_metadata(told).into()),
     };
     let refused = if is_advertisable(told.address) {
@@ -82,7 +82,7 @@ fn register_holder(cx: &mut Context, told: &Announcement) -> bool {
     let held = entry.and_then(|entry| entry.record.current_metadata());
     let held = held.filter(|held| (held.generation, held.node_id) == instance);
     let lacks = held.is_none_or(|held| {
-        // Two contents under one version: the merge decides, once both are known.
+        // Different content under one version is fetched too, so that the merge can decide.
         held.version < told.digest.version
             || (held.version == told.digest.version
                 && cx.metadata_digest(member, held) != told.digest)
@@ -111,7 +111,7 @@ fn start_fetches(cx: &mut Context) {
         let Some((member, source, (generation, node_id), digest)) = cx.announced.next() else {
             return;
         };
-        // A holder of whom nothing is known yet is passed over.
+        // Skip a holder whose address is unknown.
         let Some(to) = cx.address_of(source).filter(|_| source != cx.local.hash) else {
             continue;
         };
@@ -154,7 +154,7 @@ pub fn on_fetch_ended(cx: &mut Context, exchange: ExchangeId, member: NameHash) 
     start_fetches(cx);
 }
 
-/// As much of the metadata as an announcement tells.
+/// The part of the metadata that an announcement contains.
 fn bare_metadata(told: &Announcement) -> Metadata {
     let (generation, node_id) = told.standing.instance();
     Metadata {

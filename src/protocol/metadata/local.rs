@@ -26,7 +26,7 @@ fn try_change(
         .get(own)
         .and_then(|entry| entry.record.current_metadata());
     let Some(mut metadata) = held.map(|held| (**held).clone()) else {
-        // The own record always describes the own life.
+        // Unreachable: the local record always has current metadata.
         return Ok(MetadataOutcome::Unchanged);
     };
     let outcome = apply(change, &mut metadata);
@@ -75,7 +75,7 @@ pub fn replace_local(
     Ok(version)
 }
 
-/// Changes `metadata`, and says what that did.
+/// Applies `change` to `metadata` and returns its effect.
 fn apply(change: &MetadataChange, metadata: &mut Metadata) -> MetadataOutcome {
     match change {
         MetadataChange::Tags(tags) => {
@@ -101,7 +101,7 @@ fn apply(change: &MetadataChange, metadata: &mut Metadata) -> MetadataOutcome {
     }
 }
 
-/// Names are unique without regard to case; the spelling is the latest.
+/// Adds or replaces a service. Names are case-insensitive, and the latest spelling wins.
 fn put_service(service: &Service, services: &mut Vec<Service>) -> MetadataOutcome {
     let same = |held: &Service| held.name.hash() == service.name.hash();
     match services.iter().position(same) {

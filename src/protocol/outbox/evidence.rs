@@ -1,7 +1,6 @@
-//! What a verdict rests on, and what is known of a member: the evidence, as it is told to readers.
+//! The evidence behind a member's status, as reported to readers.
 //!
-//! Times are told as lengths before one moment (`ago`), because evidence outlives the process whose
-//! clock it was measured by.
+//! Times are relative (`ago`), because evidence outlives the process whose clock measured it.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,27 +10,26 @@ use crate::member::{Generation, Incarnation, NodeName, Status};
 
 use super::super::stats::{ProbeOutcome, labels};
 
-/// What a verdict rests on.
+/// The evidence for a verdict.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Evidence {
-    /// The rule that fired: `own` (this node decided), `told` (an update said so), `isolated`
-    /// (decided without contact to anybody; it is not told to others), or what another rule of the
-    /// detector is called.
+    /// The rule that applied, such as `own` (decided by this node), `told` (received through
+    /// gossip) or `isolated` (decided during isolation and not gossiped).
     pub rule: Cow<'static, str>,
-    /// Decades of evidence; 0 when told.
+    /// The accrued phi; 0 for a received verdict.
     pub phi: f64,
-    /// Witnesses that answered this node and got no answer from the member.
+    /// The number of relays that confirmed the member's silence.
     pub witnesses: usize,
-    /// Since when the member gave no proof of life, up to the verdict.
+    /// The time from the last proof of life to the verdict.
     pub silence: Duration,
-    /// From whom this node heard it, when it was told.
+    /// The sender of a received verdict.
     pub told_by: Option<NodeName>,
-    /// All that this node held against the member, when it decided itself.
+    /// The full report, if this node decided.
     pub report: Option<Arc<CaseReport>>,
 }
 
 impl Evidence {
-    /// Evidence of nothing but a rule, and of how long the member has been silent.
+    /// Creates evidence that consists only of a rule and a silence.
     #[must_use]
     pub fn new(rule: &'static str, silence: Duration) -> Self {
         Evidence {
@@ -46,11 +44,11 @@ impl Evidence {
 }
 
 labels! {
-    /// How far a case against a member has come.
+    /// The phase of a suspicion.
     CasePhase {
         /// A ping went unanswered; relays are being asked.
         Open = "open",
-        /// Loss no longer explains the silence; waiting whether a pause does.
+        /// Packet loss cannot explain the silence, but a pause still could.
         Suspect = "suspect",
         /// The pause tolerance has passed; fresh evidence is being collected.
         Final = "final",
@@ -58,252 +56,250 @@ labels! {
 }
 
 labels! {
-    /// Who asked the member, and by which way.
+    /// The route of a probe.
     ProbeWay {
-        /// This node, by a datagram.
+        /// From this node over UDP.
         Direct = "direct",
-        /// A relay that this node asked to.
+        /// Through a relay, at this node's request.
         Relayed = "relayed",
-        /// This node, over a stream.
+        /// From this node over TCP.
         Stream = "stream",
-        /// This node, because another had asked it to be its relay.
+        /// From this node, as the relay for another member.
         AskedFor = "asked-for",
     }
 }
 
 labels! {
-    /// What lifted a suspicion or a verdict.
+    /// The proof that refuted a suspicion or verdict.
     Refutation {
         /// The member answered a ping of this node.
         Answered = "answered",
         /// The member answered a relay.
         Relayed = "answered-relay",
-        /// The member had answered a witness after the case began.
+        /// A relay had an ack from the member after the suspicion began.
         Witnessed = "answered-witness",
-        /// The member answered this node as a relay of others.
+        /// The member replied while acting as a relay.
         Relaying = "answered-as-relay",
-        /// The member raised its incarnation, and somebody told it.
+        /// The member raised its incarnation.
         Incarnation = "incarnation",
     }
 }
 
-/// One question whether a member lives, and how it ended.
+/// A finished probe.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ProbeReport {
-    /// Which way.
+    /// The route of a probe.
     pub way: ProbeWay,
-    /// Who asked the member: this node or the relay; `None` for a relay that is not listed now.
+    /// The sender of the ping: this node or the relay. `None` if the relay is no longer listed.
     pub observer: Option<NodeName>,
-    /// For a question on behalf of another: who wanted to know.
+    /// The requester, if this node was the relay.
     pub asked_by: Option<NodeName>,
-    /// When it was sent.
+    /// The time since the probe was sent.
     pub ago: Duration,
-    /// How it ended.
+    /// The outcome of a probe.
     pub outcome: ProbeOutcome,
-    /// After how long it was answered.
+    /// The round-trip time, if there was a reply.
     pub round_trip: Option<Duration>,
 }
 
-/// What one witness has said.
+/// The nacks of one relay during a suspicion.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WitnessReport {
-    /// Who; `None` for one that is not listed now.
+    /// The relay's name, or `None` if it is no longer listed.
     pub name: Option<NodeName>,
-    /// Decades of its answers that were counted.
+    /// The phi that its nacks contributed.
     pub decades: f64,
-    /// How often it said that it gets no answer.
+    /// The number of nacks.
     pub answers: u32,
-    /// Which share of its own questions to live members goes unanswered, as it last said.
+    /// The relay's own miss rate, from its latest nack.
     pub miss_rate: f64,
-    /// When it last said so.
+    /// The time since its latest nack.
     pub ago: Duration,
 }
 
-/// What a verdict needs.
+/// The thresholds for a verdict.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Thresholds {
-    /// Decades for a suspicion.
+    /// The phi at which a member becomes suspect.
     pub phi_suspect: f64,
-    /// Decades that must come after the pause tolerance, for a death.
+    /// The phi that must accrue after the pause tolerance for a death.
     pub phi_late: f64,
-    /// Decades for a death.
+    /// The total phi required for a death.
     pub phi_dead: f64,
-    /// How long a member may stand still.
+    /// The time for which the member may pause.
     pub pause_tolerance: Duration,
 }
 
-/// The evidence of one case against a member. `own_misses`, `witnessed` and `heartbeats` add up to
-/// `phi`.
+/// The evidence of one suspicion. `own_misses`, `witnessed` and `heartbeats` add up to `phi`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct CaseReport {
-    /// How far it had come.
+    /// The phase that the suspicion had reached.
     pub phase: CasePhase,
-    /// How long before, the first unanswered ping was sent.
+    /// The time since the first missed ping was sent.
     pub began: Duration,
-    /// How long before, it became a suspicion, not counting time in which this node stood still.
+    /// The time since the member became suspect, excluding local stalls.
     pub suspected: Option<Duration>,
-    /// Decades collected.
+    /// The total phi.
     pub phi: f64,
-    /// Those of own pings without answer.
+    /// The phi from this node's own missed pings.
     pub own_misses: f64,
-    /// Those of witnesses.
+    /// The phi from the nacks of relays.
     pub witnessed: f64,
-    /// Those of the member's heartbeats that failed to come.
+    /// The phi from missing heartbeats.
     pub heartbeats: f64,
-    /// Decades collected after the pause tolerance.
+    /// The phi accrued after the pause tolerance.
     pub late_phi: f64,
-    /// Distinct witnesses.
+    /// The number of distinct relays that sent a nack.
     pub witness_count: usize,
-    /// The weightiest witnesses, by weight.
+    /// The relays that contributed most, by descending phi.
     pub witnesses: Vec<WitnessReport>,
-    /// How many others could be reached; counting stops at three.
+    /// The number of members with recent two-way contact, capped at three.
     pub reachable: usize,
-    /// Members of the cluster, this node and the accused included.
+    /// The cluster size, including this node and the suspect.
     pub cluster: usize,
-    /// Own lateness since the first unanswered ping.
+    /// The total length of local stalls since the first missed ping.
     pub lateness: Duration,
-    /// How long before, anybody last answered this node.
+    /// The time since the latest reply from any member.
     pub contact: Duration,
-    /// What the verdict needs.
+    /// The thresholds for a verdict.
     pub thresholds: Thresholds,
-    /// The latest questions, oldest first.
+    /// The latest probes, oldest first.
     pub probes: Vec<ProbeReport>,
 }
 
-/// phi and its parts at one moment of a case.
+/// A sample of phi and its components.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct PhiSample {
-    /// When.
+    /// The age of the sample.
     pub ago: Duration,
-    /// Decades.
+    /// The total phi.
     pub phi: f64,
-    /// Those of own pings without answer.
+    /// The phi from this node's own missed pings.
     pub own_misses: f64,
-    /// Those of witnesses.
+    /// The phi from the nacks of relays.
     pub witnessed: f64,
-    /// Those of the case in which the member's heartbeats failed to come.
+    /// The phi from missing heartbeats.
     pub heartbeats: f64,
-    /// Decades collected after the pause tolerance.
+    /// The phi accrued after the pause tolerance.
     pub late_phi: f64,
-    /// Distinct witnesses.
+    /// The number of distinct relays that sent a nack.
     pub witnesses: u32,
-    /// phi of the heartbeats alone, whether the case counts it or not.
+    /// The phi of the heartbeats alone, whether or not the suspicion counts it.
     pub heartbeat_phi: f64,
 }
 
-/// Who told this node that a member is suspect or dead.
+/// A received claim that a member is suspect or dead.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Accusation {
-    /// From whom it came, which need not be who decided; `None` for a teller not listed now.
+    /// The sender, which may only have forwarded the claim. `None` if it is no longer listed.
     pub by: Option<NodeName>,
-    /// What was said.
+    /// The claimed status.
     pub status: Status,
-    /// Of which incarnation.
+    /// The incarnation that the claim refers to.
     pub incarnation: Incarnation,
-    /// When.
+    /// The time since the claim arrived.
     pub ago: Duration,
 }
 
-/// How a suspicion or a verdict was lifted.
+/// The refutation of a suspicion or verdict.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RefutationReport {
-    /// By what.
+    /// The proof that refuted a suspicion or verdict.
     pub how: Refutation,
-    /// Who brought it: the relay, the witness, or the teller; `None` for the member itself.
+    /// The member that delivered the proof, or `None` if the subject did.
     pub by: Option<NodeName>,
-    /// The status it lifted.
+    /// The refuted status.
     pub lifted: Status,
-    /// The incarnation from then on.
+    /// The resulting incarnation.
     pub incarnation: Incarnation,
-    /// When.
+    /// The time since the refutation.
     pub ago: Duration,
 }
 
 /// The latest verdict that this node itself reached about a member.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VerdictReport {
-    /// Which status.
+    /// The declared status.
     pub status: Status,
-    /// About which life.
+    /// The member's generation.
     pub generation: Generation,
-    /// When; the times in `evidence` are before that.
+    /// The time since the verdict. Times in `evidence` are relative to the verdict.
     pub ago: Duration,
-    /// What it rests on.
+    /// The evidence for a verdict.
     pub evidence: Evidence,
 }
 
 /// The arrivals of a member's heartbeats.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct HeartbeatReport {
-    /// When the owner counted the newest that this node heard of.
+    /// The time since the member produced its latest known heartbeat.
     pub ago: Duration,
     /// Mean of the intervals.
     pub mean: Duration,
     /// Their standard deviation, at least a tenth of the mean.
     pub deviation: Duration,
-    /// phi of the silence since, as of now: see `ArrivalWindow`.
+    /// The current phi of that silence; see `ArrivalWindow`.
     pub phi: f64,
 }
 
-/// What the program around this node has seen of a member by its own connections: it accuses and
-/// clears nobody.
+/// The application's own traffic with a member. It never changes a status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TrafficReport {
-    /// How often the member answered it.
+    /// The number of successful requests.
     pub answered: u64,
-    /// How often it did not.
+    /// The number of failed requests.
     pub failed: u64,
-    /// When it last answered.
+    /// The time since the latest success.
     pub last_answered: Option<Duration>,
-    /// When it last did not.
+    /// The time since the latest failure.
     pub last_failed: Option<Duration>,
 }
 
-/// How this node itself was while it judged.
+/// The condition of this node.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OwnReport {
-    /// Whether it has lost contact with everybody.
+    /// Whether the node has lost contact with all members.
     pub isolated: bool,
-    /// 0 = healthy, to 8 = its timers are always late.
+    /// The local health score, from 0 (healthy) to 8 (timers are always late).
     pub local_health: u32,
-    /// Share of its questions to live members that go unanswered in time.
+    /// The share of probes of live members that time out.
     pub miss_rate: f64,
-    /// When anybody last answered it; `None` if nobody ever has.
+    /// The time since the latest reply from any member, if there ever was one.
     pub contact: Option<Duration>,
-    /// When its timers were too late, and by how much, oldest first.
+    /// The times and durations of local stalls, oldest first.
     pub lateness: Vec<(Duration, Duration)>,
 }
 
-/// Everything that is kept about one member and the reason for its status.
+/// The reason for a member's status, with all recorded evidence.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Explanation {
-    /// Who.
+    /// The member's name.
     pub name: NodeName,
-    /// Why the status is what it is: `self`, `answered` (it has answered this node), `told` (others
-    /// say so), `own`, `isolated`, or what another rule of the detector is called.
+    /// The rule behind the status, such as `self`, `answered` (it answered this node), `told`
+    /// (received through gossip), `own` or `isolated`.
     pub rule: Cow<'static, str>,
-    /// When that was.
+    /// The time since the rule applied.
     pub rule_ago: Option<Duration>,
-    /// Who told it, for `told`; `None` also where that is not kept any more.
+    /// The sender for the rule `told`, if still recorded.
     pub told_by: Option<NodeName>,
-    /// The open case.
+    /// The open suspicion.
     pub case: Option<CaseReport>,
-    /// The latest own verdict, also one that was lifted.
+    /// The latest local verdict, even if it was refuted.
     pub verdict: Option<VerdictReport>,
-    /// The latest questions, oldest first.
+    /// The latest probes, oldest first.
     pub probes: Vec<ProbeReport>,
-    /// phi over the latest case, oldest first.
+    /// The phi samples of the latest suspicion, oldest first.
     pub phi: Vec<PhiSample>,
-    /// Who accused it, oldest first.
+    /// The received claims that the member is suspect or dead, oldest first.
     pub accusers: Vec<Accusation>,
-    /// What lifted suspicions and verdicts, oldest first.
+    /// The refutations, oldest first.
     pub refutations: Vec<RefutationReport>,
-    /// Its heartbeats; `None` for this node itself.
+    /// The member's heartbeats, or `None` for this node.
     pub heartbeats: Option<HeartbeatReport>,
-    /// What the program around this node reported of it; `None` where it reported nothing.
+    /// The traffic that the application reported, if any.
     pub traffic: Option<TrafficReport>,
-    /// This node.
+    /// The condition of this node.
     pub own: OwnReport,
-    /// What a verdict needs.
+    /// The thresholds for a verdict.
     pub thresholds: Thresholds,
 }

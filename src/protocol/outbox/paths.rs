@@ -1,59 +1,59 @@
-//! By which ways members are asked on demand, and how they answered.
+//! The tests of a path diagnosis and their results.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::member::NodeName;
 
-/// A question to a member.
+/// One test of a path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Inquiry {
     /// A short ping.
     Datagram,
-    /// A ping of the largest size, which is answered by as large an ack.
+    /// A full-size ping with a full-size ack.
     Largest,
-    /// A ping of so many bytes, which is answered by a short ack.
+    /// A ping of this many bytes with a small ack.
     Sized(u16),
-    /// A ping over a stream.
+    /// A ping over TCP.
     Stream,
-    /// To ask this node back, where it says that it is.
+    /// A request to ping this node at its advertised address over UDP.
     Back,
-    /// The same over a stream.
+    /// The same request for TCP.
     BackByStream,
 }
 
-/// How one member answered.
+/// The diagnosis of the path to one member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PathReport {
-    /// Who.
+    /// The member's name.
     pub member: NodeName,
-    /// Where it was asked.
+    /// The tested address.
     pub address: SocketAddr,
-    /// The round trip of a short datagram; none without an answer.
+    /// The round-trip time of a small datagram, or `None` without a reply.
     pub datagram: Option<Duration>,
-    /// Bytes of the largest datagram that reached it; 0 where none did.
+    /// The size of the largest datagram that arrived, or 0 if none did.
     pub largest_bytes: usize,
-    /// Whether the largest datagram was answered by as large a one.
+    /// Whether full-size datagrams pass in both directions.
     pub largest_answered: bool,
-    /// The round trip over a stream, with its opening; none without an answer.
+    /// The round-trip time over TCP including the connect, or `None` without a reply.
     pub stream: Option<Duration>,
-    /// Whether it asked this node back by datagram, at the address that this node tells others.
+    /// Whether the member reaches this node's advertised address over UDP.
     pub back: bool,
-    /// The same by stream; none where its version does not do that.
+    /// Whether it does over TCP, or `None` if its version cannot test that.
     pub back_by_stream: Option<bool>,
-    /// Whether any datagram of it came meanwhile.
+    /// Whether any datagram from the member arrived during the diagnosis.
     pub heard: bool,
-    /// How many seconds its wall clock is ahead of the own one; none where it did not say.
+    /// The seconds by which its wall clock is ahead of the local one, if known.
     pub clock_ahead: Option<i32>,
 }
 
-/// How the members answered that were asked.
+/// The result of a path diagnosis.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PathsReport {
-    /// Those asked, sorted by name.
+    /// The tested paths, sorted by member name.
     pub paths: Vec<PathReport>,
-    /// How many active members there are beside this one.
+    /// The number of other active members.
     pub others: usize,
-    /// Bytes of the largest datagram that this node sends.
+    /// The size of the largest datagram that this node sends.
     pub datagram_bytes: usize,
 }

@@ -1,4 +1,4 @@
-//! Probes brought forward: how often this node's own traffic may ask for one.
+//! Limits the early probes that application traffic can trigger.
 
 use std::collections::VecDeque;
 
@@ -7,16 +7,15 @@ use crate::time::Instant;
 
 use crate::protocol::config::Config;
 
-/// Probes brought forward in one period, whatever a program reports: reports add little to what a
-/// node sends anyway, also when they are wrong.
+/// The maximum number of early probes per period, so that even wrong reports add little traffic.
 pub const PROMPTS_MAX: usize = 4;
 
-/// Who was probed out of turn within the last period.
+/// The members probed out of turn within the last period.
 #[derive(Clone, Debug, Default)]
 pub struct EarlyProbes(VecDeque<(NameHash, Instant)>);
 
 impl EarlyProbes {
-    /// Whether `member` may be probed out of turn now; counted as done if so.
+    /// Whether `member` may be probed out of turn now. If so, the probe is counted.
     pub fn admit(&mut self, member: NameHash, now: Instant, config: &Config) -> bool {
         let recent = |&(_, at): &(NameHash, Instant)| now.since(at) < config.probe_period;
         while self.0.front().is_some_and(|held| !recent(held)) {

@@ -1,8 +1,7 @@
-//! How members answer when they are asked by every way at once, on demand.
+//! The rounds and findings of a path diagnosis.
 //!
-//! What watches the paths all the time takes minutes until it is sure. Who looks for a fault wants
-//! to know now: each member gets a short datagram, the largest, a stream, and a request to ask
-//! back.
+//! Continuous monitoring takes minutes to be sure. A diagnosis answers in seconds: each member gets
+//! a small datagram, a full-size one, a TCP ping and requests to ping back.
 
 use std::time::Duration;
 
@@ -11,23 +10,22 @@ use crate::protocol::outbox::Inquiry;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
-/// Members asked in one examination: a larger cluster is asked in several, in turn.
+/// The maximum number of members per diagnosis. Successive diagnoses rotate through a larger
+/// cluster.
 pub const EXAMINED_MAX: usize = 64;
-/// Streams that this node has open at a time to members that asked to be asked back.
+/// The maximum number of concurrent TCP call-backs.
 pub const CALL_BACKS_MAX: usize = 16;
-/// Time from the beginning of one examination to that of the next, at least.
+/// The minimum interval between diagnoses.
 const PACE: Duration = Duration::from_secs(1);
-/// Time from one round of questions to the next, and how many rounds there are: one lost datagram
-/// is no fault.
+/// The interval and number of rounds. Retries keep one lost datagram from looking like a fault.
 pub const ROUND: Duration = Duration::from_millis(400);
 const ROUNDS: u32 = 5;
-/// How long an examination takes at most: what is not answered by then is not answered.
+/// The timeout of a diagnosis.
 const LENGTH: Duration = Duration::from_secs(4);
-/// Sizes of datagrams that are tried where the largest is not answered, in bytes. Below the last
-/// one nothing would be left for news.
+/// The sizes to try if a full-size datagram fails. Anything smaller would leave no room for gossip.
 const SIZES: [u16; 4] = [1280, 1024, 768, 512];
 
-/// What is known of one member so far.
+/// The results for one member so far.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     /// See [`PathReport`](crate::protocol::outbox::PathReport), as for the rest.
@@ -37,13 +35,13 @@ pub struct Findings {
     pub stream: Option<Duration>,
     pub back: bool,
     pub back_by_stream: bool,
-    /// It answered for a stream without having opened one: it does not know how.
+    /// Whether the member's version does not support TCP call-backs.
     pub streams_unknown: bool,
     pub heard: bool,
     pub clock_ahead: Option<i32>,
 }
 
-/// An examination under way, or due.
+/// A running or scheduled diagnosis.
 #[derive(Clone, Debug)]
 struct Running {
     begins: Instant,
@@ -51,7 +49,7 @@ struct Running {
     members: SortedMap<NameHash, Findings>,
 }
 
-/// The examination, and whose turn it is in the next one.
+/// The current diagnosis, and the position at which the next one continues.
 #[derive(Clone, Debug, Default)]
 pub struct Diagnosis {
     running: Option<Running>,
@@ -68,10 +66,10 @@ impl Findings {
             && (self.back_by_stream || self.streams_unknown)
     }
 
-    /// What to ask in this round, in which datagrams have at most `largest` bytes.
+    /// The tests for this round, given the maximum datagram size `largest`.
     fn questions(&self, round: u32, largest: u16) -> Vec<Inquiry> {
         let mut all = Vec::new();
-        // A stream is opened again by the system itself, as long as the question lasts.
+        // TCP retransmits by itself, so one attempt is enough.
         let opens = round == 0;
         let short = [
             (self.datagram.is_none(), Inquiry::Datagram),
@@ -95,7 +93,7 @@ impl Findings {
 }
 
 impl Diagnosis {
-    /// Whether one is under way or due.
+    /// Whether a diagnosis is running or scheduled.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.running.is_some()
@@ -106,7 +104,7 @@ impl Diagnosis {
         self.running.take().is_some()
     }
 
-    /// Begins one of the `active` members, which are sorted, as soon as that may be; returns when.
+    /// Schedules a diagnosis of the sorted `active` members and returns its start.
     pub fn begin(&mut self, now: Instant, active: &[NameHash]) -> Instant {
         let begins = self.next_begins.map_or(now, |next| next.max(now));
         self.next_begins = Some(begins + PACE);
@@ -125,7 +123,7 @@ impl Diagnosis {
         begins
     }
 
-    /// What to ask now, and whom; nothing more after the last round.
+    /// The tests of the next round; empty after the last.
     pub fn next_round(&mut self, largest: u16) -> Vec<(NameHash, Inquiry)> {
         let Some(running) = &mut self.running else {
             return Vec::new();
@@ -144,12 +142,12 @@ impl Diagnosis {
             .collect()
     }
 
-    /// What is known of `member`, to be added to; none where it is not asked.
+    /// The findings for `member`, if it is being tested.
     pub fn of(&mut self, member: NameHash) -> Option<&mut Findings> {
         self.running.as_mut()?.members.get_mut(&member)
     }
 
-    /// What was found, once everybody has answered everything or the time is over.
+    /// Takes the findings once they are complete or the diagnosis has timed out.
     pub fn take_ended(&mut self, now: Instant) -> Option<SortedMap<NameHash, Findings>> {
         let ended = |running: &mut Running| {
             running.round > 0

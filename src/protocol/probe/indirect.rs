@@ -60,7 +60,7 @@ impl Prober {
             cx.reject(Rejection::Unsolicited);
             return None;
         };
-        // It stays open: the relay passes a late answer on too.
+        // The probe stays pending, because the relay also forwards a late ack.
         if let Some(kept) = self.pending.get_mut(nack.seq) {
             let relay = nack.sender.member;
             kept.purpose = Purpose::Relayed {
@@ -131,7 +131,7 @@ impl Prober {
         self.relay_ping(cx, piggyback, (from, asker), request, budget);
     }
 
-    /// Pings the target of `request` for its sender, with no more news than fits `budget` bytes.
+    /// Pings the target of `request` with at most `budget` bytes.
     fn relay_ping(
         &mut self,
         cx: &mut Context,

@@ -13,12 +13,12 @@ use crate::protocol::outbox::ExchangeId;
 use crate::time::Instant;
 use crate::wire::{self, Ack, Age, Extension, List, Message, Unreached, Ways};
 
-/// Questions about paths in one period, all paths together.
+/// The maximum number of path probes per period.
 const QUESTIONS_PER_PERIOD: usize = 2;
-/// Least share of unanswered datagrams to be assumed: how many really go missing is learnt only
-/// after some dozens, and a path is not blocked because all of them have just become bad.
+/// The minimum assumed miss rate. The estimate lags by dozens of probes, and a sudden rise in
+/// general loss must not look like a blocked path.
 const LOSS_MIN: f64 = 0.2;
-/// For how long a member is asked that said that this node does not answer it.
+/// The time for which a member is probed after it reports this node as unreachable.
 const WANTED: Duration = Duration::from_secs(100);
 
 impl Prober {
@@ -46,7 +46,7 @@ impl Prober {
         self.paths
             .missed(cx.now, member, way, probe.sent_at, weight);
         if way == Way::Streams {
-            // What tells a blocked stream from a dead member: an answer by datagram.
+            // An ack over UDP distinguishes blocked TCP from a dead member.
             self.ping(cx, piggyback, member, Purpose::Path { large: false });
         } else if way == Way::Datagrams && self.paths.has_missed(member) {
             self.paths.want_large(cx.now, member);
@@ -240,7 +240,7 @@ fn padded(cx: &Context, extensions: List<Extension, 16>, bytes: usize) -> List<E
     extensions.into()
 }
 
-/// By which way a question is asked, if that is a path of this node's own.
+/// The transport that a probe tests, if it says something about a direct path.
 fn way_of(purpose: Purpose) -> Option<Way> {
     match purpose {
         Purpose::Stream(_) => Some(Way::Streams),

@@ -1,9 +1,8 @@
-//! How this node reaches members: by datagram, by the largest datagram, by stream.
+//! Tracks per member whether UDP, full-size datagrams and TCP get through.
 //!
-//! A question that is not answered says nothing of the path as long as the member may be dead or
-//! stand still. It counts once another path has shown that the member lived at that time, and a
-//! path is blocked after a run of such misses that chance does not explain. One answer ends it.
-//! Only paths with a miss are remembered: where all is well, this is empty.
+//! A miss says nothing about the path while the member may be dead or paused. It counts once
+//! another path proves that the member was alive at the time. A path is blocked after a run of such
+//! misses that chance cannot explain, and one ack unblocks it. Only paths with misses are stored.
 
 use std::time::Duration;
 
@@ -11,49 +10,44 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
-/// Share of losses assumed before anything was measured, and the weight of one question.
+/// The initial loss estimate, and the weight of one probe.
 const LOSS_PRIOR: f64 = 0.02;
 const LOSS_WEIGHT: f64 = 1.0 / 64.0;
-/// Losses in a row that a question that is answered at last can teach.
+/// The maximum number of consecutive losses that one eventual ack adds to the estimate.
 const LESSONS_MAX: u32 = 64;
 
-/// Members whose paths are watched at a time; a further miss waits for its next question.
+/// The maximum number of tracked members. Further misses are ignored.
 const WATCHED_MAX: usize = 64;
-/// Misses of one run, at least.
+/// The minimum number of misses in a run.
 const MISSES: u32 = 3;
-/// Decades of evidence in one run, at least: what the misses weigh by the share of answers that go
-/// missing anyway.
+/// The minimum phi of a run, given the general miss rate.
 const EVIDENCE: f64 = 6.0;
-/// Misses closer to each other are one: a burst of loss takes all of them.
+/// Misses closer together count as one, since a loss burst hits them all.
 const GAP: Duration = Duration::from_millis(500);
-/// A run is at least this long: no burst of loss takes all of it.
+/// The minimum duration of a run, which exceeds any loss burst.
 const SPAN: Duration = Duration::from_secs(2);
-/// How far a proof of life may be from a miss that it certifies.
+/// The maximum time between a miss and the proof of life that validates it.
 const BESIDE: Duration = Duration::from_secs(1);
-/// A proof later than this after its question may come from somebody who stood still meanwhile.
+/// A slower proof may come from a member that was paused in between.
 const TIMELY: Duration = Duration::from_secs(1);
-/// Pace of the questions on a path with misses, and on one that is blocked.
+/// The probe intervals for doubtful paths and for blocked ones.
 const PACE_DATAGRAMS: Duration = Duration::from_secs(1);
 const PACE_STREAMS: Duration = Duration::from_secs(3);
 const PACE_BLOCKED: Duration = Duration::from_secs(10);
-/// The member hears this node if its datagrams came as lately as this.
+/// The reverse direction works if a datagram from the member arrived within this time.
 const HEARD_WITHIN: Duration = Duration::from_secs(25);
-/// Without a miss for so long a path that is not blocked is forgotten.
+/// The time without a miss after which an unblocked path is dropped.
 const QUIET: Duration = Duration::from_secs(60);
-/// One in so many members that are asked over a stream in turn gets the largest datagram too.
+/// One in this many TCP checks also sends a full-size datagram.
 const LARGE_TURNS: u32 = 5;
-/// Time between two questions of one node about the largest datagram on paths that have not lost
-/// one.
+/// The minimum interval between MTU probes on paths that have not lost one.
 const SIZE_PACE: Duration = Duration::from_secs(180);
 
-/// What a path carries.
+/// The kinds of traffic that are tracked separately.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Way {
-    /// Datagrams.
     Datagrams,
-    /// The largest datagrams.
     LargeDatagrams,
-    /// Streams.
     Streams,
 }
 
@@ -61,10 +55,10 @@ impl Way {
     const ALL: [Way; 3] = [Way::Datagrams, Way::LargeDatagrams, Way::Streams];
 }
 
-/// How a member is reached, when it is not reached in every way.
+/// The state of a path that blocks some traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Blocked {
-    /// Since when which ways are blocked, in the order of [`Way`].
+    /// The time since which each kind of traffic is blocked, in the order of [`Way`].
     pub since: [Option<Instant>; 3],
     /// Whether streams are known to get through.
     pub streams_pass: bool,
@@ -72,24 +66,24 @@ pub struct Blocked {
     pub heard: bool,
 }
 
-/// Questions in a row that one way did not answer.
+/// Consecutive missed probes of one kind.
 #[derive(Clone, Copy, Debug, Default)]
 struct Run {
-    /// Asked and found missing at these times, and not certified yet.
+    /// The send and timeout times of a miss that has not been validated.
     pending: Option<(Instant, Instant)>,
-    /// What one miss weighs by now, in decades.
+    /// The current phi of one miss.
     weight: f64,
-    /// All in a row, certified or not.
+    /// The number of consecutive misses, validated or not.
     unanswered: u32,
     misses: u32,
-    /// When the first and the last of the misses were asked.
+    /// The send times of the first and last miss.
     first: Instant,
     last: Instant,
-    /// Since when the way is blocked.
+    /// The time since which the traffic is blocked.
     blocked: Option<Instant>,
-    /// When the latest answered question was asked.
+    /// The send time of the latest answered probe.
     answered: Option<Instant>,
-    /// When this way is next to be asked.
+    /// The time of the next probe.
     next: Instant,
 }
 
@@ -124,15 +118,15 @@ impl Run {
 #[derive(Clone, Debug, Default)]
 struct Watched {
     runs: [Run; 3],
-    /// When the latest question was asked that was answered in time, in whatever way.
+    /// The send time of the latest timely answered probe on any path.
     proof: Option<Instant>,
     heard: Option<Instant>,
-    /// Until when it is asked because it says that this node does not answer it.
+    /// The end of the probing caused by the member's report about this node.
     wanted_until: Instant,
     /// Whether the largest datagram is to be tried.
     large_wanted: bool,
     changed: Instant,
-    /// Questions asked about the path.
+    /// The number of path probes sent to the member so far.
     asked: u32,
 }
 
@@ -145,25 +139,23 @@ impl Watched {
     }
 }
 
-/// What is to be asked about a path.
+/// A path probe that is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Question {
-    /// Whom.
     pub member: NameHash,
-    /// How.
     pub way: Way,
-    /// How many were asked about its paths before.
+    /// The number of path probes sent to the member so far.
     pub number: u32,
 }
 
-/// The paths to members that did not answer everything.
+/// The paths with recent misses.
 #[derive(Clone, Debug)]
 pub struct Paths {
     watched: SortedMap<NameHash, Watched>,
     size_at: Instant,
     turns: u32,
     cursor: NameHash,
-    /// Share of the questions by datagram that go unanswered on paths that are not blocked.
+    /// The UDP miss rate on paths that are not blocked.
     loss: f64,
 }
 
@@ -180,8 +172,7 @@ impl Default for Paths {
 }
 
 impl Paths {
-    /// A question to `member`, asked at `asked`, was not answered in time. It is worth `decades` as
-    /// evidence against the path.
+    /// Records a missed probe sent at `asked`, whose phi is `decades`.
     pub fn missed(
         &mut self,
         now: Instant,
@@ -216,7 +207,7 @@ impl Paths {
         Some(self.watched.get_or_insert_with(member, Default::default))
     }
 
-    /// `member` has answered a question that went this way and was asked at `asked`.
+    /// Records the ack of a probe sent at `asked`.
     pub fn answered(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant) {
         if way != Way::Streams {
             self.loss -= LOSS_WEIGHT * self.loss;
@@ -242,7 +233,7 @@ impl Paths {
         self.proved(now, member, asked);
     }
 
-    /// `member` has shown, to whom and how ever, that it lived after `asked`.
+    /// Records a proof, from any path, that `member` was alive after `asked`.
     pub fn proved(&mut self, now: Instant, member: NameHash, asked: Instant) {
         if let Some(watched) = self.watched.get_mut(&member)
             && now.since(asked) <= TIMELY
@@ -251,7 +242,7 @@ impl Paths {
         }
     }
 
-    /// A datagram of `member` has come.
+    /// Records a datagram from `member`.
     pub fn heard(&mut self, now: Instant, member: NameHash) {
         if let Some(watched) = self.watched.get_mut(&member) {
             watched.heard = Some(now);
@@ -259,42 +250,41 @@ impl Paths {
         }
     }
 
-    /// The share of questions by datagram that go unanswered anyway, as high as it may well be: two
-    /// deviations above the estimate. What a path that may be blocked loses is not part of it.
+    /// An upper estimate of the general UDP miss rate: two deviations above the mean, excluding
+    /// doubtful paths.
     #[must_use]
     pub fn loss(&self) -> f64 {
         let samples = 2.0 / LOSS_WEIGHT;
         self.loss + 2.0 * (self.loss * (1.0 - self.loss) / samples).sqrt()
     }
 
-    /// Whether nothing is remembered of anybody, which is so where all is well.
+    /// Whether no path is tracked.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.watched.is_empty()
     }
 
-    /// Whether anything is remembered of `member`.
+    /// Whether the path to `member` is tracked.
     #[must_use]
     pub fn is_watched(&self, member: NameHash) -> bool {
         self.watched.contains_key(&member)
     }
 
-    /// Whether a miss of a datagram to `member` counts, and it has not answered since.
+    /// Whether `member` has a validated UDP miss since its last ack.
     #[must_use]
     pub fn has_missed(&self, member: NameHash) -> bool {
         let run = |watched: &Watched| watched.runs[Way::Datagrams as usize].misses > 0;
         self.watched.get(&member).is_some_and(run)
     }
 
-    /// Whether datagrams to `member` are known not to be answered.
+    /// Whether UDP to `member` is known to be blocked.
     #[must_use]
     pub fn is_blocked(&self, member: NameHash) -> bool {
         let run = |watched: &Watched| watched.runs[Way::Datagrams as usize].blocked.is_some();
         self.watched.get(&member).is_some_and(run)
     }
 
-    /// `member` says that this node does not answer it: it is to be asked for `length`, so that it
-    /// can tell whether it hears nothing, or is not heard.
+    /// Probes `member` for the time `length`, so that it can determine which direction is blocked.
     pub fn want(&mut self, now: Instant, member: NameHash, length: Duration) {
         if let Some(watched) = self.watch(member) {
             watched.wanted_until = now + length;
@@ -302,7 +292,7 @@ impl Paths {
         }
     }
 
-    /// The largest datagram is to be tried on the path to `member`.
+    /// Schedules an MTU probe of `member`.
     pub fn want_large(&mut self, now: Instant, member: NameHash) {
         if now < self.size_at {
             return;
@@ -314,19 +304,18 @@ impl Paths {
         }
     }
 
-    /// A member is asked over a stream in its turn: whether it is the turn of the largest datagram
-    /// too.
+    /// Counts a TCP check and returns whether it should include an MTU probe.
     pub fn is_large_turn(&mut self) -> bool {
         let turn = self.turns;
         self.turns = turn.wrapping_add(1);
         turn.is_multiple_of(LARGE_TURNS)
     }
 
-    /// Forgets the paths to those that are not `active`, and those that are well.
+    /// Drops healthy paths and those to members that are not `active`.
     pub fn sweep(&mut self, now: Instant, active: impl Fn(NameHash) -> bool) {
         self.watched.retain(|&member, watched| {
             for run in &mut watched.runs {
-                // What nothing has certified by now was silence.
+                // A miss that is still not validated was the member's silence.
                 run.pending = run.pending.filter(|(_, missed)| now <= *missed + BESIDE);
             }
             let blocked = watched.runs.iter().any(|run| run.blocked.is_some());
@@ -338,7 +327,7 @@ impl Paths {
         });
     }
 
-    /// The next question that is due about any path, in turn; it counts as asked.
+    /// Takes the next due probe, rotating through the paths.
     pub fn take_due(&mut self, now: Instant) -> Option<Question> {
         let cursor = self.cursor;
         let due = |(&member, watched): (&NameHash, &Watched)| {
@@ -356,7 +345,7 @@ impl Paths {
         self.cursor = member;
         let watched = self.watched.get_mut(&member)?;
         let run = &mut watched.runs[way as usize];
-        // Until it is not answered: then the next one comes sooner.
+        // A miss will bring the next probe forward.
         let doubtful = run.blocked.is_none() && run.misses > 0;
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
         watched.large_wanted &= way != Way::LargeDatagrams;
@@ -368,7 +357,7 @@ impl Paths {
         })
     }
 
-    /// Members that are not reached in every way, in the order of their hashes.
+    /// The members with blocked traffic, ordered by name hash.
     pub fn blocked(&self, now: Instant) -> impl Iterator<Item = (NameHash, Blocked)> + '_ {
         self.watched.iter().filter_map(move |(&member, watched)| {
             let blocked = watched.blocked(now);
@@ -381,7 +370,7 @@ impl Paths {
 impl Watched {
     fn blocked(&self, now: Instant) -> Blocked {
         let [small, large, streams] = &self.runs;
-        // Only beside small ones that pass does a large one that is lost tell of a size.
+        // A lost large datagram indicates an MTU problem only if small ones pass.
         let passes = small.blocked.is_none() && small.answered >= Some(large.first);
         let begun = small.blocked.or(streams.blocked);
         let heard = self.heard.is_some_and(|at| {
@@ -399,7 +388,7 @@ impl Watched {
     }
 }
 
-/// Time between questions on a path that may be blocked.
+/// The probe interval for a doubtful path.
 const fn pace(way: Way) -> Duration {
     match way {
         Way::Streams => PACE_STREAMS,
@@ -407,8 +396,8 @@ const fn pace(way: Way) -> Duration {
     }
 }
 
-/// Whether a way has to be asked: after a second miss in a row, to learn whether it is blocked;
-/// later now and then, to learn whether it is blocked still.
+/// Whether a probe is due: after two consecutive misses, and periodically while the path is
+/// blocked.
 fn is_due(watched: &Watched, way: Way, now: Instant) -> bool {
     let run = &watched.runs[way as usize];
     let wanted = watched.wanted_until > now;
@@ -439,7 +428,7 @@ mod tests {
         Instant::ORIGIN + 1000 * SECOND
     }
 
-    /// A question at `at` that goes unanswered, while another path answers in time.
+    /// Records a miss at `at` while another path answers in time.
     fn miss_beside_proof(paths: &mut Paths, way: Way, at: Instant, decades: f64) {
         paths.missed(at + 20 * MS, member(), way, at, decades);
         paths.proved(at + 40 * MS, member(), at + 20 * MS);
@@ -472,7 +461,7 @@ mod tests {
         assert_eq!(ways(&paths, now), [[false; 3]; 0]);
     }
 
-    /// Who is dead or stands still answers nobody: no path is to blame.
+    /// A dead or paused member answers on no path, so none is blocked.
     #[test]
     fn silence_is_no_blocked_path() {
         let mut paths = Paths::default();
@@ -483,12 +472,11 @@ mod tests {
             now = now + SECOND;
             paths.sweep(now, |_| true);
         }
-        // It wakes up and answers, through a relay, what it was asked a while ago.
+        // The member resumes and answers an old indirect probe.
         paths.proved(now, member(), now.before(2 * SECOND));
         assert_eq!(ways(&paths, now), [[false; 3]; 0]);
     }
 
-    /// Misses of one burst are one.
     #[test]
     fn a_burst_is_one_miss() {
         let mut paths = Paths::default();

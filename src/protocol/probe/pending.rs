@@ -1,4 +1,4 @@
-//! The questions this node has asked and not yet closed.
+//! The probes that await a reply.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -10,68 +10,61 @@ use crate::wire::{ProbeSeq, Sender, Target};
 
 use crate::protocol::outbox::{ExchangeId, Inquiry, StreamId};
 
-/// Most questions kept, answered ones excluded; beyond it the oldest are dropped.
+/// The maximum number of pending probes. Beyond it the oldest is dropped.
 pub const PROBES_MAX: usize = 4096;
 
-/// Why a question was asked; it decides what an answer, or its absence, means.
+/// The reason for a probe, which determines how its result is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     /// The period's probe.
     Scheduled,
-    /// A further ping of an open case.
+    /// A follow-up ping during a suspicion.
     Suspicion,
-    /// A ping-req of an open case, through this relay.
+    /// An indirect probe through `relay`.
     Relayed {
-        /// The relay.
         relay: NameHash,
-        /// Whether it has said that it gets no answer; one may come late.
+        /// Whether the relay has sent a nack. A late ack may still follow.
         denied: bool,
     },
-    /// A ping over a stream.
+    /// A ping over TCP.
     Stream(ExchangeId),
-    /// A ping on behalf of a member whose ping-req said so.
+    /// A ping on behalf of another member's ping-req.
     Relay {
-        /// Who asked.
+        /// The address to reply to.
         requester: SocketAddr,
-        /// As which member.
+        /// The requesting member.
         asker: NameHash,
-        /// Its sequence number.
+        /// The sequence number of the request.
         seq: ProbeSeq,
         /// Whether the wait was prolonged because this node was late.
         prolonged: bool,
     },
-    /// A look whether a dead member is back.
+    /// A check whether a dead member has returned, or one to be forgotten is running.
     Contact,
-    /// A look whether somebody is where a member of earlier times was reached.
-    Remembered {
-        /// Where.
-        address: SocketAddr,
-    },
-    /// A question whether the holder of a name runs, before another instance may take it.
+    /// A ping to a cached address.
+    Remembered { address: SocketAddr },
+    /// A check whether the holder of a contested name is running.
     Admission(StreamId),
-    /// A look at a member that the program around this node says it gets no answer from.
+    /// An early probe after a failure reported by the application.
     Prompted,
-    /// A look whether tables are equal.
+    /// A fingerprint comparison.
     Check,
-    /// A look of this node, which was evicted, whether it is answered again.
+    /// Part of the recovery test after this node's eviction.
     Try,
-    /// A look whether a path carries datagrams, or the largest.
-    Path {
-        /// The largest.
-        large: bool,
-    },
-    /// A question of an examination.
+    /// A test of a UDP path, with a full-size datagram if `large`.
+    Path { large: bool },
+    /// Part of a path diagnosis.
     Examined(Inquiry),
-    /// A ping over a stream to a member that asked for it.
+    /// A TCP ping that its target requested.
     CallBack {
-        /// From where it asked.
+        /// The address to reply to.
         requester: SocketAddr,
-        /// Its sequence number.
+        /// The sequence number of the request.
         seq: ProbeSeq,
     },
-    /// A ping that tells that this node leaves.
+    /// A ping that announces this node's leave.
     Leave,
-    /// A ping that tells that this member is forgotten.
+    /// A ping that carries this member's tombstone.
     Forget(NameHash),
 }
 
@@ -84,8 +77,8 @@ impl Purpose {
         )
     }
 
-    /// Whether an answer, or a miss of somebody who then proves alive, tells how much is lost. What
-    /// this node asks for others, or of the dead, does not: there only answers would count.
+    /// Whether the result feeds the loss estimate. Probes for others or of dead members do not,
+    /// since only their acks would count.
     #[must_use]
     pub const fn measures_loss(self) -> bool {
         matches!(
@@ -95,19 +88,16 @@ impl Purpose {
     }
 }
 
-/// One open question.
+/// A pending probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Probe {
-    /// About whom.
     pub target: Target,
-    /// When it was asked.
     pub sent_at: Instant,
-    /// Why.
     pub purpose: Purpose,
     /// Whether its timeout has passed; it is kept so that a late answer still counts.
     pub timed_out: bool,
-    /// Whether an answer that never comes is no loss: this node was late itself when it was due, or
-    /// it has been counted.
+    /// Whether a missing ack must not count as loss, because this node was late or it was already
+    /// counted.
     pub excused: bool,
 }
 
@@ -118,17 +108,17 @@ impl Probe {
     }
 }
 
-/// All open questions by sequence number.
+/// The pending probes by sequence number.
 #[derive(Clone, Debug)]
 pub struct PendingProbes {
-    /// In the order of asking, which is that of their numbers, wrapping.
+    /// Ordered by send time, and so by wrapping sequence number.
     open: VecDeque<(ProbeSeq, Probe)>,
     next: u32,
 }
 
 impl PendingProbes {
-    /// An empty book whose numbers start at `first`: a random one, so that answers to an earlier
-    /// life are not taken for answers to this one.
+    /// Creates an empty set. `first` should be random, so that acks to an earlier process do not
+    /// match.
     #[must_use]
     pub fn new(first: u32) -> Self {
         PendingProbes {
@@ -137,26 +127,26 @@ impl PendingProbes {
         }
     }
 
-    /// A number for a question whose answer says nothing about a member.
+    /// Allocates a sequence number.
     pub fn number(&mut self) -> ProbeSeq {
         let seq = ProbeSeq(self.next);
         self.next = self.next.wrapping_add(1);
         seq
     }
 
-    /// Questions kept, those that may still be answered late included.
+    /// The number of pending probes, including those that have timed out.
     #[must_use]
     pub fn len(&self) -> usize {
         self.open.len()
     }
 
-    /// Whether the next question takes the place of the oldest.
+    /// Whether the next probe displaces the oldest.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.open.len() >= PROBES_MAX
     }
 
-    /// Enters a question and gives it a number.
+    /// Adds a probe and returns its sequence number.
     pub fn ask(&mut self, target: Target, sent_at: Instant, purpose: Purpose) -> ProbeSeq {
         let seq = self.number();
         if self.is_full() {
@@ -173,25 +163,23 @@ impl PendingProbes {
         seq
     }
 
-    /// The question with this number.
     #[must_use]
     pub fn get(&self, seq: ProbeSeq) -> Option<&Probe> {
         Some(&self.open[self.place(seq)?].1)
     }
 
-    /// The question with this number, to be changed.
     pub fn get_mut(&mut self, seq: ProbeSeq) -> Option<&mut Probe> {
         let place = self.place(seq)?;
         Some(&mut self.open[place].1)
     }
 
-    /// Takes the question with this number out.
+    /// Removes a probe.
     pub fn close(&mut self, seq: ProbeSeq) -> Option<Probe> {
         let place = self.place(seq)?;
         self.open.remove(place).map(|(_, probe)| probe)
     }
 
-    /// Open questions asked on behalf of others.
+    /// The number of pings in flight on behalf of other members.
     #[must_use]
     pub fn relaying(&self) -> usize {
         let relayed =
@@ -200,7 +188,7 @@ impl PendingProbes {
         probes.filter(relayed).count()
     }
 
-    /// Open streams to members that asked for them.
+    /// The number of TCP call-backs in flight.
     #[must_use]
     pub fn calling_back(&self) -> usize {
         let called =
@@ -209,9 +197,8 @@ impl PendingProbes {
         probes.filter(called).count()
     }
 
-    /// Counts the unanswered pings of `target` that were sent before `proof`, the sending of one it
-    /// answered: losses, then, and not signs of death. Each counts once, and may yet be answered.
-    /// What an earlier life did not answer is no loss: it was dead.
+    /// Counts the missed pings of `target` sent before `proof`, the send time of an answered one.
+    /// Each counts as lost once and stays pending. Pings of an earlier generation are not losses.
     pub fn settle(&mut self, target: Target, proof: Instant) -> usize {
         let lost = |probe: &&mut Probe| {
             probe.timed_out
@@ -225,7 +212,7 @@ impl PendingProbes {
         lost.map(|probe| probe.excused = true).count()
     }
 
-    /// Drops what was asked more than `age` ago: no answer is awaited any more.
+    /// Drops probes older than `age`.
     pub fn expire(&mut self, now: Instant, age: Duration) {
         let is_old = |(_, probe): &(ProbeSeq, Probe)| now.since(probe.sent_at) > age;
         while self.open.front().is_some_and(is_old) {
@@ -233,7 +220,7 @@ impl PendingProbes {
         }
     }
 
-    /// Where the question of this number is.
+    /// The index of the probe `seq`.
     fn place(&self, seq: ProbeSeq) -> Option<usize> {
         let (first, _) = self.open.front()?;
         let after_first = |seq: ProbeSeq| seq.0.wrapping_sub(first.0);

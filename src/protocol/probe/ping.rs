@@ -18,13 +18,12 @@ use crate::wire::{
     self, Ack, Extension, Flags, Gossip, Message, Ping, ProbeSeq, Target, Update, WrongTarget,
 };
 
-/// One question in so many carries the clock. A node asks nine in eight periods, so it falls on
-/// each of those that it observes in turn.
+/// One ping in this many carries the wall clock. With nine pings per eight periods, that rotates
+/// through the observed members.
 const CLOCK_QUESTIONS: u32 = 4;
-/// Streams that this node has open at a time before it adds a ping over another one. What else
-/// opens streams has limits of its own, and is not held up by pings.
+/// The number of open streams at which TCP pings are skipped. Other streams have their own limits.
 pub const STREAMS_MAX: usize = 512;
-/// How long a stream ping may take.
+/// The timeout of a TCP ping.
 const STREAM_PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Prober {
@@ -172,7 +171,7 @@ impl Prober {
         let lost = cx
             .target(member)
             .map_or(0, |target| self.pending.settle(target, asked_at));
-        // What a blocked path loses says nothing of the others.
+        // Loss on a blocked path says nothing about other paths.
         let charged = if self.paths.is_blocked(member) {
             0
         } else {
@@ -249,7 +248,7 @@ pub fn build_wrong_target(cx: &Context, ping: &Ping, budget: usize) -> Message {
     })
 }
 
-/// Under which kind a question is counted.
+/// The metric label for a probe.
 pub fn probe_kind(purpose: Purpose) -> ProbeKind {
     match purpose {
         Purpose::Relayed { .. } => ProbeKind::Relayed,

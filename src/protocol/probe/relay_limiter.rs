@@ -1,4 +1,4 @@
-//! How often this node pings for others: it is neither a scanner nor an amplifier.
+//! Limits pings on behalf of others, so that a node cannot be used as a scanner or amplifier.
 
 use std::time::Duration;
 
@@ -6,23 +6,20 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
-/// Pings for others under way at a time.
+/// The maximum number of concurrent pings for others.
 pub const RELAYING_MAX: usize = 128;
-/// Pings for one member: one per pause on average, and so many at once. A member that has the most
-/// cases open at a time asks each relay once a stage about each.
+/// The interval and burst size per requester. They allow one request per stage for the maximum
+/// number of suspicions.
 const ASKER_PAUSE: Duration = Duration::from_micros(7_812);
 pub const ASKER_BURST: u32 = 512;
-/// Pings for all members together. When a quarter of a large cluster crashes, a relay is asked some
-/// hundred times a second.
+/// The interval and burst size for all requesters. When a quarter of a large cluster crashes, a
+/// relay gets a few hundred requests per second.
 const TOTAL_PAUSE: Duration = Duration::from_micros(500);
 pub const TOTAL_BURST: u32 = 2_000;
-/// Members whose pace is kept; those that have rested make room.
+/// The maximum number of tracked requesters. Idle ones are evicted.
 pub const ASKERS_MAX: usize = 4_096;
 
-/// The pace of each member that asks, and of all.
-///
-/// Each is the instant at which the pings so far would have been made at the allowed rate: the
-/// generic cell rate algorithm of ITU-T I.371.
+/// Rate limits per requester and in total, using the generic cell rate algorithm (ITU-T I.371).
 #[derive(Clone, Debug)]
 pub struct RelayLimiter {
     total: Instant,
@@ -30,7 +27,6 @@ pub struct RelayLimiter {
 }
 
 impl RelayLimiter {
-    /// Nobody has asked.
     #[must_use]
     pub fn new() -> Self {
         RelayLimiter {
@@ -39,7 +35,7 @@ impl RelayLimiter {
         }
     }
 
-    /// Whether one more ping may be made for `asker`; then it counts.
+    /// Whether one more ping for `asker` is allowed. If so, it is counted.
     pub fn take(&mut self, now: Instant, asker: NameHash) -> bool {
         if !self.askers.contains_key(&asker) && self.askers.len() >= ASKERS_MAX {
             self.askers.retain(|_, reached| *reached > now);
@@ -59,7 +55,7 @@ impl RelayLimiter {
     }
 }
 
-/// Where one more leads to; `None` when that is too far ahead.
+/// The next theoretical arrival time, or `None` if it exceeds the burst.
 fn advance(reached: Instant, now: Instant, (pause, burst): (Duration, u32)) -> Option<Instant> {
     let next = reached.max(now) + pause;
     (next.since(now) <= pause.saturating_mul(burst)).then_some(next)
@@ -93,7 +89,7 @@ mod tests {
         );
     }
 
-    /// However many names ask, the pings of all are bounded: forged names gain nothing.
+    /// Forged requester names must not raise the total rate.
     #[test]
     fn all_together_have_a_rate_too() {
         let mut pace = RelayLimiter::new();

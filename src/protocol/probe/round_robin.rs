@@ -1,4 +1,4 @@
-//! Whom to probe next, by turns drawn at random: SWIM's schedule.
+//! SWIM's randomised round-robin probe schedule.
 
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -6,8 +6,8 @@ use rand::seq::SliceRandom;
 
 use crate::member::NameHash;
 
-/// Shuffled round-robin (SWIM section 4.3): every member once per pass, in an order that is drawn
-/// anew for each pass, so that a member waits at most two passes for its next probe.
+/// Probes every member once per pass and reshuffles between passes (SWIM section 4.3). A member
+/// waits at most two passes.
 #[derive(Clone, Debug, Default)]
 pub struct RoundRobin {
     pass: Vec<NameHash>,
@@ -15,8 +15,7 @@ pub struct RoundRobin {
 }
 
 impl RoundRobin {
-    /// The next member to probe. `active` are all that may be probed; members that are not among
-    /// them any more are passed over.
+    /// The next member to probe, skipping those no longer in `active`.
     pub fn next(&mut self, active: &[NameHash], rng: &mut Xoshiro256PlusPlus) -> Option<NameHash> {
         if let Some(target) = self.next_in_pass(active) {
             return Some(target);
@@ -38,8 +37,8 @@ impl RoundRobin {
         None
     }
 
-    /// A member has come: it takes a random place in the rest of the pass, so that newcomers are
-    /// not probed by everybody at once.
+    /// Inserts a new member at a random position in the current pass, so that not everybody probes
+    /// it at once.
     pub fn insert(&mut self, member: NameHash, rng: &mut Xoshiro256PlusPlus) {
         if !self.pass[self.next..].contains(&member) {
             let place = rng.random_range(self.next..=self.pass.len());

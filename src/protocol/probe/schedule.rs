@@ -16,16 +16,15 @@ use crate::protocol::table::Change;
 use crate::time::{Instant, nanos};
 use crate::wire::PeriodPhase;
 
-/// Members that look for the dead, in the whole cluster and per period: enough to heal a partition
-/// within a second, and no more.
+/// The number of probes of dead members per period in the whole cluster: enough to heal a partition
+/// within a second.
 const CONTACTS_PER_PERIOD: f64 = 6.0;
-/// With slots, one further ping in so many periods goes to a random member: it finds what wrong
-/// rings would hide.
+/// The slotted schedule adds one random ping in this many periods, to find what inconsistent rings
+/// would hide.
 const RANDOM_PING_PERIODS: u64 = 8;
-/// After a change of members the duties are worked out anew this soon, so that a burst of changes
-/// is one computation.
+/// The delay before slots are recomputed, which batches membership changes.
 const SETTLE: Duration = Duration::from_millis(20);
-/// For so many periods after a suspicion others do its member's turns too: for a round of them.
+/// The number of periods for which others cover a former suspect's slots: one full cycle.
 const DOUBT_PERIODS: u32 = RINGS as u32;
 
 impl Prober {
@@ -169,7 +168,7 @@ impl Prober {
     }
 }
 
-/// When a member was heard to begin a period.
+/// Looks up the known period start of a member.
 fn period_start(contacts: &Contacts) -> impl Fn(NameHash) -> Option<PeriodStart> + '_ {
     |member| contacts.get(member)?.period_start
 }

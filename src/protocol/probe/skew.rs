@@ -1,45 +1,43 @@
-//! How far the own wall clock is from those of the other members. Only shown: nothing that decides
-//! about anybody reads a wall clock.
+//! Estimates the skew of the local wall clock. It is only reported; failure detection never reads a
+//! wall clock.
 
 use std::time::Duration;
 
 use crate::member::NameHash;
 use crate::time::Instant;
 
-/// Members whose clocks are remembered.
+/// The maximum number of sampled clocks.
 const MEMBERS_MAX: usize = 16;
-/// A clock that was not heard of for so long says nothing any more.
+/// The lifetime of a sample.
 const HEARD_WITHIN: Duration = Duration::from_secs(120);
-/// From so many seconds on a clock is wrong, and below the other number it is right again: between
-/// the two it stays what it was, so that it is one warning for entering and one for leaving.
+/// The skews in seconds that raise and clear the warning. The gap prevents flapping.
 const WRONG_FROM: i32 = 10;
 const RIGHT_BELOW: i32 = 5;
-/// Other clocks that must have been heard, in a cluster that has as many.
+/// The number of samples required, if the cluster has that many other members.
 const CLOCKS_MIN: usize = 3;
 
-/// The own clock against the others'.
+/// The offset of the local clock from the other members' clocks.
 #[derive(Clone, Debug, Default)]
 pub struct Skew {
-    /// The others', the one least lately heard first.
+    /// The samples, oldest first.
     clocks: Vec<Clock>,
-    /// How many seconds the own one is ahead, which follows from these: a message brings a clock,
-    /// but seldom another time.
+    /// The resulting skew, cached because samples rarely change it.
     seconds: i32,
     wrong: bool,
 }
 
-/// Somebody's clock.
+/// A sample of a member's clock.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
     member: NameHash,
-    /// How many seconds it is ahead of the own.
+    /// The seconds by which it is ahead of the local clock.
     ahead: i32,
     heard: Instant,
 }
 
 impl Skew {
-    /// The clock of `member` shows `theirs` while the own shows `own`: the low 16 bits of seconds.
-    /// How many seconds it is ahead.
+    /// Records a sample from the low 16 bits of both clocks' seconds. Returns how far `theirs` is
+    /// ahead.
     pub fn hear(&mut self, now: Instant, member: NameHash, theirs: u16, own: u16) -> i32 {
         let ahead = i32::from(theirs.wrapping_sub(own) as i16);
         let held = self.clocks.iter().position(|clock| clock.member == member);
@@ -60,22 +58,21 @@ impl Skew {
         ahead
     }
 
-    /// How many seconds the clock of `member` is ahead of the own; none where it is not known.
+    /// The seconds by which the clock of `member` is ahead, if known.
     #[must_use]
     pub fn ahead(&self, member: NameHash) -> Option<i32> {
         let clock = self.clocks.iter().find(|clock| clock.member == member)?;
         Some(clock.ahead)
     }
 
-    /// The own clock was set: what was measured against it is void.
+    /// Discards all samples after the local clock was set.
     pub fn forget(&mut self) {
         self.clocks.clear();
         self.seconds = 0;
     }
 
-    /// How many seconds the own clock is ahead of the middle one of all that are known, the own
-    /// included; negative when it is behind. Of two in the middle the farther one counts: then
-    /// nobody can say which half is right.
+    /// The seconds by which the local clock is ahead of the median of all clocks. With two middle
+    /// values the farther one counts, since either half may be right.
     #[must_use]
     pub fn seconds(&self) -> i32 {
         self.seconds
@@ -90,8 +87,8 @@ impl Skew {
         -middle
     }
 
-    /// Whether the own clock has become wrong (true) or right again (false), in a cluster of so
-    /// many `others`; `None` while it stays what it was.
+    /// Returns `Some(true)` when the clock becomes wrong and `Some(false)` when it recovers.
+    /// `others` is the number of other members.
     pub fn turned(&mut self, others: usize) -> Option<bool> {
         if self.clocks.len() < others.min(CLOCKS_MIN) {
             return None;
@@ -157,7 +154,7 @@ mod tests {
         assert_eq!(skew.clocks.len(), 1);
     }
 
-    /// Whatever is heard, told again, dropped or forgotten, it is the middle of what is held.
+    /// The cached skew equals the median after any sequence of operations.
     #[test]
     fn the_middle_follows_the_clocks() {
         let mut skew = Skew::default();

@@ -1,18 +1,16 @@
-//! Whom to probe next, and when: each member is probed once per period, by its observers in turn.
+//! The slotted probe schedule: each member is probed once per period, by its observers in turn.
 //!
-//! A random choice of targets leaves gaps: the time to the first probe of a crashed member is
-//! exponential, with a mean of one period and a 99.9th percentile of seven. No schedule of one
-//! probe per member and period has a mean below half a period, which evenly spaced probes reach
-//! (the mean residual of a renewal process is least for constant spacing).
+//! With random targets, the time to the first probe of a crashed member is exponential, with a mean
+//! of one period and a 99.9th percentile of seven. Evenly spaced probes reach the optimal mean of
+//! half a period, because constant spacing minimises the mean residual of a renewal process.
 //!
 //! Members are ordered on [`RINGS`] pseudo-random rings. Observer r of a member is its nearest
-//! active predecessor on ring r, and probes it at the start of those of the member's *own* periods
-//! whose number is r modulo the number of rings. Members tell where they stand in their periods
-//! with every ping and ack, so observers agree without a common clock, and views need not be
-//! equal: where they differ, a member gets no probe or two in some period.
+//! active predecessor on ring r. It probes at the start of each of the *member's* periods whose
+//! number is r modulo the number of rings. Every ping and ack carries its sender's phase, so no
+//! common clock is needed. If views differ, a member merely gets no probe or two in some period.
 //!
-//! An observer that is dead or stands still would leave a gap: while it is in doubt, and for some
-//! periods after, its turns are also done by its own observer on that ring.
+//! While an observer is suspect, and for a few periods afterwards, its predecessor on that ring
+//! covers its slots.
 
 use std::iter;
 use std::time::Duration;
@@ -24,36 +22,36 @@ use crate::time::{Instant, nanos};
 /// Rings, and so observers of a member. Fewer leave a member unobserved when observers die.
 pub const RINGS: u16 = 8;
 
-/// So many members in a row a node observes on one ring while all but the last are in doubt.
+/// The maximum number of consecutive members observed on one ring when covering for suspects.
 const STAND_IN_MAX: usize = 9;
 
-/// When a member was heard to begin a period of its own, in this node's time.
+/// The start of one of a member's probe periods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PeriodStart {
-    /// When it began.
+    /// The start time, by the local clock.
     pub at: Instant,
-    /// Its number, modulo 2^16.
+    /// The period's number, modulo 2^16.
     pub number: u16,
 }
 
-/// A member to be observed: it is this node's turn in every `turns`-th of its periods.
+/// An assignment to probe a member in every `turns`-th of its periods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Duty {
     member: NameHash,
-    /// Which of its periods, and the ring on which this node precedes it.
+    /// The offset of those periods, which is also the ring number.
     turn: u16,
     turns: u16,
 }
 
-/// A duty, and when it falls due.
+/// An assignment and its timing.
 #[derive(Clone, Debug)]
 struct Slot {
     duty: Duty,
-    /// When the member was last probed as a duty.
+    /// The time of the latest slotted probe.
     done: Option<Instant>,
-    /// When its present period began.
+    /// The start of the member's current period.
     start: Option<PeriodStart>,
-    /// When the duty next falls due.
+    /// The time of the next probe.
     next: Instant,
 }
 
@@ -61,17 +59,16 @@ struct Slot {
 #[derive(Clone, Debug)]
 pub struct Slots {
     local: NameHash,
-    /// Length of a period, in nanoseconds: a slot is computed anew with each message of its member.
+    /// The period in nanoseconds, for speed: every message from a member recomputes its slot.
     period: u64,
     slots: Vec<Slot>,
-    /// Members of which it is in doubt whether they observe anybody, and until when.
+    /// The members not relied on as observers, and until when.
     doubted: SortedMap<NameHash, Instant>,
     stale: bool,
     done_until: Instant,
 }
 
 impl Slots {
-    /// Nobody to observe yet.
     #[must_use]
     pub fn new(local: NameHash, period: Duration, now: Instant) -> Self {
         Slots {
@@ -84,14 +81,13 @@ impl Slots {
         }
     }
 
-    /// Members have come or gone: the duties are worked out anew when they are next asked for.
+    /// Marks the assignments for lazy recomputation.
     pub fn members_changed(&mut self) {
         self.stale = true;
     }
 
-    /// Until `until` it is in doubt whether `member` observes anybody: it may be dead, or stand
-    /// still again soon. The node before it on a ring stands in for it. Returns whether that is
-    /// this node.
+    /// Stops relying on `member` as an observer until `until`. Returns whether this node covers for
+    /// it.
     pub fn doubt(&mut self, member: NameHash, until: Instant) -> bool {
         self.doubted.insert(member, until);
         let observed = self.slots.iter().any(|slot| slot.duty.member == member);
@@ -106,8 +102,8 @@ impl Slots {
         self.doubted.retain(|_, until| *until > now);
     }
 
-    /// `member` was heard to begin a period; or it is another life of it, not heard yet, and not in
-    /// doubt.
+    /// Updates the period start of `member`. `None` means a new generation, which is relied on
+    /// again.
     pub fn heard(&mut self, member: NameHash, start: Option<PeriodStart>) {
         if start.is_none() {
             self.stale |= self.doubted.remove(&member).is_some();
@@ -117,8 +113,8 @@ impl Slots {
         for slot in slots.filter(|slot| slot.duty.member == member) {
             let before = std::mem::replace(&mut slot.start, start);
             let next = slot.next_after(done_until, period);
-            // A start that is heard a little earlier than the last time can put the slot just
-            // behind what is done: the duty is still to be done, not a whole cycle later.
+            // Jitter can move a slot just before the time already handled. It is then due now and
+            // not a whole cycle later.
             let slipped =
                 before.is_some() && start.is_some() && next > later(slot.next, period / 2);
             slot.next = if slipped { slot.next } else { next };
@@ -135,8 +131,7 @@ impl Slots {
         self.slots.iter().map(|slot| slot.duty.member).collect()
     }
 
-    /// When the next duty falls due; `None` with nobody to observe. `start` says when a member was
-    /// heard to begin a period.
+    /// The time of the next probe, if any. `start` looks up a member's period start.
     pub fn next_due(
         &mut self,
         active: &[NameHash],
@@ -146,8 +141,7 @@ impl Slots {
         self.slots.iter().map(|slot| slot.next).min()
     }
 
-    /// The next member whose duty has fallen due, each at most once; to be called until there is
-    /// none.
+    /// Takes the next member whose slot is due. Call this until it returns `None`.
     pub fn take_due(
         &mut self,
         now: Instant,
@@ -198,10 +192,8 @@ impl Slots {
 }
 
 impl Slot {
-    /// When the duty first falls due after `done_until`, up to where all is done. The start of a
-    /// period is heard with some jitter: a slot that has been used does not come again a moment
-    /// later. A member that was not heard yet is probed at once, and once a period until its ack
-    /// says where it stands.
+    /// The first slot after `done_until`. Jitter does not repeat a used slot. A member with an
+    /// unknown phase is probed at once, and then every period until it answers.
     fn next_after(&self, done_until: Instant, period: u64) -> Instant {
         let Some(start) = self.start else {
             return self.done.map_or(done_until, |at| later(at, period));
@@ -220,8 +212,8 @@ impl Slot {
     }
 }
 
-/// In a small cluster every member observes every other: on one ring, observer r of a member is
-/// its (r+1)-th predecessor, which also does the turns of those in doubt right after itself.
+/// The assignments in a small cluster, where everybody observes everybody. Observer r is the
+/// (r+1)-th predecessor on one ring, and covers for suspects that directly follow it.
 fn everybody(
     local: NameHash,
     active: &[NameHash],
@@ -243,9 +235,8 @@ fn everybody(
     duties
 }
 
-/// On each ring this node observes its nearest successor, and for each that is in doubt the next as
-/// well. One pass over the members: in a cluster of thousands this is most of what a change of
-/// members costs.
+/// The assignments in a large cluster: the successor on each ring, plus the next one for each
+/// suspect. This dominates the cost of a membership change, so it takes a single pass.
 fn successors(
     local: NameHash,
     active: &[NameHash],
@@ -304,13 +295,13 @@ pub fn observers(member: NameHash, active: &[NameHash]) -> Vec<NameHash> {
     observers
 }
 
-/// How far `to` lies after `from` on a ring.
+/// The distance from `from` to `to` along a ring.
 fn distance(from: NameHash, to: NameHash, ring: u16) -> u64 {
     place(to, ring).wrapping_sub(place(from, ring))
 }
 
-/// Where a member stands on a ring: its name hash, read from another byte on. Name hashes are keyed
-/// already, so their bytes are independent, and each ring orders the members anew.
+/// The position of a member on a ring: its name hash rotated by whole bytes. The bytes of a keyed
+/// hash are independent, so each ring has a different order.
 fn place(member: NameHash, ring: u16) -> u64 {
     u64::from_be_bytes(member.to_wire()).rotate_left(8 * u32::from(ring))
 }

@@ -1,5 +1,5 @@
-//! Whether streams still get through. Datagrams would hide a broken stream path until somebody has
-//! to join or to be repaired over it, so one member a minute is asked over a stream, in turn.
+//! Pings one member per minute over TCP. Otherwise blocked TCP would stay unnoticed until a join or
+//! sync needs it.
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use crate::protocol::outbox::ExchangeId;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
 
-/// Time between two such questions of one node.
+/// The interval between checks.
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// Whose turn it is, and what became of the streams that this node opened.
+/// The rotation of TCP checks, and the results of outgoing streams.
 #[derive(Clone, Debug)]
 pub struct TcpCheck {
     next: Instant,
     asked: NameHash,
-    /// Streams still open on which an answer has come: no more than are open.
+    /// The open streams that have received a reply.
     answered: SortedSet<ExchangeId>,
     answered_at: Option<Instant>,
 }
 
 impl TcpCheck {
-    /// The first question comes within a period of `now`, at a moment that follows from the node's
-    /// own name: nodes that start together do not ask together.
+    /// Schedules the first check at an offset derived from the name, so that nodes do not check in
+    /// step.
     #[must_use]
     pub fn new(own: NameHash, now: Instant) -> Self {
         let share = u64::from_be_bytes(own.to_wire()) as f64 / u64::MAX as f64;
@@ -35,7 +35,7 @@ impl TcpCheck {
         }
     }
 
-    /// Whom to ask now: the next of the `active` members, which are sorted, if it is time.
+    /// The next of the sorted `active` members, if a check is due.
     pub fn take_due(&mut self, active: &[NameHash], now: Instant) -> Option<NameHash> {
         if now < self.next {
             return None;
@@ -47,18 +47,18 @@ impl TcpCheck {
         Some(member)
     }
 
-    /// An answer has come on a stream that this node opened.
+    /// Records a reply on an outgoing stream.
     pub fn heard(&mut self, exchange: ExchangeId, now: Instant) {
         self.answered.insert(exchange);
         self.answered_at = Some(now);
     }
 
-    /// A stream that this node opened has ended; whether an answer had come on it.
+    /// Records the end of an outgoing stream. Returns whether it had a reply.
     pub fn ended(&mut self, exchange: ExchangeId) -> bool {
         self.answered.remove(&exchange)
     }
 
-    /// When the latest answer came.
+    /// The time of the latest reply on an outgoing stream.
     #[must_use]
     pub fn answered_at(&self) -> Option<Instant> {
         self.answered_at

@@ -11,8 +11,8 @@ use crate::protocol::gossip::Piggyback;
 use crate::protocol::stats::ProbeOutcome;
 use crate::wire::ProbeSeq;
 
-/// For how many periods a measured round trip counts. Whoever observes a member asks it once in
-/// eight; others may have measured it once, when all started together.
+/// The lifetime of a round-trip estimate in periods. Observers refresh it every eight; others may
+/// have only one sample from a cold start.
 const MEASURED_PERIODS: u32 = 32;
 
 impl Prober {

@@ -1,11 +1,11 @@
-//! When a batch of changes is followed by a look whether it has reached everybody.
+//! Decides when to verify that a batch of changes has spread.
 
-/// Changes that are a batch.
+/// The number of changes that form a batch.
 const BATCH: u64 = 8;
-/// Looks after one batch, at most.
+/// The maximum number of checks per batch.
 const CHECKS_MAX: u8 = 5;
 
-/// Counts changes, and the looks after a batch of them.
+/// Counts changes and the checks that follow them.
 #[derive(Clone, Debug, Default)]
 pub struct BatchCheck {
     revision: u64,
@@ -14,7 +14,7 @@ pub struct BatchCheck {
 }
 
 impl BatchCheck {
-    /// The table is at `revision`; whether there has been a batch whose spread is not confirmed.
+    /// Records the table's `revision`. Returns whether a batch is unconfirmed.
     pub fn count(&mut self, revision: u64) -> bool {
         self.changes = self
             .changes
@@ -23,7 +23,7 @@ impl BatchCheck {
         self.changes >= BATCH
     }
 
-    /// One look was taken; whether another is to follow if it does not show equal tables.
+    /// Records a check. Returns whether another may follow.
     pub fn checked(&mut self) -> bool {
         self.checks += 1;
         let more = self.checks < CHECKS_MAX;
@@ -33,8 +33,8 @@ impl BatchCheck {
         more
     }
 
-    /// Equal tables were seen; whether looks were under way, which are over then. Before the first
-    /// look, equality says nothing of a batch that still spreads.
+    /// Ends the checks after equal fingerprints, and returns whether any had started. Before the
+    /// first check, the batch may still be spreading.
     pub fn is_over(&mut self) -> bool {
         let begun = self.checks > 0;
         if begun {

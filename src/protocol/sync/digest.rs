@@ -1,24 +1,23 @@
-//! Which records of two tables differ, found out from salted numbers.
+//! Finds the differing records of two tables from salted hashes.
 //!
-//! A record counts as the same where its owner and everything that the fingerprint covers are the
-//! same; only records that are part of the fingerprint take part. Two numbers of four bytes are
-//! equal by chance once in 2^32, two sums of a bucket once in 65,536: the fingerprints still differ
-//! then, and the next exchange has another salt.
+//! Records are compared by what the fingerprint covers. Two record ids collide with probability
+//! 2^-32 and two bucket sums with 2^-16. The fingerprints then still differ, and the next sync uses
+//! another salt.
 
 use crate::member::NameHash;
 use crate::wire::{
     Bucket, BucketSum, DIGEST_BUCKETS, DIGEST_IDS_MAX, IDS_MAX, Salt, ShortId, Summary,
 };
 
-/// A record that is told: whose it is, and its part of the fingerprint.
+/// A member and the hash of its record.
 pub type Told = (NameHash, u64);
 
-/// What two tables lack of each other.
+/// The difference between two tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lacking {
-    /// Own records that the other table lacks.
+    /// The local records that the peer lacks.
     pub there: Vec<NameHash>,
-    /// The ids of its records that the own one lacks.
+    /// The ids of the peer's records that this node lacks.
     pub here: Vec<ShortId>,
 }
 
@@ -32,14 +31,13 @@ pub fn summary(salt: Salt, table: &[Told]) -> Summary {
     Summary::Buckets(sums(salt, table).into())
 }
 
-/// What this table and one with the records of these `ids` lack of each other.
+/// Compares this table with one that has the records `ids`.
 #[must_use]
 pub fn compare(salt: Salt, table: &[Told], ids: &[ShortId]) -> Lacking {
     lacking(salt, table.iter().copied(), ids.to_vec())
 }
 
-/// The buckets whose sums are not these, each with the ids of the own records in it. Buckets that
-/// the list leaves out count as empty.
+/// The buckets whose sums differ, each with its local record ids. Omitted buckets count as empty.
 #[must_use]
 pub fn differing(salt: Salt, table: &[Told], theirs: &[BucketSum]) -> Vec<Bucket> {
     let own = sums(salt, table);
@@ -63,8 +61,7 @@ pub fn differing(salt: Salt, table: &[Told], theirs: &[BucketSum]) -> Vec<Bucket
         .collect()
 }
 
-/// What this table and the other, which holds just these records in these buckets, lack of each
-/// other there.
+/// Compares this table with the peer's within the given buckets.
 #[must_use]
 pub fn compare_buckets(salt: Salt, table: &[Told], buckets: &[Bucket]) -> Lacking {
     let mut named = [false; DIGEST_BUCKETS];
@@ -120,7 +117,7 @@ fn sums(salt: Salt, table: &[Told]) -> Vec<BucketSum> {
     sums
 }
 
-/// The bucket of a member, whatever is said of it: so a record and its successor share one.
+/// The bucket of a member. It depends only on the name, so all versions of a record share it.
 fn bucket(salt: Salt, member: NameHash) -> usize {
     let member = u64::from_be_bytes(member.to_wire());
     mixed(salt, member) as usize % DIGEST_BUCKETS
@@ -130,8 +127,7 @@ fn id(salt: Salt, record: u64) -> ShortId {
     ShortId(mixed(salt, record) as u32)
 }
 
-/// A number that shows nothing of `value` without `salt`, nor with another salt (the finalizer of
-/// MurmurHash3, Appleby 2011).
+/// Hashes `value` with `salt`, using the MurmurHash3 finalizer (Appleby 2011).
 fn mixed(salt: Salt, value: u64) -> u64 {
     let mut mixed = value ^ salt.0;
     mixed = (mixed ^ (mixed >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
@@ -154,7 +150,7 @@ mod tests {
         table
     }
 
-    /// Plays an exchange between two tables; how many each lacks of the other.
+    /// Runs a sync and returns the number of records that each table lacks.
     fn exchange(salt: Salt, one: &[Told], other: &[Told]) -> (usize, usize) {
         match summary(salt, one) {
             Summary::Records(ids) => {
@@ -197,7 +193,7 @@ mod tests {
         }
     }
 
-    /// The asker has few records and the other many, or none at all.
+    /// The initiator has few or no records, and the responder has many.
     #[test]
     fn a_part_of_a_table_is_completed() {
         for (held, all) in [(0, 5), (0, 1000), (150, 1000), (300, 1000), (1000, 150)] {
@@ -212,7 +208,6 @@ mod tests {
         }
     }
 
-    /// What is hidden by one salt is found with the next.
     #[test]
     fn what_collides_under_one_salt_does_not_under_another() {
         let base = table(0..1000);
@@ -223,7 +218,7 @@ mod tests {
         assert_eq!((found(hidden), found(hidden + 1)), (0, 1));
     }
 
-    /// A hostile peer may name buckets twice, or such as there are not, and list less than all.
+    /// A hostile peer may send duplicate or nonexistent buckets, or too few.
     #[test]
     fn odd_buckets_and_short_lists_are_borne() {
         let table = table(0..1000);

@@ -14,20 +14,18 @@ use crate::protocol::outbox::ExchangeId;
 use crate::protocol::probe::Prober;
 use crate::wire::{Advice, Ask, Delta, Difference, Digest, List, Message, Salt, ShortId};
 
-/// Records moved from which on the same two exchange again, because more may have come meanwhile.
+/// A sync that transfers this many records is repeated, since more may have arrived meanwhile.
 const BULK: usize = 16;
-/// How often they do, at most, and how soon.
+/// The maximum number of follow-ups, and their delay.
 const FOLLOW_UPS_MAX: u8 = 6;
 const FOLLOW_UP: Duration = Duration::from_millis(100);
-/// Records asked for by datagram: their answer should fit a few.
+/// The maximum number of records requested over UDP, so that the reply fits into a few datagrams.
 const WANTED_BY_DATAGRAM_MAX: usize = 64;
 
-/// What an answer came by.
+/// The transport on which a reply arrived.
 #[derive(Clone, Copy, Debug)]
 pub enum ReplySource {
-    /// A datagram from here.
     Datagram(SocketAddr),
-    /// This stream.
     Stream(ExchangeId),
 }
 
@@ -190,7 +188,7 @@ impl AntiEntropy {
         };
         let from_partner = match by {
             ReplySource::Datagram(from) => member == answer.sender.member && address == Some(from),
-            // At a recorded address another member may listen by now: then it is the partner.
+            // Another member may have taken over the address, and then becomes the peer.
             ReplySource::Stream(stream) => running.awaits(stream),
         };
         from_partner && running.answered(answer.ask, answer.place)

@@ -3,18 +3,18 @@
 use crate::protocol::context::Context;
 use crate::wire::{self, Bucket, List, RecordUpdate, ShortId, Table};
 
-/// Largest answer in datagrams.
+/// The maximum number of datagrams per reply or delta.
 pub(super) const DATAGRAMS_MAX: usize = 4;
-/// Upper bound of a message's bytes without its buckets, ids and records.
+/// The maximum size of a message without buckets, ids and records.
 const FIXED_BYTES_MAX: usize = 96;
-/// Upper bound of the bytes of a bucket without its ids.
+/// The maximum size of a bucket without its ids.
 const BUCKET_BYTES_MAX: usize = 6;
 /// Bytes of one id.
 const ID_BYTES: usize = 4;
 /// Bytes of records in one frame.
 const FRAME_RECORD_BYTES: usize = 192 * 1024;
 
-/// A part of what is told: as much as fits one message.
+/// The content of one message.
 #[derive(Debug, Default)]
 pub(super) struct Part {
     pub(super) buckets: Vec<Bucket>,
@@ -23,8 +23,8 @@ pub(super) struct Part {
     bytes: usize,
 }
 
-/// Puts things into as few parts of at most `room` bytes as come out in order. A record larger
-/// than that gets a part of its own, which is then larger.
+/// Packs items in order into parts of at most `room` bytes. An oversized record gets a part of its
+/// own.
 #[derive(Debug)]
 pub(super) struct Parts {
     room: usize,
@@ -89,7 +89,6 @@ impl Parts {
         (fits && self.parts.len() <= max).then_some(self.parts)
     }
 
-    /// All parts.
     pub(super) fn all(self) -> Vec<Part> {
         self.parts
     }

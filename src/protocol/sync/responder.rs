@@ -14,14 +14,14 @@ use crate::wire::{
     ShortId, Summary,
 };
 
-/// Streams with tables, or parts of them, that are served at a time.
+/// The maximum number of concurrently served table streams.
 pub const TABLES_SERVED_MAX: usize = 8;
-/// Requests of several frames under way whose changes are counted.
+/// The maximum number of tracked multi-frame deltas.
 pub const ADOPTING_MAX: usize = 256;
-/// Records that are hashed for others in a second: what a flood of digests may cost.
+/// The records hashed per second for other members, which bounds the cost of a digest flood.
 pub const HASHED_PER_SECOND: u32 = 2_000_000;
 
-/// What a question is answered with.
+/// The content of a reply.
 #[derive(Debug, Default)]
 struct Answer {
     adopted: u32,
@@ -204,7 +204,7 @@ impl AntiEntropy {
     /// Reserves a serving slot for `stream`. Returns `false` if none is free.
     pub fn reserve_stream(&mut self, cx: &Context, stream: StreamId) -> bool {
         let now = cx.now;
-        // The driver says when a stream has ended; what it never says ends all the same.
+        // Expire streams whose end the driver never reported.
         self.serving
             .retain(|_, since| now.since(*since) < TABLE_TIMEOUT);
         let room = self.serving.len() < TABLES_SERVED_MAX;

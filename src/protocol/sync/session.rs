@@ -1,4 +1,4 @@
-//! One exchange that this node has begun: what is open, and how it is tried again.
+//! The requests and retries of a sync that this node initiated.
 
 use std::time::Duration;
 
@@ -6,48 +6,45 @@ use crate::member::NameHash;
 use crate::protocol::outbox::ExchangeId;
 use crate::wire::{Ask, Cookie, Place, Salt};
 
-/// The first try and the second go by datagram, two more over a stream.
+/// The first two attempts use UDP, and two more use TCP.
 const DATAGRAM_TRIES: u8 = 2;
 const TRIES_MAX: u8 = 4;
-/// Questions of one exchange, all tries together: an answer may ask for another one, and a hostile
-/// peer must not keep that up.
+/// The maximum number of requests per sync. A reply can cause another request, which a hostile peer
+/// must not keep up.
 const QUESTIONS_MAX: u8 = 32;
-/// Answers to one question by datagram.
+/// The maximum number of datagrams in one reply.
 pub const PARTS_MAX: usize = 8;
 
-/// What carries the questions of a try.
+/// The transport of an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Path {
-    /// Datagrams.
     Datagrams,
-    /// Streams, one for each question.
+    /// One stream per request.
     Streams,
 }
 
-/// A question that is not answered in full.
+/// A request without a complete reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Open {
     ask: Ask,
     stream: Option<ExchangeId>,
-    /// Which parts of the answer have come, by datagram.
+    /// The parts of a UDP reply received so far.
     heard: u32,
 }
 
-/// An exchange with one member. It trusts the member in nothing: it ends after a bounded number of
-/// questions and tries, whatever is answered.
+/// A sync with one member. It ends after a bounded number of requests, whatever the member replies.
 #[derive(Clone, Debug)]
 pub struct Running {
-    /// With whom.
     pub member: NameHash,
-    /// What this exchange mixes its ids with.
+    /// The salt for record ids.
     pub salt: Salt,
-    /// What the member gave out.
+    /// The address cookie that the member issued.
     pub cookie: Option<Cookie>,
     /// Records that changed one of the two tables.
     pub moved: usize,
-    /// Records told so far, which the member may have adopted.
+    /// The number of records sent, which bounds how many the member can claim to have merged.
     pub told: usize,
-    /// Exchanges that may still follow at once.
+    /// The number of follow-up syncs left.
     pub follow_ups: u8,
     tries: u8,
     questions: u8,
@@ -55,7 +52,6 @@ pub struct Running {
 }
 
 impl Running {
-    /// An exchange with `member`, not begun.
     #[must_use]
     pub fn new(member: NameHash, salt: Salt, path: Path, follow_ups: u8) -> Self {
         Running {
@@ -74,7 +70,7 @@ impl Running {
         }
     }
 
-    /// What carries the present try.
+    /// The transport of the current attempt.
     #[must_use]
     pub fn path(&self) -> Path {
         if self.tries < DATAGRAM_TRIES {
@@ -84,14 +80,14 @@ impl Running {
         }
     }
 
-    /// Gives up what is open, and goes on with the next try. False when there is none.
+    /// Drops the open requests and starts the next attempt. Returns `false` if none is left.
     pub fn try_again(&mut self) -> bool {
         self.tries += 1;
         self.open.clear();
         self.tries < TRIES_MAX
     }
 
-    /// Gives up what is open, and goes on over streams. False when that is what just failed.
+    /// Drops the open requests and switches to TCP. Returns `false` if TCP is already in use.
     pub fn use_streams(&mut self) -> bool {
         self.tries = match self.path() {
             Path::Datagrams => DATAGRAM_TRIES,
@@ -101,12 +97,12 @@ impl Running {
         self.tries < TRIES_MAX
     }
 
-    /// Gives up what is open, to ask the same once more.
+    /// Drops the open requests in order to repeat the attempt.
     pub fn start_over(&mut self) {
         self.open.clear();
     }
 
-    /// Notes a question. False when there have been too many.
+    /// Records a request. Returns `false` at the limit.
     pub fn ask(&mut self, ask: Ask, stream: Option<ExchangeId>) -> bool {
         self.questions += 1;
         self.open.push(Open {
@@ -117,7 +113,7 @@ impl Running {
         self.questions <= QUESTIONS_MAX
     }
 
-    /// A part of an answer has come; whether it was awaited.
+    /// Records part of a reply. Returns whether it was expected.
     pub fn answered(&mut self, ask: Ask, place: Place) -> bool {
         let Some(at) = self.open.iter().position(|open| open.ask == ask) else {
             return false;
@@ -141,25 +137,25 @@ impl Running {
         fresh
     }
 
-    /// Whether `stream` carries a question that is not answered in full.
+    /// Whether `stream` carries an open request.
     #[must_use]
     pub fn awaits(&self, stream: ExchangeId) -> bool {
         self.open.iter().any(|open| open.stream == Some(stream))
     }
 
-    /// Whether every question has been answered.
+    /// Whether every request has been answered.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// How long to wait for an answer on the present path.
+    /// The reply timeout on the current transport.
     #[must_use]
     pub fn patience(&self, round_trip: Option<Duration>) -> Duration {
-        /// The least that is waited for datagrams, and how many round trips.
+        /// The minimum UDP timeout, and its length in round trips.
         const DATAGRAMS: Duration = Duration::from_millis(60);
         const ROUND_TRIPS: u32 = 8;
-        /// The longest silence on a stream.
+        /// The idle timeout of a stream.
         const STREAM: Duration = Duration::from_secs(2);
         match self.path() {
             Path::Datagrams => DATAGRAMS.max(ROUND_TRIPS * round_trip.unwrap_or_default()),

@@ -1,4 +1,4 @@
-//! One member in the table, and what it adds to the fingerprint.
+//! A table entry and its contribution to the fingerprint.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,29 +9,28 @@ use crate::wire::{Age, RecordUpdate};
 
 const FINGERPRINT_DOMAIN: u64 = 3;
 
-/// One member, with what the caller keeps about the arrivals `A` of its heartbeats.
+/// One member, with the heartbeat statistics `A`.
 #[derive(Clone, Debug)]
 pub struct Entry<A> {
-    /// What is told to others.
+    /// The gossiped record.
     pub record: Arc<Record>,
-    /// The newest heartbeat of the life that the record speaks of; 0 before the first.
+    /// The latest heartbeat of the record's generation; 0 before the first.
     pub version: Version,
-    /// When the owner counted it, in this node's time.
+    /// The time at which the member produced that heartbeat, by the local clock.
     pub counted_at: Instant,
-    /// Since when it has its status; for dead and left members adjusted by the age they came with,
-    /// so that no path makes a death younger.
+    /// The start of the current status. For dead and left members it is backdated by the received
+    /// age, so forwarding never makes a death younger.
     pub since: Instant,
-    /// Whether it is shown, told and part of the fingerprint. False for a tombstone that has
-    /// passed its retention and only refuses what is older than itself.
+    /// Whether the entry is shown, gossiped and part of the fingerprint. An expired tombstone only
+    /// rejects older records.
     pub listed: bool,
-    /// Whether this node alone holds it for dead, without contact to anybody.
+    /// Whether this node declared the member dead during isolation, without gossiping it.
     pub isolated_verdict: bool,
-    /// The caller's.
     pub arrivals: A,
 }
 
 impl<A> Entry<A> {
-    /// The newest heartbeat heard.
+    /// The latest known heartbeat.
     #[must_use]
     pub fn heartbeat(&self) -> HeartbeatState {
         HeartbeatState {
@@ -40,7 +39,7 @@ impl<A> Entry<A> {
         }
     }
 
-    /// The status as shown: the told one, or the verdict of an isolated node.
+    /// The status shown to readers, which includes verdicts made during isolation.
     #[must_use]
     pub fn shown_status(&self) -> Status {
         if self.isolated_verdict {
@@ -50,7 +49,7 @@ impl<A> Entry<A> {
         }
     }
 
-    /// Whether it was removed for good: told and fenced off, but shown to nobody.
+    /// Whether the member was removed for good. Its tombstone is gossiped but not shown.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
         self.record.standing.forgotten
@@ -73,7 +72,7 @@ impl<A> Entry<A> {
 }
 
 impl<A> Entry<A> {
-    /// A heartbeat counts in the life it belongs to.
+    /// Merges the heartbeat version, which is valid only within its generation.
     pub(super) fn join_version(&mut self, before: &Record, told: &RecordUpdate) {
         let life = self.record.standing.generation;
         if before.standing.generation != life {
@@ -84,8 +83,8 @@ impl<A> Entry<A> {
         }
     }
 
-    /// Whether it has another status, or another death or leave, than before; then its time begins
-    /// anew. Repeating a verdict must not make the death younger (quickwit-oss/chitchat PR#123).
+    /// Updates `since` and returns whether a new status, death or leave began. Repeating a verdict
+    /// must not make the death younger (quickwit-oss/chitchat PR#123).
     pub(super) fn note_since(
         &mut self,
         before: Standing,
@@ -106,7 +105,7 @@ impl<A> Entry<A> {
         another
     }
 
-    /// What it adds to the fingerprint.
+    /// The entry's contribution to the fingerprint.
     #[must_use]
     pub fn listed_hash(&self) -> u64 {
         if self.listed {
@@ -117,16 +116,16 @@ impl<A> Entry<A> {
     }
 }
 
-/// What a merge changed.
+/// The effect of a merge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change {
-    /// The standing before; `None` for a new member.
+    /// The previous state, or `None` for a new member.
     pub before: Option<Standing>,
-    /// The standing now.
+    /// The new state.
     pub after: Standing,
     /// Whether the name's spelling, address, tags, services or wire versions changed.
     pub metadata: bool,
-    /// Since when the member had its status before, in this node's view.
+    /// The start of the previous status.
     pub since: Instant,
 }
 
@@ -138,7 +137,7 @@ impl Change {
     }
 }
 
-/// What a reader sees change from `before` to `after`; `None` when that is nothing.
+/// The visible change from `before` to `after`, if any.
 pub(super) fn change(before: &Record, after: &Record, since: Instant) -> Option<Change> {
     let metadata =
         after.current_metadata() != before.current_metadata() || after.name != before.name;
@@ -150,7 +149,7 @@ pub(super) fn change(before: &Record, after: &Record, since: Instant) -> Option<
     })
 }
 
-/// What one record adds to the fingerprint.
+/// A record's contribution to the fingerprint.
 pub(super) fn record_hash(record: &Record) -> u64 {
     let standing = &record.standing;
     let status = match standing.status {
@@ -169,7 +168,7 @@ pub(super) fn record_hash(record: &Record) -> u64 {
     bytes[30] = status as u8;
     bytes[31] = u8::from(standing.forgotten);
     bytes[32..40].copy_from_slice(&metadata.to_be_bytes());
-    // Copies of one identity say different things under one version: where, in any case.
+    // Copies of one identity can share a version but always differ in their address.
     if let Some(address) = record.current_metadata().map(|metadata| metadata.address) {
         let ip = match address.ip() {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),

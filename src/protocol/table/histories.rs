@@ -1,9 +1,8 @@
-//! Whether the dead stay dead: tables under random histories of a member that ends for good.
+//! Randomised tests that a dead member is never resurrected.
 //!
-//! Five nodes know a sixth, which ends. They tell each other of it over messages that take their
-//! time, by clocks that drift, while one of them is cut off or stands still for longer than a
-//! tombstone lives. Beside the rules as they are, each is broken on purpose: a test that cannot see
-//! a broken rule says nothing about the right one.
+//! Five nodes gossip about a sixth that dies. Messages are delayed, clocks drift, and one node is
+//! partitioned or suspended for longer than a tombstone lives. Each rule is also broken on purpose,
+//! to show that the test would notice.
 
 use std::collections::BTreeMap;
 
@@ -17,30 +16,31 @@ use crate::wire::Age;
 const NODES: usize = 5;
 /// All times are in units of this.
 const UNIT: Duration = Duration::from_secs(60);
-/// The life of a tombstone, in units.
+/// The tombstone lifetime, in units.
 const LIFE: u64 = 100;
-/// After which time the end is looked at.
+/// The length of a history.
 const END: u64 = 8 * LIFE;
-/// How long a running detector takes.
+/// The failure detection time.
 const DETECTION: u64 = 3;
 const SWEEP: u64 = 20;
 const DELAY_MAX: u64 = 2;
-/// What a socket holds: the oldest, for a full one drops what comes.
+/// The socket buffer size. A full buffer drops new messages.
 const BACKLOG_MAX: usize = 4;
 const DRIFT_MAX: f64 = 0.01;
 
-/// What happens to one of the nodes meanwhile.
+/// The fault that one node suffers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trouble {
-    /// Nothing reaches it, and nothing it sends arrives; its detector runs.
+    /// The node is partitioned, and its detector runs.
     Cut,
-    /// The same, and it concludes nothing, or nothing for longer than a quarter of a life.
+    /// The node is partitioned and withholds verdicts: for a quarter lifetime if `released`, else
+    /// throughout.
     Braked { released: bool },
-    /// It stands still, and what is sent to it waits.
+    /// The node is suspended, and messages to it queue up.
     Frozen(Waking),
 }
 
-/// What a node does that stood still.
+/// The behaviour of a node after a suspension.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Waking {
     GoesOn,
@@ -48,18 +48,18 @@ enum Waking {
     DropsTableAndBacklog,
 }
 
-/// How ages are dealt with.
+/// The handling of tombstone ages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Ages {
-    /// Carried, and told in the first half of a life.
+    /// Ages are forwarded, and tombstones are gossiped for half their lifetime.
     Carried,
-    /// Carried, and told until the end.
+    /// Ages are forwarded, and tombstones are gossiped for their whole lifetime.
     ToldUntilTheEnd,
-    /// Begun anew by everybody who learns, and told until the end.
+    /// Every receiver restarts the age and gossips for the whole lifetime.
     Restarted,
 }
 
-/// What became of the dead in one history, or in how many histories.
+/// Counts the histories with each kind of anomaly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Seen {
     /// Alive at a node that had forgotten it.
@@ -72,7 +72,7 @@ struct Seen {
 
 struct Node {
     table: Table<()>,
-    /// Its clock against the true one.
+    /// The speed of the node's clock.
     rate: f64,
     offset: u64,
     sweeps_at: u64,
@@ -94,12 +94,12 @@ struct History {
     record: Record,
     ages: Ages,
     trouble: Trouble,
-    /// Who is in trouble, from when, until when.
+    /// The faulty node and the interval of its fault.
     victim: usize,
     since: u64,
     until: u64,
     ends_at: u64,
-    /// By the time of arrival: to whom, and what.
+    /// The messages in flight with their receivers, by arrival time.
     flying: BTreeMap<u64, Vec<(usize, RecordUpdate)>>,
     seen: Seen,
 }
@@ -113,7 +113,7 @@ impl History {
             standing: Standing::alive(Generation(1), NodeId(1)),
             metadata: None,
         };
-        // Listed for half a life, unless the rule is broken.
+        // Listed for half a lifetime, unless the rule is broken.
         let retention = UNIT * LIFE as u32 / if ages == Ages::Carried { 2 } else { 1 };
         let node = |n: usize, rng: &mut Xoshiro256PlusPlus| {
             let own: NodeName = format!("n{n}").parse().expect("valid");
@@ -217,7 +217,7 @@ impl History {
         }
     }
 
-    /// The trouble is over.
+    /// Ends the fault.
     fn wake(&mut self, at: u64) {
         let Trouble::Frozen(waking) = self.trouble else {
             return;
@@ -236,7 +236,7 @@ impl History {
         }
     }
 
-    /// One unit of a node's life: it notices the death, sweeps, and tells one other.
+    /// Runs one step of a node: detect, sweep and gossip to one peer.
     fn run(&mut self, n: usize, at: u64) {
         let detects = at >= self.ends_at + DETECTION && self.concludes(n, at);
         let (dead, ages) = (self.dead, self.ages);
@@ -289,7 +289,7 @@ fn told(record: &Record, age: u32) -> RecordUpdate {
     }
 }
 
-/// In how many of `count` histories something was seen.
+/// Runs `count` histories and counts their anomalies.
 fn histories(count: u64, trouble: Trouble, longest: f64, ages: Ages) -> Seen {
     let mut all = Seen::default();
     for seed in 0..count {
@@ -327,8 +327,8 @@ fn nothing_comes_back_in_twenty_thousand_histories() {
     nothing_comes_back(20_000);
 }
 
-/// An age that begins anew with everybody who learns keeps a tombstone for ever, and one that is
-/// told until its end comes back to those who have just forgotten it.
+/// Restarted ages keep a tombstone forever, and gossiping it until the end returns it to nodes that
+/// have purged it.
 #[test]
 fn ages_that_restart_or_are_told_to_the_end_are_caught() {
     let restarted = histories(100, Trouble::Cut, 0.45, Ages::Restarted);
@@ -337,14 +337,14 @@ fn ages_that_restart_or_are_told_to_the_end_are_caught() {
     assert!(told.back > 10 && told.immortal == 0);
 }
 
-/// A brake on verdicts that outlives the fences raises the dead.
+/// Withholding verdicts for longer than tombstones live resurrects the member.
 #[test]
 fn a_brake_that_does_not_let_go_is_caught() {
     let trouble = Trouble::Braked { released: false };
     assert!(histories(100, trouble, 3.0, Ages::Carried).risen > 10);
 }
 
-/// So does a table that rested for longer than the fences live, and what waited in its sockets.
+/// So does keeping the table or the socket backlog after a long suspension.
 #[test]
 fn a_frozen_node_that_goes_on_or_reads_its_backlog_is_caught() {
     for waking in [Waking::GoesOn, Waking::DropsTable] {

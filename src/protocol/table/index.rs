@@ -1,19 +1,19 @@
-//! Members in the order of their hashes, each with the place of its entry.
+//! The index from name hashes to table entries.
 
 use crate::member::NameHash;
 use crate::wire::NameHashHigh;
 
-/// Up to so many members a plain walk from the guess is the quicker one.
+/// Up to this size, a linear search from the estimated position is fastest.
 const SMALL: usize = 64;
-/// How far from the guess is looked first: one line of cache.
+/// The first step of the exponential search: one cache line.
 const STEP: usize = 8;
 
-/// A sorted list of members: the hash ring. Twelve bytes a member; finding touches little memory,
-/// and taking in a member that comes last is free.
+/// The hash ring as a sorted list, at 12 bytes per member. Lookups touch little memory and
+/// appending is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Index {
     members: Vec<NameHash>,
-    /// Where the entry of the member at the same position is.
+    /// The entry index for each ring position.
     places: Vec<u32>,
 }
 
@@ -24,22 +24,19 @@ impl Index {
         &self.members
     }
 
-    /// Where the entry of `member` is.
+    /// The entry index of `member`.
     #[must_use]
     pub fn find(&self, member: NameHash) -> Option<usize> {
         Some(self.place(self.position(member).ok()?))
     }
 
-    /// Where the entry of the member at `position` is.
+    /// The entry index of the member at `position`.
     #[must_use]
     pub fn place(&self, position: usize) -> usize {
         self.places[position] as usize
     }
 
-    /// Where `member` stands in the order, or would stand.
-    ///
-    /// # Errors
-    /// It is not there.
+    /// The ring position of `member`, or as the error its insertion point.
     pub fn position(&self, member: NameHash) -> Result<usize, usize> {
         if self.members.last().is_none_or(|&last| last < member) {
             return Err(self.members.len());
@@ -54,8 +51,7 @@ impl Index {
         }
     }
 
-    /// The position of the only member whose hash has the high half `high`; looked for at `near`
-    /// first.
+    /// The position of the only member whose hash has the high half `high`. `near` is tried first.
     #[must_use]
     pub fn single_with(&self, high: NameHashHigh, near: usize) -> Option<usize> {
         let at = |position: usize| self.members.get(position).map(|&it| NameHashHigh::of(it));
@@ -69,14 +65,14 @@ impl Index {
         (at(first) == Some(high) && at(first + 1) != Some(high)).then_some(first)
     }
 
-    /// Where `member` probably is. Hashes are evenly spread, so the value tells, give or take the
+    /// Estimates the position by interpolation. Hashes are uniform, so the error is about the
     /// square root of their number.
     fn guess(&self, member: NameHash) -> usize {
         let share = u128::from(u64::from_be_bytes(member.to_wire()));
         ((share * self.members.len() as u128) >> 64) as usize
     }
 
-    /// The position of `member`, step by step.
+    /// Finds the position of `member` by linear search.
     fn walk_to(&self, member: NameHash) -> Result<usize, usize> {
         let mut position = self.guess(member);
         while position > 0 && self.members[position - 1] >= member {
@@ -95,8 +91,7 @@ impl Index {
         }
     }
 
-    /// A range that holds the position of `member`: the search begins at the guess and doubles its
-    /// steps until the member lies between two of them.
+    /// A range around the position of `member`, found by exponential search from the estimate.
     fn neighbourhood(&self, member: NameHash) -> (usize, usize) {
         let (count, guess) = (self.members.len(), self.guess(member));
         let (mut from, mut to, mut step) = (guess, guess, STEP);
@@ -117,7 +112,7 @@ impl Index {
         self.places.reserve_exact(more);
     }
 
-    /// Takes `member` in, or notes that its entry has moved.
+    /// Inserts `member` or updates its entry index.
     pub fn set(&mut self, member: NameHash, place: usize) {
         let place = place as u32; // at most `MEMBERS_MAX`
         match self.position(member) {
@@ -131,14 +126,14 @@ impl Index {
         }
     }
 
-    /// Takes in a member that comes after all others.
+    /// Appends a member that sorts after all others.
     pub fn push(&mut self, member: NameHash, place: usize) {
         debug_assert!(self.members.last().is_none_or(|&last| last < member));
         self.members.push(member);
         self.places.push(place as u32);
     }
 
-    /// Takes `member` out, if it is there.
+    /// Removes `member` if present.
     pub fn remove(&mut self, member: NameHash) {
         if let Ok(position) = self.position(member) {
             self.members.remove(position);
@@ -146,21 +141,22 @@ impl Index {
         }
     }
 
-    /// All members with the places of their entries.
+    /// All members with their entry indices.
     pub fn iter(&self) -> impl Iterator<Item = (NameHash, usize)> {
         let places = self.places.iter().map(|&place| place as usize);
         self.members.iter().copied().zip(places)
     }
 }
 
-/// Room for one more, growing by an eighth: doubling would leave half of a large table unused.
+/// Reserves room for one more item, growing by an eighth. Doubling would waste half of a large
+/// table.
 pub fn grow_gently<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(list.len() / 8 + 4);
     }
 }
 
-/// Two sorted sequences as one.
+/// Merges two sorted sequences.
 pub fn merged<T: Ord>(
     left: impl Iterator<Item = T>,
     right: impl Iterator<Item = T>,
@@ -199,7 +195,7 @@ mod tests {
         assert_eq!(index.find(who(9)), None);
     }
 
-    /// Names can be chosen so that their hashes lie close together: that may be slow, not wrong.
+    /// Names chosen for clustered hashes may slow the search but must not break it.
     #[test]
     fn positions_are_right_however_the_hashes_lie() {
         let even = |n: u64| n << 54;

@@ -1,4 +1,4 @@
-//! The table beside a plain map, under histories drawn at random.
+//! Compares the table with a plain map under random operations.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ const RETENTION: Duration = Duration::from_secs(10 * 3600);
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Who, what, and hours since it was decided.
+    /// A claim about a member, with its age in hours.
     Tell(usize, Standing, u32),
-    /// So many hours later.
+    /// A sweep after this many hours.
     Sweep(u32),
     Verdict(usize, bool),
     DropActive,
@@ -40,7 +40,7 @@ impl Held {
         self.listed && self.record.standing.status == Status::Dead
     }
 
-    /// Takes a claim in that was decided then; whether that changed anything.
+    /// Merges a claim and returns whether anything changed.
     fn join(&mut self, told: &Record, now: Instant, decided: Instant) -> bool {
         let before = self.record.clone();
         self.record.merge(told);
@@ -163,7 +163,7 @@ impl Pair {
             .collect()
     }
 
-    /// Everything that the table tells follows from the map.
+    /// Checks every query of the table against the map.
     fn check(&self) {
         let held = |entry: &Entry<()>| Held {
             record: (*entry.record).clone(),

@@ -1,5 +1,5 @@
-//! How the dead are retired: they are told for a while, then only refuse what is older than they
-//! are, then are gone.
+//! Tombstone expiry. A departed member is first gossiped, then only rejects older records, and is
+//! finally purged.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use crate::member::NameHash;
 use crate::time::Instant;
 use crate::wire::RecordUpdate;
 
-/// How far two nodes may be apart in retiring one of the dead: they sweep once a period, an age
-/// is told in whole seconds and loses one on the way, and a clock drifts by up to this share.
+/// The tolerated difference in expiry time between nodes. It covers the sweep interval, ages
+/// rounded to seconds and this share of clock drift.
 const AGE_MARGIN: Duration = Duration::from_secs(5);
 const AGE_MARGIN_SHARE: u32 = 5000;
 
 impl<A> Table<A> {
-    /// Stops listing what has passed its retention, and forgets what has passed it twice; returns
-    /// whom it has forgotten.
+    /// Unlists entries after the retention and purges them after twice that. Returns the purged
+    /// members.
     pub fn sweep(&mut self, now: Instant) -> Vec<NameHash> {
         if self.gone.members().is_empty() {
             return Vec::new();
@@ -43,10 +43,9 @@ impl<A> Table<A> {
         purged
     }
 
-    /// Whether the difference to the table with the fingerprint `other` is that one of the two has
-    /// stopped listing some of the dead a little earlier: clocks drift and tables are swept at
-    /// different instants. The dead are retired in the order of their age, so what the other has
-    /// retired or still lists is the beginning of that order or its end.
+    /// Whether the fingerprint `other` differs only because one node unlisted some tombstones
+    /// slightly earlier. Tombstones expire in order of age, so only prefixes and suffixes of that
+    /// order need checking.
     #[must_use]
     pub fn differs_by_age(&self, now: Instant, other: u64) -> bool {
         let margin = AGE_MARGIN + self.retention / AGE_MARGIN_SHARE;
@@ -73,7 +72,7 @@ impl<A> Table<A> {
         other_is_ahead || other_is_behind()
     }
 
-    /// Whether `told` says of a death or leave held here that it was decided much later than here.
+    /// Whether the update dates a known death or leave much later than this table does.
     #[must_use]
     pub fn is_younger(&self, now: Instant, told: &RecordUpdate) -> bool {
         let Some(entry) = self.get(told.record.name.hash()) else {
@@ -86,7 +85,7 @@ impl<A> Table<A> {
             && decided > entry.since + AGE_MARGIN
     }
 
-    /// Takes a gone member out.
+    /// Removes a dead or left member.
     pub(super) fn purge(&mut self, member: NameHash) {
         let Some(place) = self.gone.find(member) else {
             return;

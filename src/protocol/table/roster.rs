@@ -1,21 +1,21 @@
-//! Members that many nodes of a simulation begin with.
+//! The initial members of a simulation.
 
 use std::sync::Arc;
 
 use super::entry::record_hash;
 use crate::member::Record;
 
-/// Alive members that many nodes of a simulation begin with, sorted and hashed once for all.
+/// The alive members with which simulated nodes start, sorted and hashed once for all of them.
 #[derive(Debug)]
 pub struct Roster {
     members: Vec<(Arc<Record>, u64)>,
 }
 
 impl Roster {
-    /// A roster of these members; each counts as having sent its first heartbeat.
+    /// Creates a roster. Each member counts as having sent its first heartbeat.
     ///
     /// # Panics
-    /// Two have one name, or one is not active.
+    /// Two members share a name, or one is not active.
     #[must_use]
     pub fn new(records: impl IntoIterator<Item = Arc<Record>>) -> Self {
         let hashed = records.into_iter().map(|record| {
@@ -33,7 +33,7 @@ impl Roster {
         Roster { members }
     }
 
-    /// All members in the order of their hashes, each with what it adds to the fingerprint.
+    /// All members in hash order, with their record hashes.
     #[must_use]
     pub(super) fn members(&self) -> &[(Arc<Record>, u64)] {
         &self.members

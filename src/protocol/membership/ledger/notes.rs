@@ -6,33 +6,29 @@ use crate::time::Instant;
 use crate::protocol::outbox::{ProbeWay, Refutation};
 use crate::protocol::stats::ProbeOutcome;
 
-/// A question about a member, and how it ended.
+/// A finished probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProbeNote {
-    /// When it was sent.
     pub sent_at: Instant,
-    /// The relay, or who had this node ask; itself otherwise.
+    /// The relay or the requester of an indirect probe; otherwise this node.
     pub other: NameHash,
     /// Microseconds to the answer; 0 without one.
     pub round_trip: u32,
-    /// Which way it went.
     pub way: ProbeWay,
-    /// How it ended.
     pub outcome: ProbeOutcome,
 }
 
-/// phi and its parts at one moment: see `PhiSample`.
+/// A sample of phi and its components.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct PhiNote {
-    /// When.
     pub at: Instant,
-    /// Decades of the case, own misses' part, witnesses' part, after the pause tolerance.
+    /// The total phi.
     pub phi: f64,
-    /// Those of own pings without answer.
+    /// The phi from this node's own missed pings.
     pub own_misses: f64,
-    /// Those of witnesses.
+    /// The phi from the nacks of relays.
     pub witnessed: f64,
-    /// Those collected after the pause tolerance.
+    /// The phi accrued after the pause tolerance.
     pub late_phi: f64,
     /// phi of the heartbeats alone.
     pub heartbeat_phi: f64,
@@ -40,21 +36,18 @@ pub struct PhiNote {
     pub witnesses: u32,
 }
 
-/// Who told what of a member.
+/// A received claim about a member's status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AccusationNote {
-    /// Who told it.
+    /// The sender.
     pub by: Option<NameHash>,
-    /// When.
     pub at: Instant,
-    /// What.
     pub status: Status,
-    /// Of which incarnation.
     pub incarnation: Incarnation,
 }
 
 impl AccusationNote {
-    /// That `by` told `claim` at `at`.
+    /// Creates the entry for a `claim` sent by `by`.
     #[must_use]
     pub fn of(by: Option<NameHash>, claim: Standing, at: Instant) -> Self {
         AccusationNote {
@@ -65,49 +58,46 @@ impl AccusationNote {
         }
     }
 
-    /// Whether it is one.
+    /// Whether the claim is suspect or dead.
     #[must_use]
     pub fn is_doubt(&self) -> bool {
         matches!(self.status, Status::Suspect | Status::Dead)
     }
 
-    /// Whether the same member told the same before.
+    /// Whether sender and claim are the same.
     #[must_use]
     pub fn repeats(&self, other: &AccusationNote) -> bool {
         self.by == other.by && self.accusation() == other.accusation()
     }
 
-    /// What it says.
+    /// The claim without its sender and time.
     #[must_use]
     pub fn accusation(&self) -> (Status, Incarnation) {
         (self.status, self.incarnation)
     }
 }
 
-/// How a suspicion or verdict was lifted.
+/// The refutation of a suspicion or verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RefutationNote {
-    /// By what.
     pub how: Refutation,
-    /// Who brought it, unless the member itself.
+    /// The member that delivered it, unless that was the subject.
     pub by: Option<NameHash>,
-    /// When.
     pub at: Instant,
-    /// What it lifted.
+    /// The refuted status.
     pub lifted: Status,
-    /// The incarnation from then on.
+    /// The resulting incarnation.
     pub incarnation: Incarnation,
 }
 
-/// What one witness of the latest case has said.
+/// The nacks of one relay during a suspicion.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct WitnessNote {
-    /// Who.
     pub witness: NameHash,
-    /// How often it said that it gets no answer.
+    /// The number of nacks.
     pub answers: u32,
-    /// Its own share of misses, as it last said.
+    /// The relay's own miss rate, from its latest nack.
     pub miss_rate: f64,
-    /// When it last said so.
+    /// The time of the latest nack.
     pub at: Instant,
 }

@@ -1,4 +1,4 @@
-//! What ledgers keep, and how little.
+//! The contents and size limits of ledgers.
 
 use super::*;
 use crate::member::{Generation, Incarnation, NodeId, Status};
@@ -36,7 +36,7 @@ fn accusation(by: u64, incarnation: u32, ms: u32) -> AccusationNote {
     AccusationNote::of(Some(who(by)), claim, at(ms))
 }
 
-/// What a book holds on the heap, about.
+/// The approximate heap size of the ledgers.
 fn bytes(book: &Ledgers) -> usize {
     let doubt = |doubt: &SuspicionHistory| {
         size_of::<SuspicionHistory>()
@@ -56,7 +56,7 @@ fn bytes(book: &Ledgers) -> usize {
         + book.verdicts.capacity() * size_of::<VerdictNote>()
 }
 
-/// A table of 16,384 members all of which were in doubt, told of, and asked many times.
+/// All 16,384 members are suspected, accused and probed many times.
 #[test]
 fn a_book_is_bounded_whatever_happens() {
     let mut book = Ledgers::default();

@@ -1,28 +1,24 @@
-//! What the program around this node reports of members, counted.
+//! Counts the traffic that the application reports.
 
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 
-/// Members of which reports are kept; the one reported of least lately makes room.
+/// The maximum number of tracked members. The least recently reported is evicted.
 pub const TRAFFIC_MAX: usize = 256;
 
-/// What the program has seen of one member.
+/// The application's successes and failures with one member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TrafficNote {
-    /// How often it answered.
     pub answered: u64,
-    /// How often it did not.
     pub failed: u64,
-    /// When it last answered.
     pub answered_at: Option<Instant>,
-    /// When it last did not.
     pub failed_at: Option<Instant>,
-    /// The entry of the ledger that was its last.
+    /// The ledger revision of the latest report.
     pub(super) revision: u64,
 }
 
-/// The reports of a node.
+/// The reported traffic of all members.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TrafficLog(SortedMap<NameHash, TrafficNote>);
 
@@ -55,7 +51,7 @@ impl TrafficLog {
         self.0.get(&member)
     }
 
-    /// The members, each with the entry of the ledger that was its last.
+    /// Each member with the ledger revision of its latest report.
     pub(super) fn revisions(&self) -> impl Iterator<Item = (NameHash, u64)> {
         self.0.iter().map(|(&member, held)| (member, held.revision))
     }

@@ -1,4 +1,4 @@
-//! Who probes whom, and that nobody is forgotten.
+//! Coverage and timing of the slotted schedule.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +33,7 @@ fn take_all(
     iter::from_fn(|| slots.take_due(now, active, &start)).collect()
 }
 
-/// All probes of `cluster` in `seconds`, by target, where the first `absent` observe nobody, and
-/// the others doubt it.
+/// The probes by target over `seconds`. The first `absent` members probe nobody and are suspected.
 fn probes(cluster: &[NameHash], absent: usize, seconds: u64) -> BTreeMap<NameHash, Vec<Instant>> {
     let end = Instant::from_nanos(seconds * 1_000_000_000);
     let mut probes: BTreeMap<NameHash, Vec<Instant>> = BTreeMap::new();
@@ -120,7 +119,7 @@ fn each_node_probes_about_one_member_per_period() {
     assert!((70..=90).contains(&count), "{count} probes in 80 periods");
 }
 
-/// The start of a period is heard a little earlier or later with every message.
+/// Every message reports the period start with some jitter.
 #[test]
 fn a_period_start_heard_with_jitter_does_not_repeat_or_skip_a_probe() {
     let cluster = members(20);
@@ -163,7 +162,7 @@ fn a_period_start_heard_with_jitter_does_not_repeat_or_skip_a_probe() {
     );
 }
 
-/// The start is heard later, the slot is looked at in vain, and then it is heard earlier.
+/// The start moves later, the slot is found not due, and then the start moves earlier.
 #[test]
 fn a_start_that_moves_around_its_slot_does_not_lose_the_duty() {
     let cluster = members(20);
