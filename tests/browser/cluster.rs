@@ -99,7 +99,7 @@ fn a_killed_node_is_seen_to_die_within_two_seconds_of_its_death() {
     let first = "document.querySelector('#table tr[data-name]').dataset.name";
     browser.wait_for(&format!("{first} === 'db-2'"));
     browser.wait_for("document.querySelector('#agreement strong').textContent === '4'");
-    browser.screenshot("screenshot", 1440, 900);
+    browser.screenshot("screenshot", 1600, 820);
     let tags = agents[0].put(
         "/v1/self/tags",
         r#"{"note": "<img src=x onerror=alert(1)>"}"#,

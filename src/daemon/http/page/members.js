@@ -322,6 +322,7 @@ function paintName(cell, member, { label }) {
 function paintAddress(cell, member) {
   const text = visible(member.address ?? "–");
   if (differs(cell, text)) {
+    cell.title = text;
     cell.textContent = text;
   }
 }

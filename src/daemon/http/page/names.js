@@ -9,11 +9,11 @@ export function fullName(member) {
 
 /**
  * Abbreviates the names in a cluster. Cloud host names often share both a prefix and a suffix, so
- * this keeps the start of a name and the text around each point where it diverges from another.
+ * this keeps the parts at which a name diverges from the others.
  */
 export class Abbreviator {
   /** The prefixes after which two names differ. */
-  #forks = new Set([""]);
+  #forks = new Set();
 
   constructor(members) {
     const names = members.map((member) => visible(fullName(member))).sort();
@@ -34,14 +34,33 @@ export class Abbreviator {
     }
     const positions = [...Array(name.length + 1).keys()];
     const forks = positions.filter((at) => this.#forks.has(name.slice(0, at)));
-    const withContext = (width) => {
-      const keeps = (at) => forks.some((fork) => Math.abs(at - fork) <= width);
-      return name.replace(/./g, (char, at) => (keeps(at) ? char : "…")).replace(/…+/g, "…");
-    };
-    let width = 0;
-    while (width < name.length && fits(withContext(width + 1))) {
-      width += 1;
-    }
-    return withContext(width);
+    return byWords(name, forks, fits) ?? byCharacters(name, [0, ...forks], fits);
   }
+}
+
+/** Keeps the words that contain a fork, and as many leading words as fit. Null if none fit. */
+function byWords(name, forks, fits) {
+  const words = [...name.matchAll(/[^._-]*[._-]|.+/g)];
+  const needed = new Set(forks.map((fork) => words.findLast((word) => word.index <= fork)));
+  for (let leading = words.length - 1; leading >= 0; leading -= 1) {
+    const kept = words.map((word, at) => (at < leading || needed.has(word) ? word[0] : "…"));
+    const text = kept.join("").replace(/[._-]?…+/g, "…");
+    if (text !== "…" && fits(text)) {
+      return text;
+    }
+  }
+  return null;
+}
+
+/** Keeps as many characters around each fork as fit. */
+function byCharacters(name, forks, fits) {
+  const withContext = (width) => {
+    const keeps = (at) => forks.some((fork) => Math.abs(at - fork) <= width);
+    return name.replace(/./g, (char, at) => (keeps(at) ? char : "…")).replace(/…+/g, "…");
+  };
+  let width = 0;
+  while (width < name.length && fits(withContext(width + 1))) {
+    width += 1;
+  }
+  return withContext(width);
 }

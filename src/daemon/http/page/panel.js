@@ -156,7 +156,8 @@ function evidence(answer) {
     mark.style.left = part(at);
     return mark;
   });
-  const when = holds ? ` when this node declared it ${answer.status}` : "";
+  const current = answer.case ? "" : " now, from heartbeats only";
+  const when = holds ? ` when this node declared it ${answer.status}` : current;
   return [
     el("p", { class: "figure" }, el("strong", {}, `phi ${phi(shown.phi)}`),
       el("span", { class: "quiet" }, when)),
@@ -250,7 +251,7 @@ function ownState(own) {
     `local health: ${health(own.local_health)}`,
     `${percent(own.miss_rate)} probe loss`,
     own.isolated ? "isolated" : null,
-    late ? `stalled for ${seconds(late.ms)} at ${exactly(late.time)}` : "no stalls",
+    late ? `stalled for ${late.ms} ms at ${exactly(late.time)}` : "no stalls",
   ].filter(Boolean).join(", ");
 }
 

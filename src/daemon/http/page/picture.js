@@ -10,8 +10,8 @@ import { MARKS, MARK_MAX, TURN, along, arrow, bent, circle, placed } from "./rin
 const NAMED_MAX = 24;
 /** Maximum labels in a larger cluster. */
 const TROUBLED_MAX = 12;
-/** Maximum label length. */
-const NAME_CHARS_MAX = 16;
+/** A label that is too wide by up to this factor is condensed rather than abbreviated. */
+const CONDENSE_MAX = 1.35;
 /** Maximum lines drawn. */
 const LINES_MAX = 240;
 /** The central gauge's radius: a fraction of the ring's, and a minimum in pixels. */
@@ -37,7 +37,7 @@ const RADIUS_MIN = 0.62;
 export class Picture {
   #scene = { members: [], pairs: [], suspicions: [] };
   #names = new Abbreviator([]);
-  #label = (member) => this.#names.abbreviate(member, (text) => text.length <= NAME_CHARS_MAX);
+  #labelWidth = 0;
   #cells = [];
   #cellOf = new Map();
   #laidFor = "";
@@ -148,7 +148,8 @@ export class Picture {
     const { members } = this.#scene;
     const half = Math.min(width, height) / 2 - MARGIN;
     const ordered = members.toSorted(compareNames);
-    const labelled = namedRadius(ctx, ordered, width, this.#label);
+    this.#labelWidth = width / 2 - NAME_MARGIN - RADIUS_MIN * half;
+    const labelled = namedRadius(ordered, width, (member) => this.#label(ctx, member).width);
     this.radius = Math.max(RADIUS_MIN * half, Math.min(half, labelled));
     const { places, size } = placed(members.length, this.radius);
     this.size = size;
@@ -340,16 +341,23 @@ export class Picture {
       }
       ctx.lineWidth = 4;
       ctx.strokeStyle = this.#colours.ground;
-      ctx.strokeText(place.text, place.left, place.y);
+      ctx.strokeText(place.text, place.left, place.y, place.width);
       ctx.fillStyle = status === "alive" ? this.#colours.ink : this.#words[status];
-      ctx.fillText(place.text, place.left, place.y);
+      ctx.fillText(place.text, place.left, place.y, place.width);
     }
+  }
+
+  /** The text and width of a member's label. */
+  #label(ctx, member) {
+    const measure = (text) => ctx.measureText(text).width;
+    const fits = (text) => measure(text) <= CONDENSE_MAX * this.#labelWidth;
+    const text = this.#names.abbreviate(member, fits);
+    return { text, width: Math.min(measure(text), this.#labelWidth) };
   }
 
   /** Positions a label beside the ring and within the canvas. */
   #placeOfName(ctx, { member, angle }) {
-    const text = this.#label(member);
-    const { width } = ctx.measureText(text);
+    const { text, width } = this.#label(ctx, member);
     const edge = this.radius + this.size + 3;
     const [x, y] = [(edge + 6) * Math.cos(angle), (edge + 6) * Math.sin(angle)];
     const side = Math.abs(Math.cos(angle)) < SIDE_MIN ? 0 : Math.sign(Math.cos(angle));
@@ -412,14 +420,13 @@ export function showAgreement(core, { agree, alive, converged, stable }) {
 }
 
 /** The largest radius that leaves room for every label. */
-function namedRadius(ctx, members, width, label) {
+function namedRadius(members, width, labelWidth) {
   if (members.length > NAMED_MAX) {
     return Infinity;
   }
   const room = width / 2 - NAME_MARGIN;
   return Math.min(...members.map((member, at) => {
     const side = Math.abs(Math.cos((TURN * at) / members.length - TURN / 4));
-    const wide = ctx.measureText(label(member)).width;
-    return side < SIDE_MIN ? Infinity : (room - wide) / side;
+    return side < SIDE_MIN ? Infinity : (room - labelWidth(member)) / side;
   }));
 }
