@@ -1,8 +1,7 @@
-//! What discovery serves: the services of one table, and how fit the members that offer them are.
+//! The service catalog: the services in a snapshot, and their health.
 //!
-//! Prometheus targets, the Consul-compatible routes and DNS all read this, so that they cannot
-//! differ. A member is ready while its status is alive and no maintenance of it runs; a service is
-//! as ready as its member, because nobody checks services one by one.
+//! Prometheus discovery, the Consul routes and DNS all use it, so they agree. An instance is
+//! healthy while its member is alive and not in maintenance; services are not checked individually.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,22 +10,21 @@ use std::net::IpAddr;
 use crate::member::{Attribute, Metadata, NodeName, Service, Status, Tags};
 use crate::node::{MemberView, Readiness, Snapshot};
 
-/// The listed members that have not left, of one snapshot.
+/// A view of the members in a snapshot that have not left.
 #[derive(Clone, Copy)]
 pub(super) struct Catalog<'a> {
-    /// The cluster's name.
     pub(super) cluster: &'a str,
     /// This node's name.
     pub(super) local: &'a NodeName,
-    /// Counts changes of the table.
+    /// The snapshot's index.
     pub(super) index: u64,
     members: &'a [MemberView],
 }
 
-/// How fit a member is to serve, from the best to the worst.
+/// A member's health, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Health {
-    /// Alive, and in no maintenance: ready.
+    /// Alive and not in maintenance.
     Passing,
     /// Suspected.
     Warning,
@@ -36,26 +34,21 @@ pub(super) enum Health {
 
 /// A member that has not left, and whose address is known.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
-    /// Its row of the table.
+pub(super) struct Host<'a> {
     pub(super) member: &'a MemberView,
-    /// Where it is reached.
     pub(super) ip: IpAddr,
 }
 
 /// One service on one member.
 #[derive(Clone, Copy)]
 pub(super) struct Instance<'a> {
-    /// Who offers it.
-    pub(super) place: Place<'a>,
-    /// What is offered.
+    pub(super) host: Host<'a>,
     pub(super) service: &'a Service,
 }
 
 impl<'a> Catalog<'a> {
-    /// The catalog of `snapshot`; `None` while the node does not know its cluster: before its first
-    /// exchange, while it looks for the members of its earlier run, while another process holds its
-    /// name, and once it leaves or was forgotten.
+    /// Returns `None` while the node's view may be incomplete: it has not joined, is reconnecting
+    /// after a restart, has a name conflict, is leaving or was forgotten.
     pub(super) fn of(snapshot: &'a Snapshot) -> Option<Self> {
         let known = snapshot.node.readiness == Readiness::Ready && !snapshot.node.returning;
         known.then_some(Catalog {
@@ -66,7 +59,6 @@ impl<'a> Catalog<'a> {
         })
     }
 
-    /// A catalog of these rows.
     pub(super) fn new(
         (cluster, local): (&'a str, &'a NodeName),
         index: u64,
@@ -80,42 +72,42 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// Everybody, in the order of the table.
-    pub(super) fn places(self) -> impl Iterator<Item = Place<'a>> {
+    /// All hosts, in table order.
+    pub(super) fn hosts(self) -> impl Iterator<Item = Host<'a>> {
         let present = |member: &&MemberView| member.status != Status::Left;
         self.members.iter().filter(present).filter_map(|member| {
             let ip = member.address?.ip().to_canonical();
-            Some(Place { member, ip })
+            Some(Host { member, ip })
         })
     }
 
-    /// The member of this name, ignoring case.
-    pub(super) fn place(self, name: &str) -> Option<Place<'a>> {
+    /// Finds a host by its name or full name, ignoring case.
+    pub(super) fn host(self, name: &str) -> Option<Host<'a>> {
         let name = NodeName::shorten(name).ok()?;
-        self.places()
-            .find(|place| place.member.name.hash() == name.hash())
+        self.hosts()
+            .find(|host| host.member.name.hash() == name.hash())
     }
 
-    /// Every service of everybody, in the order of the table.
+    /// All service instances, in table order.
     pub(super) fn all_instances(self) -> impl Iterator<Item = Instance<'a>> {
-        self.places().flat_map(Place::instances)
+        self.hosts().flat_map(Host::instances)
     }
 
-    /// The service of this name, ignoring case, wherever it is offered.
+    /// The instances of the service `name`, ignoring case.
     pub(super) fn instances(self, name: &str) -> impl Iterator<Item = Instance<'a>> {
         let named = move |one: &Instance<'_>| one.service.name.as_str().eq_ignore_ascii_case(name);
         self.all_instances().filter(named)
     }
 
-    /// Every service of the members that `keeps` holds on to, with the tags of all its instances.
-    /// Names that differ only in case are one service, called as on the first member.
+    /// The services on hosts selected by `keeps`, each with the tags of all its instances. Names
+    /// that differ only in case are merged under the first spelling.
     pub(super) fn services(
         self,
-        keeps: impl Fn(Place<'a>) -> bool,
+        keeps: impl Fn(Host<'a>) -> bool,
     ) -> BTreeMap<&'a str, BTreeSet<String>> {
         let mut services = BTreeMap::<String, (&str, BTreeSet<String>)>::new();
-        let kept = self.places().filter(|place| keeps(*place));
-        for Instance { service, .. } in kept.flat_map(Place::instances) {
+        let kept = self.hosts().filter(|host| keeps(*host));
+        for Instance { service, .. } in kept.flat_map(Host::instances) {
             let name = service.name.as_str();
             let (_, tags) = services
                 .entry(name.to_ascii_lowercase())
@@ -127,10 +119,9 @@ impl<'a> Catalog<'a> {
 }
 
 impl Health {
-    /// All of them.
     pub(super) const ALL: [Health; 3] = [Health::Passing, Health::Warning, Health::Critical];
 
-    /// Its word in Consul's API.
+    /// The name used in Consul's API.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Health::Passing => "passing",
@@ -140,8 +131,7 @@ impl Health {
     }
 }
 
-impl<'a> Place<'a> {
-    /// How fit it is.
+impl<'a> Host<'a> {
     pub(super) fn health(self) -> Health {
         match self.member.status {
             _ if self.is_in_maintenance() => Health::Critical,
@@ -151,17 +141,15 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// Whether a maintenance of it runs.
     pub(super) fn is_in_maintenance(self) -> bool {
         self.member.maintenance_until.is_some()
     }
 
-    /// What it says of itself; unknown of a member that only an earlier run has seen.
+    /// `None` for a member that has not been seen since this node restarted.
     pub(super) fn metadata(self) -> Option<&'a Metadata> {
         self.member.metadata.as_deref()
     }
 
-    /// Its own labels.
     pub(super) fn tags(self) -> &'a Tags {
         static NO_TAGS: Tags = BTreeMap::new();
         self.metadata().map_or(&NO_TAGS, |metadata| &metadata.tags)
@@ -171,16 +159,16 @@ impl<'a> Place<'a> {
     pub(super) fn instances(self) -> impl Iterator<Item = Instance<'a>> {
         let services = self.metadata().map_or(&[][..], |it| &it.services);
         let of = move |service| Instance {
-            place: self,
+            host: self,
             service,
         };
         services.iter().map(of)
     }
 
-    /// Nearer to this node first: itself, then by round trip, then those not measured.
+    /// Orders this node first, then by round-trip time, then unmeasured hosts.
     pub(super) fn compare_distance(&self, other: &Self) -> Ordering {
-        let distance = |place: &Self| {
-            let member = place.member;
+        let distance = |host: &Self| {
+            let member = host.member;
             (!member.local, member.rtt.is_none(), member.rtt)
         };
         distance(self).cmp(&distance(other))
@@ -188,14 +176,13 @@ impl<'a> Place<'a> {
 }
 
 impl Instance<'_> {
-    /// Whether it may be used now.
-    pub(super) fn is_ready(&self) -> bool {
-        self.place.health() == Health::Passing
+    pub(super) fn is_healthy(&self) -> bool {
+        self.host.health() == Health::Passing
     }
 
     /// Whether the instance is unhealthy only because this node is isolated and cannot reach it.
     pub(super) fn is_hidden_by_isolation(&self) -> bool {
-        self.place.member.isolated_verdict && !self.place.is_in_maintenance()
+        self.host.member.isolated_verdict && !self.host.is_in_maintenance()
     }
 }
 
@@ -206,11 +193,11 @@ pub(super) fn full_name(member: &MemberView) -> Option<&str> {
     (NodeName::shorten(full).ok()?.hash() == member.name.hash()).then_some(full)
 }
 
-/// A label as one text: the key alone when its value is empty, else both with `joint` between.
-pub(super) fn tag(key: &str, value: &str, joint: char) -> String {
+/// Formats a tag as key, `separator` and value, or as the key alone if the value is empty.
+pub(super) fn tag(key: &str, value: &str, separator: char) -> String {
     match value {
         "" => key.to_owned(),
-        value => format!("{key}{joint}{value}"),
+        value => format!("{key}{separator}{value}"),
     }
 }
 

@@ -1,38 +1,35 @@
-//! DNS: the addresses of members, and where services are, for whoever can look up a name.
+//! An authoritative DNS server for members and services.
 //!
-//! Under the zone, `rumord.` unless told otherwise, there are
+//! The zone, `rumord.` by default, contains:
 //!
-//! - `NAME.node`: A or AAAA of a member that has not left, whatever its status;
-//! - `SERVICE.service` and `TAG.SERVICE.service`: A, AAAA and SRV of the ready members that offer
-//!   the service, in random order;
-//! - `_SERVICE._tcp.service` and `_SERVICE._TAG.service`: the same as SRV (RFC 2782);
-//! - `HEX.addr`: the address that the digits spell, if a member has it; SRV records name members by
-//!   it whose names are no host names;
-//! - `ns`: this node, the name server of the zone.
+//! - `NAME.node`: A or AAAA for a member that has not left, whatever its status;
+//! - `SERVICE.service` and `TAG.SERVICE.service`: A, AAAA and SRV for the healthy instances, in
+//!   random order;
+//! - `_SERVICE._tcp.service` and `_SERVICE._TAG.service`: SRV only (RFC 2782);
+//! - `HEX.addr`: a member's address, used as the SRV target if its name is not a valid host name;
+//! - `ns`: this node, the zone's name server.
 //!
-//! A member is ready while it is alive and in no maintenance. A service that is offered, but by no
-//! ready member, is a name without data; one that nobody offers is no name. Every answer is of one
-//! snapshot, with a time to live of 0. Before the node knows its cluster, and once it leaves, it
-//! answers SERVFAIL, so that nobody takes a name for gone.
+//! An instance is healthy while its member is alive and not in maintenance. A service with no
+//! healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response comes from one
+//! snapshot and has a TTL of 0. The server returns SERVFAIL while the node is not ready, and when
+//! an answer would be empty only because the node is isolated.
 //!
-//! What an answer costs its asker's network: without EDNS at most 512 bytes, with it as many as are
-//! asked for, up to 4096; the rest over TCP. A request for ANY gets a note (RFC 8482), other zones
-//! are refused in a few bytes, and what is no question gets no answer. The source of a datagram can
-//! be forged all the same, so the port is for the own network.
+//! UDP responses are limited to 512 bytes, or up to 4096 with EDNS. To limit amplification, ANY
+//! queries get a minimal response (RFC 8482), other zones are refused, and responses are ignored.
+//! Source addresses can still be spoofed, so expose the port only to a trusted network.
 
 mod answer;
 mod datagrams;
+mod fuzz;
 mod lookup;
 mod message;
 mod question;
 mod server;
-mod untrusted;
 mod zone;
 
 #[cfg(test)]
 mod tests;
 
-pub use self::untrusted::answer_untrusted;
-pub use self::zone::{Zone, ZoneError};
-
+pub use self::fuzz::answer_untrusted;
 pub(super) use self::server::{Served, Sockets, serve};
+pub use self::zone::{Zone, ZoneError};

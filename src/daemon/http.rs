@@ -42,11 +42,11 @@ use self::server::connection::{CONNECTIONS_MAX, Listener};
 use self::state::App;
 pub use self::state::{Membership, Pending, State};
 
-/// How long answers under way may take when the server stops.
+/// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Serves the API on `listener` until `shutdown` is over; then ends blocked reads and gives other
-/// answers under way two seconds.
+/// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
+/// immediately, and other requests get two seconds to finish.
 pub async fn serve(
     listener: TcpListener,
     state: State,
@@ -56,7 +56,7 @@ pub async fn serve(
 }
 
 async fn serve_on(
-    bounded: Listener,
+    listener: Listener,
     state: State,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
@@ -68,28 +68,28 @@ async fn serve_on(
         writes: state.writes,
         credentials: state.credentials,
         dns: state.dns,
-        hosts: bounded
-            .listener
+        hosts: listener
+            .socket
             .local_addr()
             .map_or(Hosts::Loopback, Hosts::of),
         tables: Arc::default(),
-        blocked: Arc::new(Semaphore::new(bounded.blocked_reads_max())),
+        blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         working: Arc::default(),
         stop,
     };
     let working = Arc::clone(&app.working);
-    let overtime = overtime(app.clone());
+    let drain_deadline = drain_deadline(app.clone());
     let shutdown = async move {
         shutdown.await;
         drop(stopper);
     };
     tokio::select! {
-        () = server::run(bounded, app.clone(), router(app), shutdown) => {}
-        () = overtime => tracing::warn!("closing HTTP connections that did not finish within the \
+        () = server::run(listener, app.clone(), router(app), shutdown) => {}
+        () = drain_deadline => tracing::warn!("closing HTTP connections that did not finish within the \
                                          shutdown timeout"),
     }
-    // What was done is remembered, though its client has hung up.
+    // Let idempotent requests store their results even if their clients have disconnected.
     if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
         .await
         .is_err()
@@ -100,8 +100,8 @@ async fn serve_on(
     }
 }
 
-/// Is over some time after the server was told to stop.
-async fn overtime(app: App) {
+/// Completes [`DRAIN_TIMEOUT`] after shutdown begins.
+async fn drain_deadline(app: App) {
     app.stopping().await;
     tokio::time::sleep(DRAIN_TIMEOUT).await;
 }

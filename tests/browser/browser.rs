@@ -1,4 +1,4 @@
-//! A page in the browser: what a test asks of it, and types into it.
+//! Helpers for inspecting and operating the page.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::agent::poll;
 use crate::driver::Driver;
 
-/// Keys as WebDriver calls them.
+/// WebDriver key codes.
 pub const ENTER: char = '\u{e007}';
 pub const ESCAPE: char = '\u{e00c}';
 pub const TAB: char = '\u{e004}';
@@ -21,7 +21,7 @@ pub const END: char = '\u{e010}';
 /// A browser with one page.
 pub struct Browser {
     driver: Driver,
-    /// Where everything on the page has to come from.
+    /// The only origin that the page may contact.
     origin: String,
 }
 
@@ -36,14 +36,14 @@ impl Browser {
         Some(browser)
     }
 
-    /// Loads the page, as at first or again.
+    /// Loads or reloads the page.
     pub fn load(&self) {
         let url = json!({"url": format!("{}/", self.origin)});
         self.driver.post("/url", &url);
     }
 
-    /// What the expression is on the page.
-    pub fn ask(&self, expression: &str) -> Value {
+    /// Evaluates a JavaScript expression.
+    pub fn eval(&self, expression: &str) -> Value {
         let question = json!({
             "expression": expression, "returnByValue": true, "awaitPromise": true,
         });
@@ -55,9 +55,9 @@ impl Browser {
         answer["result"]["value"].clone()
     }
 
-    /// What the expression, a string, is.
+    /// Evaluates an expression that yields a string.
     pub fn text(&self, expression: &str) -> String {
-        let value = self.ask(expression);
+        let value = self.eval(expression);
         value
             .as_str()
             .map(str::to_owned)
@@ -67,7 +67,7 @@ impl Browser {
     /// Waits until the expression is true.
     pub fn wait_for(&self, expression: &str) {
         poll(&format!("{expression}\n{}", self.origin), || {
-            (self.ask(expression) == true).then_some(())
+            (self.eval(expression) == true).then_some(())
         });
     }
 
@@ -81,7 +81,7 @@ impl Browser {
         self.driver.post("/actions", &actions);
     }
 
-    /// Has the system prefer `scheme`, `light` or `dark`, and motion or not.
+    /// Emulates the system's colour scheme and motion preferences.
     pub fn prefer(&self, scheme: &str, motion: &str) {
         let features = json!({"features": [
             {"name": "prefers-color-scheme", "value": scheme},
@@ -91,7 +91,7 @@ impl Browser {
             .devtools("Emulation.setEmulatedMedia", &features);
     }
 
-    /// Makes the window so large, in pixels of the page.
+    /// Sets the viewport size in CSS pixels.
     pub fn resize(&self, width: u32, height: u32) {
         let size = json!({
             "width": width, "height": height, "deviceScaleFactor": 2, "mobile": false,
@@ -109,8 +109,10 @@ impl Browser {
         let path = Path::new(&dir).join(format!("{name}.png"));
         self.prefer("light", "reduce");
         self.resize(width, height);
-        // Two frames: one is under way with the old size.
-        self.ask("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))");
+        // Wait two frames, because one may be in progress at the old size.
+        self.eval(
+            "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))",
+        );
         let shot = self
             .driver
             .devtools("Page.captureScreenshot", &json!({"format": "png"}));
@@ -118,8 +120,8 @@ impl Browser {
         fs::write(path, png.expect("base64")).expect("the file is written");
     }
 
-    /// Fails if the browser has had to complain of the page, or the page has asked anybody but its
-    /// node. `lost` allows that the node did not answer.
+    /// Asserts that there were no console messages or requests to other origins. `lost` permits
+    /// connection errors.
     pub fn assert_clean(&self, lost: bool) {
         let entries = self.driver.post("/se/log", &json!({"type": "browser"}));
         let complaints = entries.as_array().expect("a list").iter().filter(|entry| {
@@ -139,7 +141,7 @@ impl Browser {
         assert!(elsewhere.is_empty(), "{elsewhere:#?}");
     }
 
-    /// Everything that the page has asked for since this was last asked.
+    /// The URLs requested since the last call.
     fn requests(&self) -> Vec<String> {
         let entries = self.driver.post("/se/log", &json!({"type": "performance"}));
         let entries = entries.as_array().expect("a list");
@@ -147,8 +149,7 @@ impl Browser {
     }
 }
 
-/// The address that a line of the browser's log says was asked for, unless it was for one of the
-/// browser's own pages.
+/// The URL in a performance log entry, unless the browser itself requested it.
 fn request(entry: &Value) -> Option<String> {
     let event: Value = serde_json::from_str(entry["message"].as_str()?).ok()?;
     let event = &event["message"];

@@ -1,14 +1,14 @@
-//! Five real nodes on the page, and what becomes of it when one is killed.
+//! The page against real agents.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::agent::{Agent, count, member};
 use crate::browser::Browser;
 
-/// How long after its node the page may show a death, in milliseconds.
+/// The maximum delay between the API and the page showing a death.
 const BEHIND_MS_MAX: f64 = 2_000.0;
 
-/// Notes on the page when a member's row first says that it is dead, in milliseconds since 1970.
+/// Records the time at which each row first shows its member as dead.
 const NOTE_DEATHS: &str = "
     window.deadAt = {};
     new MutationObserver(() => {
@@ -17,7 +17,7 @@ const NOTE_DEATHS: &str = "
       }
     }).observe(document.getElementById('table'), { subtree: true, attributes: true });";
 
-/// Agents with tags and services, joined through the first, once all hold five alive.
+/// Starts a cluster of five agents with tags and services.
 fn five() -> Vec<Agent> {
     let local = ["--profile", "local", "--cluster", "shop"];
     let with = |name, more: &[&str]| Agent::start(name, &[&local[..], more].concat());
@@ -58,20 +58,20 @@ fn since_1970() -> f64 {
     since.expect("after 1970").as_secs_f64() * 1000.0
 }
 
-/// Kills the agent at `place`; by how many milliseconds the page was behind its node with that.
-fn behind_with_death(browser: &Browser, agents: &mut [Agent], place: usize, name: &str) -> f64 {
+/// Kills an agent and returns the page's delay behind the API, in milliseconds.
+fn display_delay(browser: &Browser, agents: &mut [Agent], place: usize, name: &str) -> f64 {
     agents[place].kill();
     agents[0].wait_for("its death", |table| member(table, name)["status"] == "dead");
     let told = since_1970();
     let noted = format!("window.deadAt['{name}']");
     browser.wait_for(&format!("{noted} !== undefined"));
-    let behind = browser.ask(&noted).as_f64().expect("a time") - told;
+    let behind = browser.eval(&noted).as_f64().expect("a time") - told;
     println!("the page was {behind:.0} ms behind its node with the death of {name}");
     behind
 }
 
 #[test]
-fn a_killed_node_is_seen_to_die_within_two_seconds_of_its_death() {
+fn the_page_shows_a_death_within_two_seconds_of_the_api() {
     let mut agents = five();
     let Some(browser) = Browser::open(&agents[0].http) else {
         return;
@@ -86,16 +86,16 @@ fn a_killed_node_is_seen_to_die_within_two_seconds_of_its_death() {
     let sent = agents[1].command(&["event", "deploy", "v42"]);
     assert!(sent.status.success(), "{sent:?}");
     browser.wait_for("/deploy v42/.test(document.getElementById('tail').textContent)");
-    browser.ask(NOTE_DEATHS);
-    let behind = behind_with_death(&browser, &mut agents, 3, "db-2");
+    browser.eval(NOTE_DEATHS);
+    let behind = display_delay(&browser, &mut agents, 3, "db-2");
 
-    // The picture, the counts, the title and the tail say the same.
+    // The diagram, counts, title and event list agree.
     browser.wait_for("document.querySelector('[data-status=dead] b').textContent === '1'");
     browser.wait_for("document.title.startsWith('1 dead')");
     let label = "document.querySelector('#ring canvas').getAttribute('aria-label')";
     browser.wait_for(&format!("{label} === '5 members, 4 alive; dead: db-2'"));
     browser.wait_for("/db-2 is dead/.test(document.getElementById('tail').textContent)");
-    // It stands first: what is wrong is seen at once.
+    // The dead member is sorted first.
     let first = "document.querySelector('#table tr[data-name]').dataset.name";
     browser.wait_for(&format!("{first} === 'db-2'"));
     browser.wait_for("document.querySelector('#agreement strong').textContent === '4'");
@@ -107,18 +107,18 @@ fn a_killed_node_is_seen_to_die_within_two_seconds_of_its_death() {
     assert_eq!(tags.map(|response| response.status), Some(200));
     let shown = "document.querySelector('tr[data-name=web-1] .tags').textContent";
     browser.wait_for(&format!("{shown} === 'note=<img src=x onerror=alert(1)>'"));
-    browser.ask("document.querySelector('tr[data-name=db-2]').click()");
+    browser.eval("document.querySelector('tr[data-name=db-2]').click()");
     browser.wait_for("/db-2 is dead/.test(document.getElementById('panel-summary').textContent)");
     browser.screenshot("details", 1440, 900);
-    // One of the two may come while this machine is busy with something else.
-    let next = behind_with_death(&browser, &mut agents, 4, "queue-1");
+    // Take the better of two measurements, in case the machine was busy.
+    let next = display_delay(&browser, &mut agents, 4, "queue-1");
     assert!(behind.min(next) < BEHIND_MS_MAX, "{behind} and {next} ms");
     browser.assert_clean(false);
 }
 
-/// The node that serves the page dies, and is started again at its place.
+/// The agent that serves the page restarts at the same address.
 #[test]
-fn a_page_whose_node_dies_says_so_and_finds_it_again() {
+fn the_page_reconnects_after_its_agent_restarts() {
     let mut first = Agent::start("n1", &["--profile", "local"]);
     let second = Agent::start("n2", &["--profile", "local", "--join", &first.gossip]);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
@@ -127,14 +127,14 @@ fn a_page_whose_node_dies_says_so_and_finds_it_again() {
     };
     browser.wait_for(&format!("{} === 2", rows("alive")));
     browser.wait_for("document.querySelectorAll('#tail li').length > 0");
-    browser.ask("window.loadedOnce = true");
+    browser.eval("window.loadedOnce = true");
     let (bind, http) = (first.gossip.clone(), first.http.clone());
     first.kill();
     browser.wait_for("document.body.dataset.connection === 'lost'");
     browser.wait_for("!document.getElementById('lost').hidden");
     browser.wait_for("/data shown is \\d+ s old/.test(document.getElementById('lost').innerText)");
-    // What was known last stays.
-    let shown = browser.ask("document.querySelectorAll('#table tr[data-name]').length");
+    // The last known table stays visible.
+    let shown = browser.eval("document.querySelectorAll('#table tr[data-name]').length");
     assert_eq!(shown, 2);
 
     let again = [
@@ -151,12 +151,12 @@ fn a_page_whose_node_dies_says_so_and_finds_it_again() {
     browser.wait_for("document.body.dataset.connection === 'live'");
     browser.wait_for("document.getElementById('lost').hidden");
     browser.wait_for(&format!("{} === 2", rows("alive")));
-    // The tail goes on by itself, also in another log.
+    // The event stream resumes with the new log.
     let sent = second.post("/v1/events", r#"{"name": "returned"}"#);
     assert_eq!(sent.map(|answer| answer.status), Some(201));
     browser.wait_for("/returned/.test(document.getElementById('tail').textContent)");
     assert_eq!(
-        browser.ask("window.loadedOnce"),
+        browser.eval("window.loadedOnce"),
         true,
         "it was not loaded again"
     );

@@ -1,15 +1,14 @@
-//! Dark and light: both can be read, on wide screens and on narrow ones.
+//! Contrast in both themes, and layout at several widths.
 
 use serde_json::Value;
 
 use crate::browser::Browser;
-use crate::stand_in::{StandIn, member};
+use crate::mock::{MockApi, member};
 
 /// WCAG 2.2 AA for text of normal size.
 const CONTRAST_MIN: f64 = 4.5;
 
-/// The least contrast between a text that is seen and what is behind it, and the text; relative
-/// luminance as in WCAG 2.2.
+/// Finds the visible text with the lowest contrast ratio, as defined by WCAG 2.2.
 const LEAST_CONTRAST: &str = "(() => {
   const parts = (colour) => {
     const pen = document.createElement('canvas').getContext('2d', { willReadFrequently: true });
@@ -51,13 +50,13 @@ const LEAST_CONTRAST: &str = "(() => {
 
 const GROUND: &str = "getComputedStyle(document.body).backgroundColor";
 
-fn all_statuses() -> StandIn {
+fn all_statuses() -> MockApi {
     let members = ["alive", "suspect", "dead", "left"].map(|status| member(status, status));
-    StandIn::serve(members.into())
+    MockApi::serve(members.into())
 }
 
 fn assert_readable(browser: &Browser, what: &str) {
-    let least = browser.ask(LEAST_CONTRAST);
+    let least = browser.eval(LEAST_CONTRAST);
     let contrast = least[0].as_f64().expect("a number");
     assert!(
         contrast >= CONTRAST_MIN,
@@ -68,24 +67,24 @@ fn assert_readable(browser: &Browser, what: &str) {
 
 #[test]
 fn both_schemes_can_be_read_and_a_choice_is_remembered() {
-    let stand_in = all_statuses();
-    let Some(browser) = Browser::open(&stand_in.address) else {
+    let mock = all_statuses();
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     let mut grounds = Vec::new();
     for scheme in ["light", "dark"] {
-        // Without motion nothing is caught half-way.
+        // Disable animations so that colours are final.
         browser.prefer(scheme, "reduce");
         browser.load();
         browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 4");
         browser.wait_for("document.querySelectorAll('#facts dd').length > 0");
-        browser.ask("document.querySelector('#table tr[data-status=suspect]').click()");
+        browser.eval("document.querySelector('#table tr[data-status=suspect]').click()");
         browser.wait_for("document.querySelectorAll('#panel-sections dd').length > 0");
         assert_readable(&browser, scheme);
         grounds.push(browser.text(GROUND));
     }
     assert_ne!(grounds[0], grounds[1]);
-    // From what the system has to light, and then to dark.
+    // Cycle from the system theme to light, then dark.
     for (ground, theme) in [(&grounds[0], "light"), (&grounds[1], "dark")] {
         browser.keys(['t']);
         browser.wait_for(&format!(
@@ -98,11 +97,10 @@ fn both_schemes_can_be_read_and_a_choice_is_remembered() {
     browser.assert_clean(false);
 }
 
-/// Nothing hangs out of the page on any screen.
 #[test]
-fn narrow_screens_lose_nothing_sideways() {
-    let stand_in = all_statuses();
-    let Some(browser) = Browser::open(&stand_in.address) else {
+fn no_screen_width_causes_horizontal_overflow() {
+    let mock = all_statuses();
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     for (width, height) in [
@@ -118,14 +116,14 @@ fn narrow_screens_lose_nothing_sideways() {
         browser.wait_for("document.querySelectorAll('#facts dd').length > 0");
         let over = "(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)(
             document.documentElement)";
-        assert_eq!(browser.ask(over), Value::from(0), "{width} x {height}");
+        assert_eq!(browser.eval(over), Value::from(0), "{width} x {height}");
         let scroller = "(({ scrollWidth, clientWidth }) => scrollWidth - clientWidth)(
             document.getElementById('scroller'))";
-        assert_eq!(browser.ask(scroller), Value::from(0), "{width} x {height}");
-        // Whatever is left out, the name and the status are there.
+        assert_eq!(browser.eval(scroller), Value::from(0), "{width} x {height}");
+        // The name and status columns are always visible.
         for column in ["name", "status"] {
             let seen = format!("document.querySelector('td.{column}').offsetWidth > 60");
-            assert_eq!(browser.ask(&seen), true, "{column} at {width} x {height}");
+            assert_eq!(browser.eval(&seen), true, "{column} at {width} x {height}");
         }
     }
     browser.assert_clean(false);

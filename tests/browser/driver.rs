@@ -1,4 +1,4 @@
-//! chromedriver as a process: a browser of its own for each test, ended with it.
+//! Runs chromedriver, with one browser per test.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::PathBuf;
@@ -30,8 +30,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// A browser; `None` where the programs are missing, which is said, or fails where they are
-    /// required.
+    /// Starts a browser. If none is installed, reports a skip, or fails if tools are required.
     pub fn start() -> Option<Self> {
         let missing = PROGRAMS
             .iter()
@@ -44,7 +43,7 @@ impl Driver {
         let reason = format!("no browser: missing {}", missing.join(", "));
         let required = env::var_os("RUMORD_REQUIRE_TOOLS").is_some_and(|value| value == "1");
         assert!(!required, "{reason}");
-        // Past the harness, which keeps what a passing test prints to itself.
+        // Bypass the test harness's output capture.
         let _ = writeln!(io::stderr(), "skipped: {reason}");
         None
     }
@@ -79,7 +78,7 @@ impl Driver {
         driver
     }
 
-    /// Sends a command of the session; its value. Fails the test with what the driver says.
+    /// Sends a WebDriver command and returns its value. Panics on error.
     pub fn post(&self, command: &str, body: &Value) -> Value {
         let request = self.client.post(format!("{}{command}", self.session));
         let request = request.header("Content-Type", "application/json");
@@ -104,7 +103,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        // Ends the browser; whatever fails, the driver's own end follows.
+        // Close the browser, then stop the driver even if that failed.
         let _ = self.client.delete(&self.session).call();
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -1,23 +1,23 @@
-//! Members that say markup: it is shown, never obeyed.
+//! Markup in member data is displayed as text.
 
 use serde_json::json;
 
 use crate::browser::Browser;
-use crate::stand_in::{AT, StandIn, member};
+use crate::mock::{AT, MockApi, member};
 
 const MARKUP: &str =
     "<img src=/stolen onerror=\"window.obeyed=1\"><script>window.obeyed=1</script>";
 
-/// Everything that a peer can say, in each place where it is shown.
-fn hostile() -> StandIn {
+/// Puts markup in every field that a peer controls.
+fn hostile() -> MockApi {
     let mut says = member("n2", "suspect");
     says["name"] = MARKUP.into();
     says["address"] = MARKUP.into();
     says["tags"] = json!({ MARKUP: MARKUP, "turned": "\u{202e}gnp.exe" });
     says["services"] = json!([{"name": MARKUP, "port": 80, "tags": {}}]);
     says["maintenance"] = json!({"until": AT, "reason": MARKUP});
-    let stand_in = StandIn::serve(vec![member("n1", "alive"), says]);
-    stand_in.change(|answers| {
+    let mock = MockApi::serve(vec![member("n1", "alive"), says]);
+    mock.change(|answers| {
         answers.node["cluster"] = MARKUP.into();
         answers.node["name"] = MARKUP.into();
         answers.node["sealing"]["primary"] = MARKUP.into();
@@ -48,19 +48,19 @@ fn hostile() -> StandIn {
             json!({"id": 3, "time": AT, "kind": "newer-kind", "member": MARKUP, "to": MARKUP}),
         ];
     });
-    stand_in
+    mock
 }
 
 #[test]
-fn what_members_say_is_text_everywhere() {
-    let stand_in = hostile();
-    let Some(browser) = Browser::open(&stand_in.address) else {
+fn member_data_is_never_parsed_as_markup() {
+    let mock = hostile();
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 2");
     browser.wait_for("document.querySelectorAll('#tail li').length === 3");
     browser.wait_for("document.querySelectorAll('#remarks li').length > 0");
-    browser.ask("document.querySelector('#table tr[data-status=suspect]').click()");
+    browser.eval("document.querySelector('#table tr[data-status=suspect]').click()");
     browser.wait_for("document.querySelectorAll('#panel-sections section').length >= 3");
     let places = [
         "#cluster",
@@ -83,23 +83,23 @@ fn what_members_say_is_text_everywhere() {
             format!("[...document.querySelectorAll('{place}')].map((it) => it.textContent).join()");
         browser.wait_for(&format!("({text}).includes('<img src=/stolen')"));
     }
-    // Text that would turn other text round is spelt out.
+    // Bidirectional overrides are escaped.
     let tags =
         browser.text("document.querySelector('#table tr[data-status=suspect] .tags').textContent");
     assert!(tags.contains("turned=\\u{202e}gnp.exe"), "{tags}");
-    let images = browser.ask("document.images.length");
+    let images = browser.eval("document.images.length");
     assert_eq!(images, 1, "the page's own");
-    let scripts = browser.ask("document.scripts.length");
+    let scripts = browser.eval("document.scripts.length");
     assert_eq!(scripts, 2, "the page's own");
-    assert_eq!(browser.ask("typeof window.obeyed"), "undefined");
+    assert_eq!(browser.eval("typeof window.obeyed"), "undefined");
     browser.assert_clean(false);
 }
 
-/// The policy stops what the page's own care would let through.
+/// The policy is a second line of defence against injection.
 #[test]
 fn markup_made_of_text_is_refused_by_the_policy() {
-    let stand_in = StandIn::serve(vec![member("n1", "alive")]);
-    let Some(browser) = Browser::open(&stand_in.address) else {
+    let mock = MockApi::serve(vec![member("n1", "alive")]);
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     browser.wait_for("document.querySelectorAll('#table tr[data-name]').length === 1");
@@ -111,7 +111,7 @@ fn markup_made_of_text_is_refused_by_the_policy() {
     ] {
         let refused =
             format!("(() => {{ try {{ {attempt}; return false; }} catch {{ return true; }} }})()");
-        assert_eq!(browser.ask(&refused), true, "{attempt}");
+        assert_eq!(browser.eval(&refused), true, "{attempt}");
     }
     let elsewhere = "new Promise((resolve) => {
         document.addEventListener('securitypolicyviolation', (event) =>
@@ -120,6 +120,6 @@ fn markup_made_of_text_is_refused_by_the_policy() {
     })";
     let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let elsewhere = elsewhere.replace("OTHER", &other.local_addr().expect("bound").to_string());
-    assert_eq!(browser.ask(&elsewhere), "connect-src");
-    assert_eq!(browser.ask("typeof window.obeyed"), "undefined");
+    assert_eq!(browser.eval(&elsewhere), "connect-src");
+    assert_eq!(browser.eval("typeof window.obeyed"), "undefined");
 }

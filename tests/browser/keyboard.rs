@@ -1,7 +1,7 @@
 //! The page without a mouse.
 
 use crate::browser::{Browser, DOWN, END, ENTER, ESCAPE, HOME, TAB};
-use crate::stand_in::{StandIn, member};
+use crate::mock::{MockApi, member};
 
 /// Names of the rows, from the top.
 const NAMES: &str = "[...document.querySelectorAll('#table tr[data-name]')]
@@ -9,7 +9,7 @@ const NAMES: &str = "[...document.querySelectorAll('#table tr[data-name]')]
 const ACTIVE: &str = "document.getElementById('table').getAttribute('aria-activedescendant')";
 const FOCUSED: &str = "document.activeElement.id";
 
-fn six() -> StandIn {
+fn six() -> MockApi {
     let statuses = [
         ("n1", "alive"),
         ("n2", "left"),
@@ -28,7 +28,7 @@ fn six() -> StandIn {
         };
         member
     });
-    StandIn::serve(members.into())
+    MockApi::serve(members.into())
 }
 
 fn assert_names(browser: &Browser, names: &str) {
@@ -37,11 +37,11 @@ fn assert_names(browser: &Browser, names: &str) {
 
 #[test]
 fn the_keyboard_reaches_everything() {
-    let stand_in = six();
-    let Some(browser) = Browser::open(&stand_in.address) else {
+    let mock = six();
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
-    // What is wrong comes first, names as people count.
+    // Sorted by urgency, then naturally by name.
     assert_names(&browser, "n4 n3 n1 n9 n10 n2");
 
     browser.keys(['/']);
@@ -79,7 +79,7 @@ fn the_keyboard_reaches_everything() {
     );
     assert_eq!(browser.text("location.hash"), "#n4");
     let command = browser.text("document.getElementById('panel-command').dataset.copy");
-    let here = format!("rumord explain n4 --http http://{}", stand_in.address);
+    let here = format!("rumord explain n4 --http http://{}", mock.address);
     assert_eq!(command, here);
     browser.keys([ESCAPE]);
     browser.wait_for("document.getElementById('panel').hidden");
@@ -94,15 +94,15 @@ fn the_keyboard_reaches_everything() {
 
 #[test]
 fn every_column_sorts_both_ways_by_keyboard() {
-    let stand_in = six();
-    let Some(browser) = Browser::open(&stand_in.address) else {
+    let mock = six();
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     assert_names(&browser, "n4 n3 n1 n9 n10 n2");
     browser.keys(['/', TAB]);
-    let columns = browser.ask("document.querySelectorAll('#table th button').length");
+    let columns = browser.eval("document.querySelectorAll('#table th button').length");
     assert_eq!(columns, 9);
-    browser.ask("document.querySelector('th.name button').focus()");
+    browser.eval("document.querySelector('th.name button').focus()");
     browser.keys([ENTER]);
     assert_names(&browser, "n1 n2 n3 n4 n9 n10");
     browser.keys([ENTER]);
@@ -111,16 +111,16 @@ fn every_column_sorts_both_ways_by_keyboard() {
         browser.text("document.querySelector('th.name').ariaSort"),
         "descending"
     );
-    browser.ask("document.querySelector('th.rtt button').focus()");
+    browser.eval("document.querySelector('th.rtt button').focus()");
     browser.keys([ENTER]);
-    // What is not known comes last, whatever the direction.
+    // Unknown values come last in both directions.
     assert_names(&browser, "n9 n2 n3 n4 n10 n1");
     browser.keys([ENTER]);
     assert_names(&browser, "n2 n3 n4 n10 n9 n1");
-    browser.ask("document.querySelector('th.phi button').focus()");
+    browser.eval("document.querySelector('th.phi button').focus()");
     browser.keys([ENTER]);
     assert_names(&browser, "n4 n1 n2 n3 n9 n10");
-    browser.ask("document.querySelector('th.tags button').focus()");
+    browser.eval("document.querySelector('th.tags button').focus()");
     browser.keys([ENTER]);
     assert_names(&browser, "n1 n2 n3 n4 n10 n9");
     assert_eq!(

@@ -1,15 +1,14 @@
-//! A thousand members: what is drawn is what is seen.
+//! Table virtualisation with a thousand members.
 
 use serde_json::Value;
 
 use crate::browser::{Browser, END};
-use crate::stand_in::{StandIn, member};
+use crate::mock::{MockApi, member};
 
 const MEMBERS: usize = 1_000;
-/// Rows that the page may hold at a time, on a screen for about 15.
+/// Maximum rows in the DOM, on a screen that shows about 15.
 const ROWS_MAX: u64 = 60;
-/// Changes of the document that one update of the table may make: each row that is seen, its cells
-/// and what is around them.
+/// Maximum DOM mutations for one table update.
 const CHANGES_MAX: u64 = 1_500;
 
 const ROWS: &str = "document.querySelectorAll('#table tr[data-name]').length";
@@ -31,9 +30,9 @@ fn thousand(status: impl Fn(usize) -> &'static str) -> Vec<Value> {
 }
 
 #[test]
-fn an_update_of_a_thousand_members_costs_what_is_seen() {
-    let stand_in = StandIn::serve(thousand(|_| "alive"));
-    let Some(browser) = Browser::open(&stand_in.address) else {
+fn updates_render_only_the_visible_rows() {
+    let mock = MockApi::serve(thousand(|_| "alive"));
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     browser.wait_for(&format!("{ROWS} > 0"));
@@ -41,29 +40,29 @@ fn an_update_of_a_thousand_members_costs_what_is_seen() {
     browser.wait_for(&format!("{label} === '1,000 members, 1000 alive'"));
     assert_eq!(browser.text(FIRST), "node-1");
     assert_eq!(
-        browser.ask("document.getElementById('table').ariaRowCount"),
+        browser.eval("document.getElementById('table').ariaRowCount"),
         "1001"
     );
 
-    browser.ask(COUNT_CHANGES);
-    stand_in.change(|answers| {
+    browser.eval(COUNT_CHANGES);
+    mock.change(|answers| {
         answers.members = thousand(|number| match number % 4 {
             0 => "dead",
             1 => "suspect",
             _ => "alive",
         });
     });
-    // All of the page is of the new table: then its changes are counted.
+    // Wait for the update to finish before counting.
     browser.wait_for("document.querySelector('[data-status=dead] b').textContent === '250'");
     browser.wait_for("document.querySelectorAll('#table tr[data-status=suspect]').length > 10");
     browser.wait_for(&format!("{FIRST} === 'node-1'"));
-    let changes = browser.ask("window.changes").as_u64().expect("a count");
+    let changes = browser.eval("window.changes").as_u64().expect("a count");
     println!("{changes} changes of the document for 500 of {MEMBERS} members");
     assert!((1..CHANGES_MAX).contains(&changes), "{changes}");
-    let rows = browser.ask(ROWS).as_u64().expect("a count");
+    let rows = browser.eval(ROWS).as_u64().expect("a count");
     assert!(rows < ROWS_MAX, "{rows} rows");
 
-    // The last one is one key away, and has its number.
+    // End selects the last row, which has the right index.
     browser.keys(['/']);
     browser.keys(['\u{e007}', END]);
     browser.wait_for("document.querySelector('tr[data-name=node-999]') !== null");
@@ -71,7 +70,7 @@ fn an_update_of_a_thousand_members_costs_what_is_seen() {
         "document.getElementById('table').querySelector('[aria-selected=true]').ariaRowIndex",
     );
     assert_eq!(place, (MEMBERS + 1).to_string());
-    let rows = browser.ask(ROWS).as_u64().expect("a count");
+    let rows = browser.eval(ROWS).as_u64().expect("a count");
     assert!(rows < ROWS_MAX, "{rows} rows");
     browser.assert_clean(false);
 }

@@ -13,5 +13,5 @@ mod driver;
 mod hostile;
 mod keyboard;
 mod large;
+mod mock;
 mod names;
-mod stand_in;

@@ -4,7 +4,7 @@ use rumord::member::NodeName;
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
-use crate::stand_in::{AT, StandIn, member};
+use crate::mock::{AT, MockApi, member};
 
 const LABELS: &str = "[...document.querySelectorAll('td.name b')]";
 
@@ -21,8 +21,8 @@ fn cloud_member((pool, number): (&str, u8)) -> Value {
 fn long_names_and_maintenance_are_visible_at_390_pixels() {
     let mut members = [("api", 2), ("api", 10), ("web", 2), ("web", 10)].map(cloud_member);
     members[1]["maintenance"] = json!({"until": AT, "reason": "new disk"});
-    let stand_in = StandIn::serve(members.to_vec());
-    let Some(browser) = Browser::open(&stand_in.address) else {
+    let mock = MockApi::serve(members.to_vec());
+    let Some(browser) = Browser::open(&mock.address) else {
         return;
     };
     browser.resize(390, 844);
@@ -40,8 +40,8 @@ fn long_names_and_maintenance_are_visible_at_390_pixels() {
 
     browser.keys("/example.internal status:maintenance".chars());
     browser.wait_for(&format!("{LABELS}.length === 1"));
-    browser.ask("document.querySelector('td.name').click()");
-    let title = browser.ask("document.getElementById('panel-title').textContent");
+    browser.eval("document.querySelector('td.name').click()");
+    let title = browser.eval("document.getElementById('panel-title').textContent");
     assert_eq!(title, members[1]["full_name"]);
     browser.assert_clean(false);
 }

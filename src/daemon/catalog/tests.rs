@@ -1,4 +1,4 @@
-//! What the catalog holds, and a table for the tests of those who read it.
+//! Catalog tests, and fixtures shared with the DNS and HTTP tests.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -20,8 +20,8 @@ pub(in crate::daemon) fn service(name: &str, port: u16, tags: &[(&str, &str)]) -
 /// Seven members that offer `web`: n1 (this node, which also offers `db`) and n2 alive, n3 by IPv6,
 /// suspect, dead, left and in maintenance.
 pub(in crate::daemon) fn offering() -> Snapshot {
-    let mut shown = snapshot();
-    let row = shown.members[1].clone();
+    let mut snapshot = snapshot();
+    let row = snapshot.members[1].clone();
     let metadata = row.metadata.as_deref().expect("it has some").clone();
     let member = |name: &str, ip: &str, status, services: Vec<Service>| {
         let address = std::net::SocketAddr::new(ip.parse().expect("an address"), 7480);
@@ -56,7 +56,7 @@ pub(in crate::daemon) fn offering() -> Snapshot {
     if let Some(metadata) = &mut away.metadata {
         Arc::make_mut(metadata).maintenance = Some(lease);
     }
-    shown.members = vec![
+    snapshot.members = vec![
         n1,
         member("n2", "10.0.0.2", Status::Alive, old),
         member("n3", "2001:db8::3", Status::Alive, web()),
@@ -65,7 +65,7 @@ pub(in crate::daemon) fn offering() -> Snapshot {
         member("n6", "10.0.0.6", Status::Left, web()),
         away,
     ];
-    shown
+    snapshot
 }
 
 /// Isolates n1: it marks the alive members dead, and no longer runs `web` itself.
@@ -97,31 +97,31 @@ fn metadata_mut(member: &mut MemberView) -> &mut Metadata {
 }
 
 fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
-    let name = |one: Instance<'a>| one.place.member.name.as_str();
+    let name = |one: Instance<'a>| one.host.member.name.as_str();
     instances.map(name).collect()
 }
 
 #[test]
-fn only_the_alive_without_maintenance_are_ready() {
-    let shown = offering();
-    let catalog = Catalog::of(&shown).expect("ready");
+fn only_alive_members_outside_maintenance_are_healthy() {
+    let snapshot = offering();
+    let catalog = Catalog::of(&snapshot).expect("ready");
     let all = names(catalog.instances("WEB"));
     assert_eq!(all, ["n1", "n2", "n3", "n4", "n5", "n7"], "n6 has left");
-    let ready = catalog.instances("web").filter(Instance::is_ready);
+    let ready = catalog.instances("web").filter(Instance::is_healthy);
     assert_eq!(names(ready), ["n1", "n2", "n3"]);
-    let health = |name| catalog.place(name).expect("listed").health();
+    let health = |name| catalog.host(name).expect("listed").health();
     assert_eq!(health("N4"), Health::Warning);
     assert_eq!(health("n5"), Health::Critical);
     assert_eq!(health("n7"), Health::Critical, "in maintenance");
-    assert!(catalog.place("n6").is_none());
+    assert!(catalog.host("n6").is_none());
     assert_eq!(names(catalog.instances("db")), ["n1"]);
     assert!(names(catalog.instances("we")).is_empty());
 }
 
 #[test]
 fn names_that_differ_in_case_are_one_service_with_all_tags() {
-    let shown = offering();
-    let services = Catalog::of(&shown).expect("ready").services(|_| true);
+    let snapshot = offering();
+    let services = Catalog::of(&snapshot).expect("ready").services(|_| true);
     let tags = ["green", "v=1", "v=2"].map(String::from);
     let expected = [("db", BTreeSet::new()), ("web", BTreeSet::from(tags))];
     assert_eq!(services, BTreeMap::from(expected));
@@ -129,30 +129,30 @@ fn names_that_differ_in_case_are_one_service_with_all_tags() {
 
 #[test]
 fn a_member_without_an_address_or_metadata_offers_nothing() {
-    let mut shown = snapshot();
-    shown.members[0].metadata = None;
-    let catalog = Catalog::of(&shown).expect("ready");
-    let places: Vec<_> = catalog.places().collect();
-    assert_eq!(places.len(), 2, "n3 has no address");
+    let mut snapshot = snapshot();
+    snapshot.members[0].metadata = None;
+    let catalog = Catalog::of(&snapshot).expect("ready");
+    let hosts: Vec<_> = catalog.hosts().collect();
+    assert_eq!(hosts.len(), 2, "n3 has no address");
     assert_eq!(catalog.all_instances().count(), 0);
-    assert!(places[0].tags().is_empty());
+    assert!(hosts[0].tags().is_empty());
 }
 
 #[test]
-fn an_address_of_ipv4_mapped_to_ipv6_is_one_of_ipv4() {
-    let mut shown = offering();
+fn ipv4_mapped_addresses_are_canonicalised() {
+    let mut snapshot = offering();
     let mapped = "[::ffff:10.0.0.2]:7480".parse().expect("an address");
-    shown.members[1].address = Some(mapped);
-    let catalog = Catalog::of(&shown).expect("ready");
-    let place = catalog.place("n2").expect("listed");
-    assert_eq!(place.ip.to_string(), "10.0.0.2");
+    snapshot.members[1].address = Some(mapped);
+    let catalog = Catalog::of(&snapshot).expect("ready");
+    let host = catalog.host("n2").expect("listed");
+    assert_eq!(host.ip.to_string(), "10.0.0.2");
 }
 
-/// prometheus/docs#1975, prometheus/prometheus#11781: who answers with an empty list before it
-/// knows its cluster empties the lists of those who ask.
+/// An empty list from a node that has not joined would make clients drop their targets
+/// (prometheus/docs#1975, prometheus/prometheus#11781).
 #[test]
-fn there_is_no_catalog_before_the_node_is_ready_nor_after() {
-    let mut shown = offering();
+fn the_catalog_requires_a_ready_node() {
+    let mut snapshot = offering();
     for readiness in [
         Readiness::Joining,
         Readiness::ClockAhead,
@@ -160,31 +160,31 @@ fn there_is_no_catalog_before_the_node_is_ready_nor_after() {
         Readiness::Leaving,
         Readiness::Forgotten,
     ] {
-        shown.node.readiness = readiness;
-        assert!(Catalog::of(&shown).is_none(), "{readiness:?}");
+        snapshot.node.readiness = readiness;
+        assert!(Catalog::of(&snapshot).is_none(), "{readiness:?}");
     }
 }
 
-/// A node that was killed and comes back alone would say for a moment that nobody is there.
+/// A restarted node would otherwise briefly report an empty cluster.
 #[test]
-fn a_node_that_looks_for_its_earlier_members_shows_no_catalog_yet() {
-    let mut shown = offering();
+fn there_is_no_catalog_while_reconnecting_after_a_restart() {
+    let mut snapshot = offering();
     assert!(
-        Catalog::of(&shown).is_some(),
+        Catalog::of(&snapshot).is_some(),
         "it has found some, or never had any"
     );
-    shown.node.returning = true;
-    assert!(Catalog::of(&shown).is_none());
+    snapshot.node.returning = true;
+    assert!(Catalog::of(&snapshot).is_none());
 }
 
 #[test]
-fn the_nearest_is_this_node_then_who_answers_soonest() {
-    let mut shown = offering();
-    shown.members[1].rtt = None;
-    shown.members[2].rtt = Some(Duration::from_micros(100));
-    let catalog = Catalog::of(&shown).expect("ready");
-    let mut places: Vec<_> = catalog.places().collect();
-    places.sort_by(Place::compare_distance);
-    let names: Vec<_> = places.iter().map(|it| it.member.name.as_str()).collect();
+fn hosts_sort_by_round_trip_time() {
+    let mut snapshot = offering();
+    snapshot.members[1].rtt = None;
+    snapshot.members[2].rtt = Some(Duration::from_micros(100));
+    let catalog = Catalog::of(&snapshot).expect("ready");
+    let mut hosts: Vec<_> = catalog.hosts().collect();
+    hosts.sort_by(Host::compare_distance);
+    let names: Vec<_> = hosts.iter().map(|it| it.member.name.as_str()).collect();
     assert_eq!(names, ["n1", "n3", "n4", "n5", "n7", "n2"]);
 }

@@ -1,4 +1,4 @@
-//! From the bytes of a question to the bytes of its answer. No IO.
+//! Turns a DNS query into a response, without IO.
 
 use domain::base::iana::{Class, OptRcode, Rcode, Rtype};
 use rand::SeedableRng;
@@ -8,48 +8,48 @@ use rand::seq::SliceRandom;
 use super::super::catalog::Catalog;
 use super::super::telemetry::DnsOutcome;
 use super::lookup::{Found, is_inside, look_up};
-use super::message::{Reply, Written, mark_cut, refusal, write};
-use super::question::{Heard, Question, read};
+use super::message::{Reply, Written, refusal, set_truncated, write};
+use super::question::{Parsed, Question, read};
 use super::zone::Zone;
 
-/// Largest answer to a datagram that does not say what it takes (RFC 1035 2.3.4).
+/// Maximum UDP response size without EDNS (RFC 1035 2.3.4).
 const PLAIN_BYTES_MAX: u16 = 512;
-/// Largest answer to a datagram, whatever is asked for.
+/// Maximum UDP response size with EDNS.
 pub(super) const DATAGRAM_BYTES_MAX: u16 = 4096;
-/// Largest message over a stream.
+/// Maximum TCP message size.
 pub(super) const STREAM_BYTES_MAX: u16 = u16::MAX;
 
-/// How a question came, and the answer goes.
+/// The transport of a query and its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Carrier {
-    Datagram,
-    Stream,
+pub(super) enum Transport {
+    Udp,
+    Tcp,
 }
 
-/// What becomes of a message.
+/// The result of handling a message.
 pub(super) struct Answer {
-    /// What is sent back; nothing where there was no question.
+    /// The response, or `None` if the message is ignored.
     pub(super) bytes: Option<Vec<u8>>,
     pub(super) outcome: DnsOutcome,
 }
 
-/// Answers `bytes` from one table; from none before the node knows its cluster. `seed` decides the
-/// order of answers.
+/// Answers the query in `bytes`. `catalog` is `None` while the node is not ready. `seed` determines
+/// the order of records.
 pub(super) fn answer(
     bytes: &[u8],
-    carrier: Carrier,
+    transport: Transport,
     zone: &Zone,
     catalog: Option<Catalog<'_>>,
     seed: u64,
 ) -> Answer {
     let question = match read(bytes) {
-        Heard::Nothing => {
+        Parsed::Ignored => {
             return Answer {
                 bytes: None,
                 outcome: DnsOutcome::Ignored,
             };
         }
-        Heard::Wrong(header, code) => {
+        Parsed::Rejected(header, code) => {
             return Answer {
                 bytes: refusal(header, code.into()),
                 outcome: match code {
@@ -58,32 +58,37 @@ pub(super) fn answer(
                 },
             };
         }
-        Heard::Asked(question) => question,
+        Parsed::Query(question) => question,
     };
     let (mut reply, mut outcome) = decide(&question, zone, catalog);
     reply
         .data
         .shuffle(&mut Xoshiro256PlusPlus::seed_from_u64(seed));
-    // The low half counts changes within a life, which is all that a serial is good for here.
+    // The low 32 bits suffice, because the zone is never transferred.
     let serial = catalog.map_or(0, |catalog| catalog.index as u32);
-    let bytes_max = usize::from(bytes_max(&question, carrier));
+    let bytes_max = usize::from(bytes_max(&question, transport));
     let written = write(&question, &reply, (zone, serial), bytes_max);
-    let bytes = written.map(|Written { mut bytes, is_cut }| {
-        // There is nothing that could carry more than a stream.
-        if is_cut && carrier == Carrier::Datagram {
-            mark_cut(&mut bytes);
-            outcome = DnsOutcome::Truncated;
-        }
-        bytes
-    });
+    let bytes = written.map(
+        |Written {
+             mut bytes,
+             is_truncated,
+         }| {
+            // The TC bit means "retry over TCP", so it applies only to UDP.
+            if is_truncated && transport == Transport::Udp {
+                set_truncated(&mut bytes);
+                outcome = DnsOutcome::Truncated;
+            }
+            bytes
+        },
+    );
     Answer { bytes, outcome }
 }
 
-fn bytes_max(question: &Question, carrier: Carrier) -> u16 {
-    match (carrier, question.edns) {
-        (Carrier::Stream, _) => STREAM_BYTES_MAX,
-        (Carrier::Datagram, None) => PLAIN_BYTES_MAX,
-        (Carrier::Datagram, Some(edns)) => edns.payload.clamp(PLAIN_BYTES_MAX, DATAGRAM_BYTES_MAX),
+fn bytes_max(question: &Question, transport: Transport) -> u16 {
+    match (transport, question.edns) {
+        (Transport::Tcp, _) => STREAM_BYTES_MAX,
+        (Transport::Udp, None) => PLAIN_BYTES_MAX,
+        (Transport::Udp, Some(edns)) => edns.payload.clamp(PLAIN_BYTES_MAX, DATAGRAM_BYTES_MAX),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Datagrams, each answered from the address that was asked. On a socket of all addresses the
-//! system would choose one, and who asked another takes no answer from it.
+//! A UDP socket that replies from the address that was queried. With a wildcard bind the kernel
+//! might pick another source address, and the resolver would discard the reply.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::SocketAddr;
@@ -16,26 +16,25 @@ use tokio::net::UdpSocket;
 
 use super::answer::STREAM_BYTES_MAX;
 
-/// A socket that tells where its datagrams were sent to, and the last of them.
+/// The socket and its receive buffers.
 pub(super) struct Datagrams {
     socket: UdpSocket,
     bytes: Vec<u8>,
-    places: Vec<u8>,
+    control: Vec<u8>,
 }
 
-/// Who has asked, and which address of this host.
-pub(super) struct Asker {
+/// A query's source address, and the local address it was sent to.
+pub(super) struct Client {
     pub(super) from: SockaddrStorage,
-    asked: Option<Asked>,
+    destination: Option<Destination>,
 }
 
-enum Asked {
+enum Destination {
     V4(in_pktinfo),
     V6(in6_pktinfo),
 }
 
 impl Datagrams {
-    /// A socket at `address`.
     pub(super) async fn bind(address: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind(address).await?;
         match address.is_ipv4() {
@@ -45,55 +44,58 @@ impl Datagrams {
         Ok(Datagrams {
             socket,
             bytes: vec![0; usize::from(STREAM_BYTES_MAX)],
-            places: cmsg_space!(in_pktinfo, in6_pktinfo),
+            control: cmsg_space!(in_pktinfo, in6_pktinfo),
         })
     }
 
-    /// The next one, and who sent it.
-    pub(super) async fn receive(&mut self) -> io::Result<(&[u8], Asker)> {
+    /// Receives one datagram.
+    pub(super) async fn receive(&mut self) -> io::Result<(&[u8], Client)> {
         let Datagrams {
             socket,
             bytes,
-            places,
+            control,
         } = self;
         let socket = &*socket;
-        let next = || take(socket, bytes, places);
-        let (length, asker) = socket.async_io(Interest::READABLE, next).await?;
-        Ok((&self.bytes[..length], asker))
+        let next = || take(socket, bytes, control);
+        let (length, client) = socket.async_io(Interest::READABLE, next).await?;
+        Ok((&self.bytes[..length], client))
     }
 
-    /// Answers at once, or not at all.
-    pub(super) fn answer(&self, answer: &[u8], asker: &Asker) -> io::Result<()> {
-        let asked = asker.asked.as_ref().map(|asked| match asked {
-            Asked::V4(place) => ControlMessage::Ipv4PacketInfo(place),
-            Asked::V6(place) => ControlMessage::Ipv6PacketInfo(place),
-        });
+    /// Sends a reply without blocking.
+    pub(super) fn answer(&self, answer: &[u8], client: &Client) -> io::Result<()> {
+        let destination = client
+            .destination
+            .as_ref()
+            .map(|destination| match destination {
+                Destination::V4(info) => ControlMessage::Ipv4PacketInfo(info),
+                Destination::V6(info) => ControlMessage::Ipv6PacketInfo(info),
+            });
         let (descriptor, flags) = (self.socket.as_raw_fd(), MsgFlags::empty());
         self.socket.try_io(Interest::WRITABLE, || {
             let pieces = [IoSlice::new(answer)];
-            let to = Some(&asker.from);
-            sendmsg(descriptor, &pieces, asked.as_slice(), flags, to)?;
+            let to = Some(&client.from);
+            sendmsg(descriptor, &pieces, destination.as_slice(), flags, to)?;
             Ok(())
         })
     }
 }
 
-fn take(socket: &UdpSocket, bytes: &mut [u8], places: &mut [u8]) -> io::Result<(usize, Asker)> {
+fn take(socket: &UdpSocket, bytes: &mut [u8], control: &mut [u8]) -> io::Result<(usize, Client)> {
     let mut pieces = [IoSliceMut::new(bytes)];
     let (descriptor, flags) = (socket.as_raw_fd(), MsgFlags::empty());
-    let received = recvmsg::<SockaddrStorage>(descriptor, &mut pieces, Some(places), flags)?;
+    let received = recvmsg::<SockaddrStorage>(descriptor, &mut pieces, Some(control), flags)?;
     let from = received.address.ok_or(io::ErrorKind::AddrNotAvailable)?;
-    // The way that the question came is not the way that the answer must take.
-    let asked = received.cmsgs()?.find_map(|place| match place {
-        ControlMessageOwned::Ipv4PacketInfo(place) => Some(Asked::V4(in_pktinfo {
+    // Clear the interface index, because the return route may use another interface.
+    let destination = received.cmsgs()?.find_map(|info| match info {
+        ControlMessageOwned::Ipv4PacketInfo(info) => Some(Destination::V4(in_pktinfo {
             ipi_ifindex: 0,
-            ..place
+            ..info
         })),
-        ControlMessageOwned::Ipv6PacketInfo(place) => Some(Asked::V6(in6_pktinfo {
+        ControlMessageOwned::Ipv6PacketInfo(info) => Some(Destination::V6(in6_pktinfo {
             ipi6_ifindex: 0,
-            ..place
+            ..info
         })),
         _ => None,
     });
-    Ok((received.bytes, Asker { from, asked }))
+    Ok((received.bytes, Client { from, destination }))
 }

@@ -1,20 +1,20 @@
-//! What the zone holds under a name. No IO.
+//! Resolves names in the zone against the catalog, without IO.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
-use super::super::catalog::{Catalog, Instance, Place, full_name, tag};
+use super::super::catalog::{Catalog, Host, Instance, full_name, tag};
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
 use crate::member::NAME_BYTES_MAX;
 
-/// Stands for any tag: the services of a node are reached over TCP as far as it knows.
+/// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
 
-/// What there is.
+/// The result of a lookup.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// The name is of another zone.
+    /// The name is outside the zone.
     Outside,
     /// There is no such name.
     NoName,
@@ -22,7 +22,7 @@ pub(super) enum Found {
     NoData,
     /// There would be records if this node were not isolated.
     Isolated,
-    /// Data: at least one.
+    /// One or more records.
     Data(Vec<Data>),
 }
 
@@ -31,7 +31,7 @@ pub(super) enum Found {
 pub(super) enum Data {
     /// A or AAAA.
     Address(IpAddr),
-    /// SRV, and the address behind its target.
+    /// SRV, with the address of its target.
     Service {
         port: u16,
         host: DnsName,
@@ -41,22 +41,22 @@ pub(super) enum Data {
     Authority,
     /// NS of the zone, and the address of the name server if it is known.
     NameServer(Option<IpAddr>),
-    /// What a request for all types gets (RFC 8482).
-    Note,
+    /// The minimal response to an ANY query (RFC 8482).
+    MinimalAny,
 }
 
-/// Whose a name is.
-enum Holder<'a> {
+/// The thing that a name refers to.
+enum Target<'a> {
     Apex,
-    /// Nobody's, but there are names below it.
+    /// An empty non-terminal: no records, but there are names below it.
     Empty,
-    /// One address's.
+    /// A single address.
     Host(IpAddr),
-    /// A service's.
+    /// A service's instances.
     Service(Vec<Instance<'a>>),
-    /// A service's, by RFC 2782: for SRV only.
+    /// A service's instances, named as in RFC 2782. Has only SRV records.
     Port(Vec<Instance<'a>>),
-    Nobody,
+    Unknown,
 }
 
 /// Looks `name` up in one table.
@@ -64,15 +64,15 @@ pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: R
     let Some(labels) = zone.below(name) else {
         return Found::Outside;
     };
-    let data = match holder(catalog, &labels) {
-        Holder::Nobody => return Found::NoName,
-        _ if kind == Rtype::ANY => vec![Data::Note],
-        Holder::Empty => Vec::new(),
-        Holder::Apex => at_apex(catalog, kind),
-        Holder::Host(ip) => addresses([ip].into_iter(), kind),
-        Holder::Service(found) => return look_up_service(zone, &found, kind),
-        Holder::Port(found) if kind == Rtype::SRV => return look_up_service(zone, &found, kind),
-        Holder::Port(_) => Vec::new(),
+    let data = match resolve(catalog, &labels) {
+        Target::Unknown => return Found::NoName,
+        _ if kind == Rtype::ANY => vec![Data::MinimalAny],
+        Target::Empty => Vec::new(),
+        Target::Apex => at_apex(catalog, kind),
+        Target::Host(ip) => addresses([ip].into_iter(), kind),
+        Target::Service(found) => return look_up_service(zone, &found, kind),
+        Target::Port(found) if kind == Rtype::SRV => return look_up_service(zone, &found, kind),
+        Target::Port(_) => Vec::new(),
     };
     match data.is_empty() {
         true => Found::NoData,
@@ -80,7 +80,7 @@ pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: R
     }
 }
 
-/// Whether `name` is of the zone.
+/// Whether `name` is in the zone.
 pub(super) fn is_inside(zone: &Zone, name: &DnsName) -> bool {
     zone.below(name).is_some()
 }
@@ -94,11 +94,11 @@ fn at_apex(catalog: Catalog<'_>, kind: Rtype) -> Vec<Data> {
 }
 
 fn own_address(catalog: Catalog<'_>) -> Option<IpAddr> {
-    let own = catalog.place(catalog.local.as_str());
-    own.map(|place| place.ip)
+    let own = catalog.host(catalog.local.as_str());
+    own.map(|host| host.ip)
 }
 
-/// Those of the family that `kind` asks for, each once.
+/// The distinct addresses of the family that `kind` selects.
 fn addresses(ips: impl Iterator<Item = IpAddr>, kind: Rtype) -> Vec<Data> {
     let mut ips: Vec<_> = ips
         .filter(|ip| match kind {
@@ -118,10 +118,10 @@ fn look_up_service<'a>(zone: &Zone, instances: &'a [Instance<'a>], kind: Rtype) 
         let included = instances.iter().filter(|instance| include(instance));
         match kind {
             Rtype::SRV => services(zone, included),
-            _ => addresses(included.map(|instance| instance.place.ip), kind),
+            _ => addresses(included.map(|instance| instance.host.ip), kind),
         }
     };
-    let healthy = records(Instance::is_ready);
+    let healthy = records(Instance::is_healthy);
     if !healthy.is_empty() {
         Found::Data(healthy)
     } else if records(Instance::is_hidden_by_isolation).is_empty() {
@@ -133,7 +133,7 @@ fn look_up_service<'a>(zone: &Zone, instances: &'a [Instance<'a>], kind: Rtype) 
 
 fn services<'a>(zone: &Zone, found: impl Iterator<Item = &'a Instance<'a>>) -> Vec<Data> {
     let data = |one: &Instance<'_>| {
-        let Place { member, ip } = one.place;
+        let Host { member, ip } = one.host;
         Some(Data::Service {
             port: one.service.port,
             host: zone.host(&member.name, ip)?,
@@ -143,56 +143,56 @@ fn services<'a>(zone: &Zone, found: impl Iterator<Item = &'a Instance<'a>>) -> V
     found.filter_map(data).collect()
 }
 
-fn holder<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Holder<'a> {
+fn resolve<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
     let Some((last, rest)) = labels.split_last() else {
-        return Holder::Apex;
+        return Target::Apex;
     };
-    // All names that there are consist of text.
+    // Every name in the zone is valid UTF-8.
     let texts = rest.iter().map(|label| std::str::from_utf8(label));
     let (Ok(last), Ok(rest)) = (
         std::str::from_utf8(last),
         texts.collect::<Result<Vec<_>, _>>(),
     ) else {
-        return Holder::Nobody;
+        return Target::Unknown;
     };
-    // A dot within a label is none between two, and no name that there is has one.
+    // An escaped dot is not a label separator, and no name in the zone contains one.
     if rest.iter().any(|label| label.contains('.')) {
-        return Holder::Nobody;
+        return Target::Unknown;
     }
     labelled(catalog, last, &rest)
 }
 
-fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Holder<'a> {
+fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
     match (last, rest) {
-        (NAME_SERVER, []) => own_address(catalog).map_or(Holder::Empty, Holder::Host),
-        (NODE | SERVICE | ADDRESS, []) => Holder::Empty,
+        (NAME_SERVER, []) => own_address(catalog).map_or(Target::Empty, Target::Host),
+        (NODE | SERVICE | ADDRESS, []) => Target::Empty,
         (NODE, rest) => of_member(catalog, &rest.join(".")),
         (ADDRESS, [hex]) => of_address(catalog, hex),
         (SERVICE, rest) => of_service(catalog, rest),
-        // As in Consul, the datacenter may stand behind: `web.service.dc1`.
+        // As in Consul, the datacenter is optional: `web.service.dc1`.
         (last, rest) if last.eq_ignore_ascii_case(catalog.cluster) => match rest.split_last() {
-            None => Holder::Empty,
+            None => Target::Empty,
             Some((&kind @ (NODE | SERVICE | ADDRESS), rest)) => labelled(catalog, kind, rest),
-            Some(_) => Holder::Nobody,
+            Some(_) => Target::Unknown,
         },
-        _ => Holder::Nobody,
+        _ => Target::Unknown,
     }
 }
 
-fn of_member<'a>(catalog: Catalog<'a>, name: &str) -> Holder<'a> {
-    let above = |place: Place<'_>| {
-        is_below(place.member.name.as_str(), name)
-            || full_name(place.member).is_some_and(|full| is_below(full, name))
+fn of_member<'a>(catalog: Catalog<'a>, name: &str) -> Target<'a> {
+    let above = |host: Host<'_>| {
+        is_below(host.member.name.as_str(), name)
+            || full_name(host.member).is_some_and(|full| is_below(full, name))
     };
-    match catalog.place(name) {
-        Some(place) => Holder::Host(place.ip),
-        None if catalog.places().any(above) => Holder::Empty,
-        None => Holder::Nobody,
+    match catalog.host(name) {
+        Some(host) => Target::Host(host.ip),
+        None if catalog.hosts().any(above) => Target::Empty,
+        None => Target::Unknown,
     }
 }
 
-/// Only addresses of members have names, so that nobody can have a name for any address he likes.
-fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Holder<'a> {
+/// Resolves only members' addresses, so the zone cannot be used to name arbitrary hosts.
+fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
     let digits = hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     let ip = match hex.len() {
         8 if digits => u32::from_str_radix(hex, 16)
@@ -203,14 +203,14 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Holder<'a> {
             .map(|bits| IpAddr::V6(Ipv6Addr::from_bits(bits))),
         _ => None,
     };
-    let held = |ip: &IpAddr| catalog.places().any(|place| place.ip == *ip);
-    ip.filter(held).map_or(Holder::Nobody, Holder::Host)
+    let held = |ip: &IpAddr| catalog.hosts().any(|host| host.ip == *ip);
+    ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
 
-/// Tags and names of services may hold dots, so where one ends and the other begins is tried.
-fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Holder<'a> {
+/// Tags and service names may contain dots, so every split between them is tried.
+fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
     if let Some(found) = by_port(catalog, labels) {
-        return Holder::Port(found);
+        return Target::Port(found);
     }
     for begin in 0..labels.len() {
         let name = labels[begin..].join(".");
@@ -220,13 +220,13 @@ fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Holder<'a> {
         let wanted = labels[..begin].join(".");
         let found = instances(catalog, &name, &wanted);
         if !found.is_empty() {
-            return Holder::Service(found);
+            return Target::Service(found);
         }
     }
     let text = labels.join(".");
     match catalog.all_instances().any(|one| is_above(&text, &one)) {
-        true => Holder::Empty,
-        false => Holder::Nobody,
+        true => Target::Empty,
+        false => Target::Unknown,
     }
 }
 
@@ -247,7 +247,7 @@ fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance
     catalog.instances(name).filter(tagged).collect()
 }
 
-/// Whether a tag of the service, as one text in lower case, is what `fits` looks for.
+/// Whether `fits` accepts any lower-case spelling of one of the service's tags.
 fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     let mut tags = one.service.tags.iter();
     tags.any(|(key, value)| {
@@ -258,14 +258,14 @@ fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     })
 }
 
-/// Whether a name of this instance is below `text`, which then is a name without data.
+/// Whether `text` is an ancestor of one of this instance's names.
 fn is_above(text: &str, one: &Instance<'_>) -> bool {
     let name = one.service.name.as_str();
     if is_below(name, text) {
         return true;
     }
     // `TAG.NAME`, with a dot in the tag.
-    if let Some(end) = front(text, name)
+    if let Some(end) = strip_domain(text, name)
         && has_tag(one, |tag| is_below(tag, end))
     {
         return true;
@@ -281,11 +281,11 @@ fn is_above(text: &str, one: &Instance<'_>) -> bool {
 
 /// Whether `name` ends with `.` and `end`, ignoring case.
 fn is_below(name: &str, end: &str) -> bool {
-    front(name, end).is_some()
+    strip_domain(name, end).is_some()
 }
 
-/// What stands in `name` before `.` and `end`, ignoring case.
-fn front<'a>(name: &'a str, end: &str) -> Option<&'a str> {
+/// Strips `.` and `end` from the end of `name`, ignoring case.
+fn strip_domain<'a>(name: &'a str, end: &str) -> Option<&'a str> {
     let dot = name.len().checked_sub(end.len())?.checked_sub(1)?;
     let (begin, rest) = (name.get(..dot)?, name.get(dot..)?);
     let rest = rest.strip_prefix('.')?;

@@ -1,4 +1,6 @@
-//! Answers as bytes, within the size that their asker takes.
+//! Encodes responses within the client's size limit.
+
+use std::net::IpAddr;
 
 use domain::base::iana::{Class, OptRcode};
 use domain::base::message_builder::{
@@ -7,43 +9,41 @@ use domain::base::message_builder::{
 use domain::base::{CharStr, Header, MessageBuilder, Record, Serial, Ttl};
 use domain::rdata::{A, Aaaa, Hinfo, Ns, Soa, Srv, ZoneRecordData};
 
-use std::net::IpAddr;
-
 use super::lookup::Data;
 use super::question::{Edns, Question};
 use super::zone::{DnsName, Zone};
 
 /// Bytes of an OPT record without options.
 const OPT_BYTES: usize = 11;
-/// The largest datagram that is promised to be taken: it passes everywhere in one piece.
+/// The advertised EDNS payload size, which avoids IP fragmentation.
 const PAYLOAD: u16 = 1232;
-/// Nothing is to be remembered: the next question may have another answer.
+/// Membership can change at any time, so responses must not be cached.
 const TTL: Ttl = Ttl::ZERO;
-/// Seconds of the SOA record, which nobody transfers: refresh, retry, expire, negative answers.
+/// SOA timers: refresh, retry, expire and negative TTL.
 const SOA_SECONDS: [u32; 4] = [3600, 600, 86_400, 0];
-/// What a request for all types gets.
-const NOTE: &[u8] = b"RFC8482";
+/// The minimal response to an ANY query (RFC 8482).
+const MINIMAL_ANY: &[u8] = b"RFC8482";
 
 type Target = StaticCompressor<Vec<u8>>;
 type Rdata = ZoneRecordData<Vec<u8>, DnsName>;
 
-/// What is answered.
+/// The content of a response.
 pub(super) struct Reply {
     pub(super) code: OptRcode,
-    /// Whether this node knows, for the zone is its own.
+    /// Whether to set the AA bit.
     pub(super) authoritative: bool,
     pub(super) data: Vec<Data>,
-    /// Whether the zone's SOA is added, as to answers without data.
+    /// Whether to add the zone's SOA, as negative responses require.
     pub(super) negative: bool,
 }
 
-/// A message, and whether something was left out.
+/// An encoded response.
 pub(super) struct Written {
     pub(super) bytes: Vec<u8>,
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
-/// An answer that has no question, to what could not be read.
+/// A header-only error response to a query that could not be parsed.
 pub(super) fn refusal(header: Header, code: OptRcode) -> Option<Vec<u8>> {
     let mut builder = MessageBuilder::from_target(Vec::new()).ok()?;
     answer_header(builder.header_mut(), header, code);
@@ -58,8 +58,8 @@ fn answer_header(answer: &mut Header, asked: Header, code: OptRcode) {
     answer.set_rcode(code.rcode());
 }
 
-/// Writes `reply` into at most `bytes_max`. What does not fit is left out: first addresses of
-/// targets, then answers. `serial` is that of the zone.
+/// Encodes `reply` in at most `bytes_max` bytes, dropping additional records first and then
+/// answers. `serial` is the zone's serial number.
 pub(super) fn write(
     question: &Question,
     reply: &Reply,
@@ -72,7 +72,7 @@ pub(super) fn write(
     } else {
         0
     };
-    // A push fails that reaches the limit.
+    // The builder's limit is exclusive.
     builder.set_push_limit(bytes_max - opt_bytes + 1);
     answer_header(builder.header_mut(), question.header, reply.code);
     builder.header_mut().set_aa(reply.authoritative);
@@ -83,13 +83,13 @@ pub(super) fn write(
     let written = push_answers(&mut builder, question, reply, (zone, serial));
     let mut builder = builder.authority();
     if reply.negative {
-        // Where a long zone and a long name leave it no room, the code alone must do.
+        // Omit the SOA if a long name leaves no room for it.
         let _ = builder.push(record(zone.apex(), authority(zone, serial)?));
     }
     let mut builder = builder.additional();
     for (name, ip) in reply.data[..written]
         .iter()
-        .filter_map(|data| behind(zone, data))
+        .filter_map(|data| glue(zone, data))
     {
         if builder.push(record(&name, address(ip))).is_err() {
             break;
@@ -101,18 +101,18 @@ pub(super) fn write(
     }
     Some(Written {
         bytes: builder.finish().into_target(),
-        is_cut: written < reply.data.len(),
+        is_truncated: written < reply.data.len(),
     })
 }
 
-/// Says in a message that something was left out.
-pub(super) fn mark_cut(bytes: &mut [u8]) {
+/// Sets the TC bit.
+pub(super) fn set_truncated(bytes: &mut [u8]) {
     if bytes.len() >= size_of::<Header>() {
         Header::for_message_slice_mut(bytes).set_tc(true);
     }
 }
 
-/// How many answers fitted.
+/// Adds as many answers as fit, and returns their number.
 fn push_answers(
     builder: &mut AnswerBuilder<Target>,
     question: &Question,
@@ -151,9 +151,9 @@ fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {
         Data::Service { port, host, .. } => Srv::new(1, 1, *port, host.clone()).into(),
         Data::Authority => authority(zone, serial)?,
         Data::NameServer(_) => Ns::new(zone.name_server()?).into(),
-        Data::Note => {
+        Data::MinimalAny => {
             let text = |bytes: &[u8]| CharStr::from_octets(bytes.to_vec()).ok();
-            Hinfo::new(text(NOTE)?, text(b"")?).into()
+            Hinfo::new(text(MINIMAL_ANY)?, text(b"")?).into()
         }
     })
 }
@@ -172,8 +172,8 @@ fn authority(zone: &Zone, serial: u32) -> Option<Rdata> {
     Some(Soa::new(server, responsible, serial, refresh, retry, expire, minimum).into())
 }
 
-/// The name in a record's data, with its address.
-fn behind(zone: &Zone, data: &Data) -> Option<(DnsName, IpAddr)> {
+/// The additional address record for an SRV or NS target.
+fn glue(zone: &Zone, data: &Data) -> Option<(DnsName, IpAddr)> {
     match data {
         Data::Service { host, ip, .. } => Some((host.clone(), *ip)),
         Data::NameServer(ip) => Some((zone.name_server()?, (*ip)?)),

@@ -1,4 +1,4 @@
-//! What a message asks. Reads bytes of anybody; no IO.
+//! Parses untrusted DNS queries, without IO.
 
 use domain::base::iana::{Class, Opcode, Rcode, Rtype};
 use domain::base::name::ToName;
@@ -7,54 +7,50 @@ use domain::base::{Header, Message};
 
 use super::zone::DnsName;
 
-/// What a message is.
+/// The result of parsing a message.
 #[derive(Debug)]
-pub(super) enum Heard {
-    /// Too short, or an answer: whoever sent it gets none.
-    Nothing,
-    /// Something that is refused, whatever it asks.
-    Wrong(Header, Rcode),
-    /// One question.
-    Asked(Question),
+pub(super) enum Parsed {
+    /// The message is too short or is a response.
+    Ignored,
+    /// The message is rejected with this code.
+    Rejected(Header, Rcode),
+    Query(Question),
 }
 
-/// One question.
 #[derive(Debug)]
 pub(super) struct Question {
-    /// The head of its message.
     pub(super) header: Header,
-    /// As it was spelt.
+    /// The queried name, in its original case.
     pub(super) name: DnsName,
     pub(super) kind: Rtype,
     pub(super) class: Class,
     pub(super) edns: Option<Edns>,
 }
 
-/// What the asker says of itself (RFC 6891).
+/// The client's EDNS parameters (RFC 6891).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Edns {
     pub(super) version: u8,
-    /// The largest datagram it takes.
+    /// The largest UDP payload that the client accepts.
     pub(super) payload: u16,
-    /// Whether it wants signatures, of which there are none.
+    /// The DO bit. It is echoed, although the zone is unsigned.
     pub(super) dnssec_ok: bool,
 }
 
-/// Reads a message.
-pub(super) fn read(bytes: &[u8]) -> Heard {
+pub(super) fn read(bytes: &[u8]) -> Parsed {
     let Ok(message) = Message::from_slice(bytes) else {
-        return Heard::Nothing;
+        return Parsed::Ignored;
     };
     let header = message.header();
     if header.qr() {
-        return Heard::Nothing;
+        return Parsed::Ignored;
     }
     if header.opcode() != Opcode::QUERY {
-        return Heard::Wrong(header, Rcode::NOTIMP);
+        return Parsed::Rejected(header, Rcode::NOTIMP);
     }
     match question(message) {
-        Ok(question) => Heard::Asked(question),
-        Err(_) => Heard::Wrong(header, Rcode::FORMERR),
+        Ok(question) => Parsed::Query(question),
+        Err(_) => Parsed::Rejected(header, Rcode::FORMERR),
     }
 }
 

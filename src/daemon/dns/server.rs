@@ -1,4 +1,4 @@
-//! The sockets: questions as datagrams and over streams, on one port.
+//! Serves DNS over UDP and TCP on one port.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,36 +13,34 @@ use tokio::time::{sleep, timeout};
 
 use super::super::catalog::Catalog;
 use super::super::telemetry::{DnsOutcome, Metrics};
-use super::answer::{Answer, Carrier, answer};
+use super::answer::{Answer, Transport, answer};
 use super::datagrams::Datagrams;
 use super::zone::Zone;
 use crate::node::Snapshot;
 
-/// Streams at once; for a further one the oldest gives way.
+/// Maximum TCP connections. Beyond this, the oldest is closed.
 const STREAMS_MAX: usize = 128;
-/// How long a stream may take for a question, and for taking its answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The TCP timeout for reading a query or writing a response.
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 /// With port 0, how many free TCP ports are tried until their UDP port is free too.
 const PORT_TRIES: usize = 64;
-/// Pause after an error of a socket, which may come again at once.
+/// The pause after a socket error, which prevents a busy loop.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
 
 /// Both sockets, on the same port.
 pub(in crate::daemon) struct Sockets {
     udp: Datagrams,
     tcp: TcpListener,
-    /// Where they listen.
     pub(in crate::daemon) address: SocketAddr,
 }
 
-/// What is served.
+/// State shared by the UDP and TCP servers.
 #[derive(Clone)]
 pub(in crate::daemon) struct Served {
-    /// Gives the newest table.
+    /// Returns the latest snapshot.
     pub(in crate::daemon) table: Arc<dyn Fn() -> Arc<Snapshot> + Send + Sync>,
     /// The zone.
     pub(in crate::daemon) zone: Zone,
-    /// Where questions are counted.
     pub(in crate::daemon) metrics: Arc<Metrics>,
 }
 
@@ -68,30 +66,30 @@ async fn bind_pair(address: SocketAddr) -> io::Result<Sockets> {
     Ok(Sockets { udp, tcp, address })
 }
 
-/// Answers until it is dropped.
+/// Serves queries until the future is dropped.
 pub(in crate::daemon) async fn serve(sockets: Sockets, served: Served) {
     tokio::join!(
-        over_datagrams(sockets.udp, &served),
-        over_streams(sockets.tcp, &served)
+        serve_udp(sockets.udp, &served),
+        serve_tcp(sockets.tcp, &served)
     );
 }
 
 impl Served {
-    fn answer(&self, bytes: &[u8], carrier: Carrier) -> Option<Vec<u8>> {
+    fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let snapshot = (self.table)();
         let catalog = Catalog::of(&snapshot);
-        // Without randomness the order is that of the table.
+        // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
-        let Answer { bytes, outcome } = answer(bytes, carrier, &self.zone, catalog, seed);
+        let Answer { bytes, outcome } = answer(bytes, transport, &self.zone, catalog, seed);
         self.metrics.asked(outcome);
         bytes
     }
 }
 
-/// One after the other: an answer takes microseconds, and what is not waited for cannot pile up.
-async fn over_datagrams(mut datagrams: Datagrams, served: &Served) {
+/// Handles queries sequentially: each takes microseconds, and no work can accumulate.
+async fn serve_udp(mut datagrams: Datagrams, served: &Served) {
     loop {
-        let (question, asker) = match datagrams.receive().await {
+        let (question, client) = match datagrams.receive().await {
             Ok(received) => received,
             Err(error) => {
                 tracing::debug!(%error, "failed to receive a DNS query");
@@ -99,18 +97,18 @@ async fn over_datagrams(mut datagrams: Datagrams, served: &Served) {
                 continue;
             }
         };
-        let Some(answer) = served.answer(question, Carrier::Datagram) else {
+        let Some(answer) = served.answer(question, Transport::Udp) else {
             continue;
         };
-        // An answer that does not go out at once is as good as lost on the way.
-        if let Err(error) = datagrams.answer(&answer, &asker) {
+        // If the send buffer is full, drop the response; the client will retry.
+        if let Err(error) = datagrams.answer(&answer, &client) {
             served.metrics.asked(DnsOutcome::Unsent);
-            tracing::debug!(%error, from = %asker.from, "failed to send a DNS response");
+            tracing::debug!(%error, from = %client.from, "failed to send a DNS response");
         }
     }
 }
 
-async fn over_streams(listener: TcpListener, served: &Served) {
+async fn serve_tcp(listener: TcpListener, served: &Served) {
     let mut streams = JoinSet::new();
     let mut ages = VecDeque::<AbortHandle>::new();
     loop {
@@ -122,7 +120,7 @@ async fn over_streams(listener: TcpListener, served: &Served) {
             }
         };
         let Ok((stream, _)) = stream else {
-            // No descriptor is free: some may be, in a moment.
+            // Probably out of file descriptors.
             sleep(ERROR_PAUSE).await;
             continue;
         };
@@ -131,19 +129,19 @@ async fn over_streams(listener: TcpListener, served: &Served) {
         {
             oldest.abort();
         }
-        ages.push_back(streams.spawn(converse(stream, served.clone())));
+        ages.push_back(streams.spawn(serve_connection(stream, served.clone())));
     }
 }
 
-/// Answers one question after the other, until the client ends or takes too long.
-async fn converse(mut stream: TcpStream, served: Served) {
+/// Answers queries until the client disconnects or times out.
+async fn serve_connection(mut stream: TcpStream, served: Served) {
     let _ = stream.set_nodelay(true);
-    while let Ok(Ok(question)) = timeout(PATIENCE, receive(&mut stream)).await {
-        // Who sends something else than questions is not listened to any longer.
-        let Some(answer) = served.answer(&question, Carrier::Stream) else {
+    while let Ok(Ok(question)) = timeout(TCP_TIMEOUT, receive(&mut stream)).await {
+        // Close the connection if the message is not a query.
+        let Some(answer) = served.answer(&question, Transport::Tcp) else {
             return;
         };
-        match timeout(PATIENCE, send(&mut stream, &answer)).await {
+        match timeout(TCP_TIMEOUT, send(&mut stream, &answer)).await {
             Ok(Ok(())) => {}
             _ => return served.metrics.asked(DnsOutcome::Unsent),
         }

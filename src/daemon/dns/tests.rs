@@ -1,4 +1,4 @@
-//! Questions and answers, as bytes and over sockets.
+//! DNS queries and responses.
 
 mod serving;
 
@@ -10,7 +10,7 @@ use domain::base::name::ParsedName;
 use domain::base::{Message, MessageBuilder, Name, ParsedRecord};
 use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 
-use super::answer::{Carrier, DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, answer};
+use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, Transport, answer};
 use super::zone::Zone;
 use crate::daemon::catalog::Catalog;
 use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
@@ -18,7 +18,7 @@ use crate::daemon::telemetry::DnsOutcome;
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
 
-/// The bytes of a question, with EDNS of this version and size if wished.
+/// Encodes a query, optionally with an EDNS version and payload size.
 fn question(name: &str, kind: Rtype, edns: Option<(u8, u16)>) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec();
     builder.header_mut().set_id(0x1234);
@@ -38,10 +38,10 @@ fn question(name: &str, kind: Rtype, edns: Option<(u8, u16)>) -> Vec<u8> {
     builder.finish()
 }
 
-/// An answer, read by the library.
-struct Heard(Message<Vec<u8>>);
+/// A parsed response.
+struct Response(Message<Vec<u8>>);
 
-impl Heard {
+impl Response {
     fn code(&self) -> OptRcode {
         self.0.opt_rcode()
     }
@@ -92,47 +92,52 @@ impl Heard {
     }
 }
 
-fn ask_of(shown: &Snapshot, bytes: &[u8], carrier: Carrier, seed: u64) -> (Heard, DnsOutcome) {
+fn ask_raw(
+    snapshot: &Snapshot,
+    bytes: &[u8],
+    transport: Transport,
+    seed: u64,
+) -> (Response, DnsOutcome) {
     let zone: Zone = "rumord".parse().expect("a zone");
-    let answer = answer(bytes, carrier, &zone, Catalog::of(shown), seed);
+    let answer = answer(bytes, transport, &zone, Catalog::of(snapshot), seed);
     let bytes = answer.bytes.expect("it answers");
     let message = Message::from_octets(bytes).expect("a message");
     assert!(message.header().qr());
     assert_eq!(message.header().id(), 0x1234);
-    (Heard(message), answer.outcome)
+    (Response(message), answer.outcome)
 }
 
-/// Asks by a datagram that allows for enough.
-fn ask(shown: &Snapshot, name: &str, kind: Rtype) -> (Heard, DnsOutcome) {
+/// Sends a UDP query with a large EDNS payload size.
+fn ask(snapshot: &Snapshot, name: &str, kind: Rtype) -> (Response, DnsOutcome) {
     let bytes = question(name, kind, Some((0, 4096)));
-    ask_of(shown, &bytes, Carrier::Datagram, 1)
+    ask_raw(snapshot, &bytes, Transport::Udp, 1)
 }
 
-fn texts(shown: &Snapshot, name: &str, kind: Rtype) -> Vec<String> {
-    let (heard, outcome) = ask(shown, name, kind);
-    assert_eq!(heard.code(), OptRcode::NOERROR, "{name}");
+fn texts(snapshot: &Snapshot, name: &str, kind: Rtype) -> Vec<String> {
+    let (response, outcome) = ask(snapshot, name, kind);
+    assert_eq!(response.code(), OptRcode::NOERROR, "{name}");
     assert_eq!(outcome, DnsOutcome::Answered, "{name}");
-    assert!(heard.0.header().aa(), "{name}");
-    heard.texts()
+    assert!(response.0.header().aa(), "{name}");
+    response.texts()
 }
 
 #[test]
 fn members_have_addresses_whatever_their_status() {
-    let shown = offering();
-    assert_eq!(texts(&shown, "n1.node.rumord.", Rtype::A), ["10.0.0.1"]);
-    assert_eq!(texts(&shown, "N1.NODE.Rumord.", Rtype::A), ["10.0.0.1"]);
-    let v6 = texts(&shown, "n3.node.rumord.", Rtype::AAAA);
+    let snapshot = offering();
+    assert_eq!(texts(&snapshot, "n1.node.rumord.", Rtype::A), ["10.0.0.1"]);
+    assert_eq!(texts(&snapshot, "N1.NODE.Rumord.", Rtype::A), ["10.0.0.1"]);
+    let v6 = texts(&snapshot, "n3.node.rumord.", Rtype::AAAA);
     assert_eq!(v6, ["2001:db8::3"]);
     for (name, ip) in [("n4", "10.0.0.4"), ("n5", "10.0.0.5"), ("n7", "10.0.0.7")] {
         let name = format!("{name}.node.rumord.");
-        assert_eq!(texts(&shown, &name, Rtype::A), [ip], "{name}");
+        assert_eq!(texts(&snapshot, &name, Rtype::A), [ip], "{name}");
     }
 }
 
 /// Consul's clients may name the datacenter, which is the cluster.
 #[test]
-fn the_cluster_may_stand_behind() {
-    let shown = offering();
+fn names_may_include_the_cluster() {
+    let snapshot = offering();
     for name in [
         "n1.node",
         "web.service",
@@ -141,27 +146,27 @@ fn the_cluster_may_stand_behind() {
     ] {
         for kind in [Rtype::A, Rtype::SRV] {
             let [short, long] = ["", ".Default"].map(|cluster| {
-                let (heard, outcome) = ask(&shown, &format!("{name}{cluster}.rumord."), kind);
-                let texts = heard.texts();
+                let (response, outcome) = ask(&snapshot, &format!("{name}{cluster}.rumord."), kind);
+                let texts = response.texts();
                 (outcome, texts.len())
             });
             assert_eq!(short, long, "{name} {kind}");
         }
     }
-    let (_, outcome) = ask(&shown, "default.rumord.", Rtype::A);
+    let (_, outcome) = ask(&snapshot, "default.rumord.", Rtype::A);
     assert_eq!(outcome, DnsOutcome::NoData);
     for name in ["web.default.rumord.", "web.service.other.rumord."] {
-        let (_, outcome) = ask(&shown, name, Rtype::A);
+        let (_, outcome) = ask(&snapshot, name, Rtype::A);
         assert_eq!(outcome, DnsOutcome::NoName, "{name}");
     }
 }
 
 #[test]
-fn services_are_their_ready_members() {
-    let shown = offering();
+fn services_resolve_to_healthy_instances() {
+    let snapshot = offering();
     let v4 = ["10.0.0.1", "10.0.0.2"];
-    assert_eq!(texts(&shown, "web.service.rumord.", Rtype::A), v4);
-    let v6 = texts(&shown, "WEB.service.rumord.", Rtype::AAAA);
+    assert_eq!(texts(&snapshot, "web.service.rumord.", Rtype::A), v4);
+    let v6 = texts(&snapshot, "WEB.service.rumord.", Rtype::AAAA);
     assert_eq!(v6, ["2001:db8::3"]);
     let all = [
         "1 1 8080 n1.node.rumord",
@@ -174,7 +179,7 @@ fn services_are_their_ready_members() {
         "_WEB._TCP.Service.RUMORD.",
     ];
     for name in names {
-        assert_eq!(texts(&shown, name, Rtype::SRV), all, "{name}");
+        assert_eq!(texts(&snapshot, name, Rtype::SRV), all, "{name}");
     }
     let green = &all[..2];
     for name in [
@@ -182,50 +187,53 @@ fn services_are_their_ready_members() {
         "_web._green.service.rumord.",
         "v-2.web.service.rumord.",
     ] {
-        assert_eq!(texts(&shown, name, Rtype::SRV), green, "{name}");
+        assert_eq!(texts(&snapshot, name, Rtype::SRV), green, "{name}");
     }
-    let (heard, _) = ask(&shown, "_web._tcp.service.rumord.", Rtype::SRV);
+    let (response, _) = ask(&snapshot, "_web._tcp.service.rumord.", Rtype::SRV);
     let pair = |name: &str, ip: &str| (format!("{name}.node.rumord"), ip.to_owned());
     let expected = [
         pair("n1", "10.0.0.1"),
         pair("n2", "10.0.0.2"),
         pair("n3", "2001:db8::3"),
     ];
-    assert_eq!(heard.addresses(), expected.into());
+    assert_eq!(response.addresses(), expected.into());
 }
 
 #[test]
 fn two_members_at_one_address_are_one_address_and_two_ports() {
-    let mut shown = offering();
-    shown.members[1].address = shown.members[0].address;
-    assert_eq!(texts(&shown, "web.service.rumord.", Rtype::A), ["10.0.0.1"]);
-    let services = texts(&shown, "web.service.rumord.", Rtype::SRV);
+    let mut snapshot = offering();
+    snapshot.members[1].address = snapshot.members[0].address;
+    assert_eq!(
+        texts(&snapshot, "web.service.rumord.", Rtype::A),
+        ["10.0.0.1"]
+    );
+    let services = texts(&snapshot, "web.service.rumord.", Rtype::SRV);
     assert_eq!(services.len(), 3);
 }
 
 #[test]
-fn the_zone_itself_has_an_authority_and_a_name_server() {
-    let shown = offering();
+fn the_apex_has_soa_and_ns_records() {
+    let snapshot = offering();
     let soa = "ns.rumord. hostmaster.rumord. 42 3600 600 86400 0";
-    assert_eq!(texts(&shown, "rumord.", Rtype::SOA), [soa]);
-    let (heard, _) = ask(&shown, "rumord.", Rtype::NS);
-    let record = &heard.records()[0];
+    assert_eq!(texts(&snapshot, "rumord.", Rtype::SOA), [soa]);
+    let (response, _) = ask(&snapshot, "rumord.", Rtype::NS);
+    let record = &response.records()[0];
     let record = record
         .to_record::<Ns<_>>()
         .expect("readable")
         .expect("an NS");
     assert_eq!(record.data().nsdname().to_string(), "ns.rumord");
     let glue = ("ns.rumord".to_owned(), "10.0.0.1".to_owned());
-    assert_eq!(heard.addresses(), [glue].into());
-    assert_eq!(texts(&shown, "ns.rumord.", Rtype::A), ["10.0.0.1"]);
+    assert_eq!(response.addresses(), [glue].into());
+    assert_eq!(texts(&snapshot, "ns.rumord.", Rtype::A), ["10.0.0.1"]);
 }
 
-/// A name without data is told from no name, and both have the zone's authority with them.
+/// Both negative responses carry the zone's SOA.
 #[test]
-fn no_data_and_no_name_are_kept_apart() {
-    let mut shown = offering();
+fn nodata_is_distinguished_from_nxdomain() {
+    let mut snapshot = offering();
     for member in [0, 1, 2] {
-        shown.members[member].status = Status::Dead;
+        snapshot.members[member].status = Status::Dead;
     }
     let gone = "web.service.rumord.";
     for (name, kind) in [
@@ -239,17 +247,17 @@ fn no_data_and_no_name_are_kept_apart() {
         ("_tcp.service.rumord.", Rtype::SRV),
         ("_green.service.rumord.", Rtype::SRV),
         ("_web._tcp.service.rumord.", Rtype::A),
-        // It is offered, but by nobody who is ready.
+        // The service exists but has no healthy instance.
         (gone, Rtype::A),
         (gone, Rtype::SRV),
         ("_web._tcp.service.rumord.", Rtype::SRV),
         ("green.web.service.rumord.", Rtype::A),
     ] {
-        let (heard, outcome) = ask(&shown, name, kind);
-        assert_eq!(heard.code(), OptRcode::NOERROR, "{name} {kind}");
+        let (response, outcome) = ask(&snapshot, name, kind);
+        assert_eq!(response.code(), OptRcode::NOERROR, "{name} {kind}");
         assert_eq!(outcome, DnsOutcome::NoData, "{name} {kind}");
-        assert_eq!(heard.counts(), [0, 1, 1], "{name} {kind}");
-        has_authority(&heard);
+        assert_eq!(response.counts(), [0, 1, 1], "{name} {kind}");
+        has_authority(&response);
     }
     for name in [
         "n6.node.rumord.",
@@ -266,30 +274,30 @@ fn no_data_and_no_name_are_kept_apart() {
         "+a000001.addr.rumord.",
         "\\255.node.rumord.",
     ] {
-        let (heard, outcome) = ask(&shown, name, Rtype::A);
-        assert_eq!(heard.code(), OptRcode::NXDOMAIN, "{name}");
+        let (response, outcome) = ask(&snapshot, name, Rtype::A);
+        assert_eq!(response.code(), OptRcode::NXDOMAIN, "{name}");
         assert_eq!(outcome, DnsOutcome::NoName, "{name}");
-        assert_eq!(heard.counts(), [0, 1, 1], "{name}");
-        has_authority(&heard);
+        assert_eq!(response.counts(), [0, 1, 1], "{name}");
+        has_authority(&response);
     }
 }
 
-fn has_authority(heard: &Heard) {
-    let mut section = heard
+fn has_authority(response: &Response) {
+    let mut section = response
         .0
         .authority()
         .expect("readable")
         .limit_to_in::<Soa<_>>();
     let record = section.next().expect("one").expect("an SOA");
     assert_eq!(record.owner().to_string(), "rumord");
-    assert!(heard.0.header().aa());
+    assert!(response.0.header().aa());
 }
 
 #[test]
-fn dots_in_names_and_tags_are_found_and_make_names_between() {
-    let mut shown = offering();
-    shown.members[0].name = "db.eu".parse().expect("valid");
-    let metadata = shown.members[0].metadata.as_mut().expect("it has some");
+fn dotted_names_resolve_and_create_empty_non_terminals() {
+    let mut snapshot = offering();
+    snapshot.members[0].name = "db.eu".parse().expect("valid");
+    let metadata = snapshot.members[0].metadata.as_mut().expect("it has some");
     Arc::make_mut(metadata).services = vec![
         service("api.v2", 80, &[("release", "1.7"), ("blue", "")]),
         service("web", 80, &[("c.d", "")]),
@@ -301,13 +309,13 @@ fn dots_in_names_and_tags_are_found_and_make_names_between() {
         "release-1.7.api.v2.service.rumord.",
         "c.d.web.service.rumord.",
     ] {
-        assert_eq!(texts(&shown, name, Rtype::A), ["10.0.0.1"], "{name}");
+        assert_eq!(texts(&snapshot, name, Rtype::A), ["10.0.0.1"], "{name}");
     }
     for name in [
         "_api.v2._tcp.service.rumord.",
         "_api.v2._blue.service.rumord.",
     ] {
-        let found = texts(&shown, name, Rtype::SRV);
+        let found = texts(&snapshot, name, Rtype::SRV);
         assert_eq!(found, ["1 1 80 db.eu.node.rumord"], "{name}");
     }
     for name in [
@@ -317,8 +325,8 @@ fn dots_in_names_and_tags_are_found_and_make_names_between() {
         "d.web.service.rumord.",
         "v2._tcp.service.rumord.",
     ] {
-        let (heard, outcome) = ask(&shown, name, Rtype::A);
-        assert_eq!(outcome, DnsOutcome::NoData, "{name} {}", heard.code());
+        let (response, outcome) = ask(&snapshot, name, Rtype::A);
+        assert_eq!(outcome, DnsOutcome::NoData, "{name} {}", response.code());
     }
     for name in [
         "u.node.rumord.",
@@ -329,37 +337,41 @@ fn dots_in_names_and_tags_are_found_and_make_names_between() {
         "api\\.v2.service.rumord.",
         "_api\\.v2._tcp.service.rumord.",
     ] {
-        assert_eq!(ask(&shown, name, Rtype::A).1, DnsOutcome::NoName, "{name}");
+        assert_eq!(
+            ask(&snapshot, name, Rtype::A).1,
+            DnsOutcome::NoName,
+            "{name}"
+        );
     }
 }
 
 #[test]
-fn members_that_are_no_hosts_are_targets_by_their_address() {
-    let mut shown = offering();
-    shown.members[0].name = "a_b".parse().expect("valid");
-    let (heard, _) = ask(&shown, "_web._tcp.service.rumord.", Rtype::SRV);
-    assert!(heard.targets().contains("0a000001.addr.rumord"));
+fn invalid_host_names_use_address_targets() {
+    let mut snapshot = offering();
+    snapshot.members[0].name = "a_b".parse().expect("valid");
+    let (response, _) = ask(&snapshot, "_web._tcp.service.rumord.", Rtype::SRV);
+    assert!(response.targets().contains("0a000001.addr.rumord"));
     let glue = ("0a000001.addr.rumord".to_owned(), "10.0.0.1".to_owned());
-    assert!(heard.addresses().contains(&glue));
-    let v4 = texts(&shown, "0A000001.addr.rumord.", Rtype::A);
+    assert!(response.addresses().contains(&glue));
+    let v4 = texts(&snapshot, "0A000001.addr.rumord.", Rtype::A);
     assert_eq!(v4, ["10.0.0.1"]);
     let v6 = "20010db8000000000000000000000003.addr.rumord.";
-    assert_eq!(texts(&shown, v6, Rtype::AAAA), ["2001:db8::3"]);
-    assert_eq!(texts(&shown, "a_b.node.rumord.", Rtype::A), ["10.0.0.1"]);
+    assert_eq!(texts(&snapshot, v6, Rtype::AAAA), ["2001:db8::3"]);
+    assert_eq!(texts(&snapshot, "a_b.node.rumord.", Rtype::A), ["10.0.0.1"]);
 }
 
 #[test]
-fn any_gets_a_note_only() {
-    let shown = offering();
-    let note = texts(&shown, "web.service.rumord.", Rtype::ANY);
+fn any_queries_get_a_minimal_response() {
+    let snapshot = offering();
+    let note = texts(&snapshot, "web.service.rumord.", Rtype::ANY);
     assert_eq!(note, ["\"RFC8482\" \"\""]);
-    let (heard, _) = ask(&shown, "other.service.rumord.", Rtype::ANY);
-    assert_eq!(heard.code(), OptRcode::NXDOMAIN);
+    let (response, _) = ask(&snapshot, "other.service.rumord.", Rtype::ANY);
+    assert_eq!(response.code(), OptRcode::NXDOMAIN);
 }
 
 #[test]
-fn what_is_not_of_the_zone_is_refused() {
-    let shown = offering();
+fn queries_outside_the_zone_are_refused() {
+    let snapshot = offering();
     let transfer = question("rumord.", Rtype::AXFR, None);
     let mut chaos = question("version.bind.", Rtype::TXT, None);
     let last = chaos.len() - 1;
@@ -371,33 +383,33 @@ fn what_is_not_of_the_zone_is_refused() {
         transfer,
         chaos,
     ] {
-        let (heard, outcome) = ask_of(&shown, &bytes, Carrier::Datagram, 1);
-        assert_eq!(heard.code(), OptRcode::REFUSED);
+        let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Udp, 1);
+        assert_eq!(response.code(), OptRcode::REFUSED);
         assert_eq!(outcome, DnsOutcome::Refused);
-        assert_eq!(heard.0.as_slice().len(), bytes.len(), "not a byte more");
-        assert!(!heard.0.header().aa());
+        assert_eq!(response.0.as_slice().len(), bytes.len(), "not a byte more");
+        assert!(!response.0.header().aa());
     }
 }
 
-/// Before a node knows its cluster, no name is known not to be.
+/// A node that has not joined cannot know that a name does not exist.
 #[test]
-fn who_does_not_know_the_cluster_fails() {
-    let mut shown = offering();
+fn an_unready_node_returns_servfail() {
+    let mut snapshot = offering();
     for readiness in [Readiness::Joining, Readiness::Leaving, Readiness::Forgotten] {
-        shown.node.readiness = readiness;
+        snapshot.node.readiness = readiness;
         for name in ["web.service.rumord.", "other.service.rumord.", "rumord."] {
-            let (heard, outcome) = ask(&shown, name, Rtype::A);
-            assert_eq!(heard.code(), OptRcode::SERVFAIL, "{name}");
+            let (response, outcome) = ask(&snapshot, name, Rtype::A);
+            assert_eq!(response.code(), OptRcode::SERVFAIL, "{name}");
             assert_eq!(outcome, DnsOutcome::NotReady);
         }
-        let (heard, _) = ask(&shown, "example.org.", Rtype::A);
-        assert_eq!(heard.code(), OptRcode::REFUSED);
+        let (response, _) = ask(&snapshot, "example.org.", Rtype::A);
+        assert_eq!(response.code(), OptRcode::REFUSED);
     }
 }
 
 #[test]
-fn what_is_no_question_gets_the_right_refusal_or_none() {
-    let shown = offering();
+fn invalid_messages_are_rejected_or_ignored() {
+    let snapshot = offering();
     let good = question("web.service.rumord.", Rtype::A, None);
     let with = |change: fn(&mut Vec<u8>)| {
         let mut bytes = good.clone();
@@ -405,7 +417,7 @@ fn what_is_no_question_gets_the_right_refusal_or_none() {
         bytes
     };
     let zone: Zone = "rumord".parse().expect("a zone");
-    let answer = |bytes: &[u8]| answer(bytes, Carrier::Datagram, &zone, Catalog::of(&shown), 1);
+    let answer = |bytes: &[u8]| answer(bytes, Transport::Udp, &zone, Catalog::of(&snapshot), 1);
     for silent in [
         Vec::new(),
         good[..11].to_vec(),
@@ -419,7 +431,7 @@ fn what_is_no_question_gets_the_right_refusal_or_none() {
         |bytes| bytes[5] = 0,
         |bytes| bytes[5] = 2,
         |bytes| bytes.truncate(20),
-        // A label that goes on behind the end, and a pointer to itself.
+        // A label that overruns the message, and a pointer loop.
         |bytes| bytes[12] = 63,
         |bytes| bytes[12..14].copy_from_slice(&[0xc0, 12]),
         // An additional record that is not there.
@@ -440,45 +452,45 @@ fn what_is_no_question_gets_the_right_refusal_or_none() {
     ] {
         let mut bytes = good.clone();
         bytes[2] = (bytes[2] & 0x87) | (opcode.to_int() << 3);
-        let (heard, outcome) = ask_of(&shown, &bytes, Carrier::Datagram, 1);
-        assert_eq!(heard.code(), OptRcode::NOTIMP);
-        assert_eq!(heard.0.header().opcode(), opcode);
+        let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Udp, 1);
+        assert_eq!(response.code(), OptRcode::NOTIMP);
+        assert_eq!(response.0.header().opcode(), opcode);
         assert_eq!(outcome, DnsOutcome::NotImplemented);
     }
 }
 
 #[test]
 fn edns_is_answered_with_edns_and_a_later_version_with_badvers() {
-    let shown = offering();
-    let (heard, outcome) = ask_of(
-        &shown,
+    let snapshot = offering();
+    let (response, outcome) = ask_raw(
+        &snapshot,
         &question("web.service.rumord.", Rtype::A, Some((1, 4096))),
-        Carrier::Datagram,
+        Transport::Udp,
         1,
     );
-    assert_eq!(heard.code(), OptRcode::BADVERS);
-    assert_eq!(heard.counts(), [0, 0, 1]);
+    assert_eq!(response.code(), OptRcode::BADVERS);
+    assert_eq!(response.counts(), [0, 0, 1]);
     assert_eq!(outcome, DnsOutcome::BadVersion);
     let plain = question("web.service.rumord.", Rtype::A, None);
-    let (heard, _) = ask_of(&shown, &plain, Carrier::Datagram, 1);
-    assert!(heard.0.opt().is_none());
-    let (heard, _) = ask(&shown, "web.service.rumord.", Rtype::A);
-    let opt = heard.0.opt().expect("one");
+    let (response, _) = ask_raw(&snapshot, &plain, Transport::Udp, 1);
+    assert!(response.0.opt().is_none());
+    let (response, _) = ask(&snapshot, "web.service.rumord.", Rtype::A);
+    let opt = response.0.opt().expect("one");
     assert_eq!((opt.version(), opt.udp_payload_size()), (0, 1232));
-    // Two of them are none.
+    // Two OPT records are an error.
     let mut twice = question("web.service.rumord.", Rtype::A, Some((0, 4096)));
     let opt = twice[twice.len() - 11..].to_vec();
     twice.extend(opt);
     twice[11] = 2;
-    let (heard, _) = ask_of(&shown, &twice, Carrier::Datagram, 1);
-    assert_eq!(heard.code(), OptRcode::FORMERR);
+    let (response, _) = ask_raw(&snapshot, &twice, Transport::Udp, 1);
+    assert_eq!(response.code(), OptRcode::FORMERR);
 }
 
-/// A table in which so many members with long names offer `web`.
-fn crowd(members: u16) -> Snapshot {
-    let mut shown = offering();
-    let row = shown.members[0].clone();
-    shown.members = (0..members)
+/// A snapshot in which `members` members with long names offer `web`.
+fn large_cluster(members: u16) -> Snapshot {
+    let mut snapshot = offering();
+    let row = snapshot.members[0].clone();
+    snapshot.members = (0..members)
         .map(|number| {
             let [high, low] = number.to_be_bytes();
             let mut row = row.clone();
@@ -490,16 +502,16 @@ fn crowd(members: u16) -> Snapshot {
             row
         })
         .collect();
-    shown.local = shown.members[0].name.clone();
-    shown
+    snapshot.local = snapshot.members[0].name.clone();
+    snapshot
 }
 
-/// hashicorp/consul#1931, hashicorp/consul#788, hashicorp/consul#17228: answers were cut to
-/// nothing, without a sign, or not sent at all where they passed what TCP carries.
+/// Large responses must not be emptied, silently truncated or dropped (hashicorp/consul#1931,
+/// hashicorp/consul#788, hashicorp/consul#17228).
 #[test]
-fn what_does_not_fit_is_cut_and_said_so_but_never_all_of_it() {
+fn large_responses_are_truncated_but_never_empty() {
     for members in [9, 100, 5000] {
-        let shown = crowd(members);
+        let snapshot = large_cluster(members);
         for kind in [Rtype::A, Rtype::SRV] {
             for (edns, bytes_max) in [
                 (None, 512),
@@ -508,54 +520,58 @@ fn what_does_not_fit_is_cut_and_said_so_but_never_all_of_it() {
                 (Some((0, u16::MAX)), DATAGRAM_BYTES_MAX),
             ] {
                 let bytes = question("web.service.rumord.", kind, edns);
-                let (heard, outcome) = ask_of(&shown, &bytes, Carrier::Datagram, 1);
-                let [answers, _, additional] = heard.counts();
-                let length = heard.0.as_slice().len();
+                let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Udp, 1);
+                let [answers, _, additional] = response.counts();
+                let length = response.0.as_slice().len();
                 assert!(
                     length <= usize::from(bytes_max),
                     "{members} {kind} {length}"
                 );
                 assert!(answers > 0, "{members} {kind} {bytes_max}");
                 let cut = answers < members;
-                assert_eq!(heard.0.header().tc(), cut, "{members} {kind} {bytes_max}");
+                assert_eq!(
+                    response.0.header().tc(),
+                    cut,
+                    "{members} {kind} {bytes_max}"
+                );
                 assert_eq!(outcome == DnsOutcome::Truncated, cut);
-                matches_answers(&heard);
+                matches_answers(&response);
                 assert!(additional <= answers + u16::from(edns.is_some()));
             }
             let bytes = question("web.service.rumord.", kind, Some((0, 512)));
-            let (heard, outcome) = ask_of(&shown, &bytes, Carrier::Stream, 1);
-            let [answers, _, _] = heard.counts();
-            assert!(!heard.0.header().tc(), "a stream carries what there is");
+            let (response, outcome) = ask_raw(&snapshot, &bytes, Transport::Tcp, 1);
+            let [answers, _, _] = response.counts();
+            assert!(!response.0.header().tc(), "a stream carries what there is");
             assert_eq!(outcome, DnsOutcome::Answered);
-            let length = heard.0.as_slice().len();
+            let length = response.0.as_slice().len();
             assert!(answers == members || length > usize::from(STREAM_BYTES_MAX) - 200);
             assert!(length <= usize::from(STREAM_BYTES_MAX));
-            matches_answers(&heard);
+            matches_answers(&response);
         }
     }
 }
 
-/// Every further record is the address of a target that was told.
-fn matches_answers(heard: &Heard) {
-    let targets = heard.targets();
-    for (name, _) in heard.addresses() {
+/// Asserts that every additional record belongs to an SRV target in the answer.
+fn matches_answers(response: &Response) {
+    let targets = response.targets();
+    for (name, _) in response.addresses() {
         assert!(targets.contains(&name), "{name}");
     }
 }
 
 #[test]
-fn the_order_and_what_is_cut_change_from_answer_to_answer() {
-    let shown = crowd(100);
+fn records_are_shuffled_before_truncation() {
+    let snapshot = large_cluster(100);
     let bytes = question("web.service.rumord.", Rtype::A, None);
     let mut seen = BTreeSet::new();
     let mut orders = BTreeSet::new();
     for seed in 0..50 {
-        let (heard, _) = ask_of(&shown, &bytes, Carrier::Datagram, seed);
-        let records = heard.records();
+        let (response, _) = ask_raw(&snapshot, &bytes, Transport::Udp, seed);
+        let records = response.records();
         let first = &records[0];
         let first = first.to_record::<A>().expect("readable").expect("an A");
         orders.insert(first.data().to_string());
-        seen.extend(heard.texts());
+        seen.extend(response.texts());
     }
     assert!(orders.len() > 20, "{orders:?}");
     assert_eq!(seen.len(), 100, "all come in time");
@@ -563,8 +579,8 @@ fn the_order_and_what_is_cut_change_from_answer_to_answer() {
 
 #[test]
 fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
-    let mut shown = offering();
-    isolate(&mut shown);
+    let mut snapshot = offering();
+    isolate(&mut snapshot);
     for (name, kind, code) in [
         ("web.service", Rtype::A, OptRcode::SERVFAIL),
         ("web.service", Rtype::AAAA, OptRcode::SERVFAIL),
@@ -575,28 +591,31 @@ fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
         ("web.service", Rtype::TXT, OptRcode::NOERROR),
         ("other.service", Rtype::A, OptRcode::NXDOMAIN),
     ] {
-        let (heard, _) = ask(&shown, &format!("{name}.rumord."), kind);
+        let (response, _) = ask(&snapshot, &format!("{name}.rumord."), kind);
         assert_eq!(
-            (heard.code(), heard.counts()[0]),
+            (response.code(), response.counts()[0]),
             (code, 0),
             "{name} {kind}"
         );
-        assert_eq!(heard.0.header().aa(), code != OptRcode::SERVFAIL);
+        assert_eq!(response.0.header().aa(), code != OptRcode::SERVFAIL);
     }
-    assert_eq!(texts(&shown, "db.service.rumord.", Rtype::A), ["10.0.0.1"]);
-    assert_eq!(texts(&shown, "n2.node.rumord.", Rtype::A), ["10.0.0.2"]);
+    assert_eq!(
+        texts(&snapshot, "db.service.rumord.", Rtype::A),
+        ["10.0.0.1"]
+    );
+    assert_eq!(texts(&snapshot, "n2.node.rumord.", Rtype::A), ["10.0.0.2"]);
 }
 
 #[test]
 fn a_shortened_member_resolves_by_both_names() {
-    let mut shown = offering();
-    give_long_name(&mut shown.members[1]);
-    for name in [LONG_NAME, shown.members[1].name.as_str()] {
+    let mut snapshot = offering();
+    give_long_name(&mut snapshot.members[1]);
+    for name in [LONG_NAME, snapshot.members[1].name.as_str()] {
         let name = format!("{name}.node.rumord.");
-        assert_eq!(texts(&shown, &name, Rtype::A), ["10.0.0.2"]);
+        assert_eq!(texts(&snapshot, &name, Rtype::A), ["10.0.0.2"]);
     }
     // A resolver that minimises query names (RFC 9156) would stop at NXDOMAIN.
-    let (_, parent) = ask(&shown, "internal.node.rumord.", Rtype::A);
+    let (_, parent) = ask(&snapshot, "internal.node.rumord.", Rtype::A);
     assert_eq!(parent, DnsOutcome::NoData);
 }
 

@@ -1,4 +1,4 @@
-//! The zone: under which name everything else is.
+//! The DNS zone and the names in it.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,42 +10,41 @@ use thiserror::Error;
 
 use crate::member::NodeName;
 
-/// A name as it is written in messages.
+/// A name in wire format.
 pub(super) type DnsName = Name<Vec<u8>>;
 
-/// Longest zone, in bytes with its last dot: leaves room for the longest member name, `node` and
-/// what stands between.
+/// Maximum zone length, including the final dot. Leaves room for the longest `NAME.node`.
 const ZONE_BYTES_MAX: usize = 128;
 /// Longest label, in bytes.
 const LABEL_BYTES_MAX: usize = 63;
-/// What the names of members end with.
+/// The subdomain for members.
 pub(super) const NODE: &str = "node";
-/// What the names of services end with.
+/// The subdomain for services.
 pub(super) const SERVICE: &str = "service";
-/// What the names of addresses end with.
+/// The subdomain for addresses.
 pub(super) const ADDRESS: &str = "addr";
-/// The name of the name server, and that of who is responsible.
+/// The labels of the SOA's name server and mailbox.
 pub(super) const NAME_SERVER: &str = "ns";
 const RESPONSIBLE: &str = "hostmaster";
 
-/// The zone that is answered for, in lower case.
+/// The zone that the DNS server is authoritative for, in lower case.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Zone {
-    /// With its last dot.
+    /// Includes the final dot.
     text: String,
     name: DnsName,
 }
 
-/// Why a text is no zone.
+/// An error from parsing a [`Zone`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ZoneError {
-    /// A label is empty, too long, or has other characters than those of names.
+    /// A label is empty, is too long or contains an invalid character.
     #[error(
         "expected a DNS zone such as rumord. or cluster.example.net. (labels have 1-63 letters, \
          digits, - or _ and cannot start or end with -)"
     )]
     Label,
-    /// It leaves too little room for names below it.
+    /// The zone has this many bytes, which leaves too little room for member names.
     #[error("the zone is {0} bytes long; the limit is {ZONE_BYTES_MAX}")]
     TooLong(usize),
 }
@@ -80,7 +79,6 @@ impl fmt::Debug for Zone {
 }
 
 impl Zone {
-    /// Its own name.
     pub(super) fn apex(&self) -> &DnsName {
         &self.name
     }
@@ -95,17 +93,16 @@ impl Zone {
         Some(name.iter_labels().take(below).map(lower).collect())
     }
 
-    /// The name server.
     pub(super) fn name_server(&self) -> Option<DnsName> {
         self.child(NAME_SERVER)
     }
 
-    /// Who is responsible, as a name.
+    /// The SOA's mailbox name.
     pub(super) fn responsible(&self) -> Option<DnsName> {
         self.child(RESPONSIBLE)
     }
 
-    /// What SRV records call a member: by its name where that is a host name, else by its address.
+    /// The SRV target for a member: its name if that is a valid host name, otherwise its address.
     pub(super) fn host(&self, member: &NodeName, ip: IpAddr) -> Option<DnsName> {
         let name = member.as_str();
         if name.split('.').all(is_host_label) {
@@ -186,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_are_no_hosts_are_named_by_their_address() {
+    fn invalid_host_names_map_to_address_names() {
         let zone: Zone = "rumord".parse().expect("a zone");
         let host = |name: &str, ip: &str| {
             let name = name.parse().expect("a member's name");

@@ -4,27 +4,27 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::daemon::settings::{HttpSecurity, HttpWrites};
 
-/// Whether routes that change something are served.
+/// Whether the API accepts write requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writes {
-    /// They are.
+    /// Writes are accepted.
     On,
-    /// They answer 403.
+    /// Writes are rejected with 403.
     Off,
 }
 
-/// Whose names for this server are believed.
+/// The `Host` header values that the server accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Hosts {
-    /// Only names of the loopback interface: the server listens there.
+    /// Only loopback names and addresses.
     Loopback,
-    /// Any.
+    /// Any host.
     Any,
 }
 
 impl Writes {
-    /// What `setting` means for a server on `address`: `auto` is on for loopback, and where clients
-    /// prove who they are. `None` when changes are wanted where everybody could make them.
+    /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback or with
+    /// authentication. Returns `None` if `on` would expose unauthenticated writes to the network.
     #[must_use]
     pub fn decide(
         setting: HttpWrites,
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_need_loopback_or_a_proof_of_who_asks() {
+    fn writes_need_loopback_or_authentication() {
         let nobody = HttpSecurity::default();
         let tokens = HttpSecurity {
             tokens: Some("tokens".into()),

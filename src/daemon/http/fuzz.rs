@@ -1,6 +1,4 @@
-//! Everything that reads what a client may choose, applied to one request.
-//!
-//! For fuzzing: the routes run the same readers, each its own.
+//! The fuzzing entry point: runs every request parser on one input.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -21,9 +19,8 @@ use super::routes::maintenance::{self, MaintenanceBody};
 use super::routes::metadata::{ServiceBody, TagsBody, expected};
 use super::table::filter::Filter;
 
-/// Reads a request in every way that there is, and returns the status of each refusal. The request
-/// is its target in the first line, a header in each further one, and a body behind an empty line;
-/// lines that HTTP itself would refuse are skipped.
+/// Runs every parser and returns the status of each rejection. The input has the request target on
+/// its first line, then headers, a blank line and the body. Invalid header lines are skipped.
 #[doc(hidden)]
 #[must_use]
 pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
@@ -66,7 +63,7 @@ fn request_of(head: &[u8]) -> Option<Request> {
             HeaderValue::from_bytes(line[colon + 1..].trim_ascii()).ok()?,
         ))
     };
-    // As many as a server takes.
+    // The server's header limit.
     for (name, value) in lines.filter_map(pair).take(100) {
         request.headers_mut().append(name, value);
     }

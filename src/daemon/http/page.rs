@@ -1,8 +1,7 @@
-//! `GET /` and `GET /page/{file}`: the live page, which a browser draws from the other routes.
+//! `GET /` and `GET /page/{file}`: the web page's static files.
 //!
-//! The page is trusted with nothing: it only reads, over the same routes as everybody. What members
-//! say of themselves must not become code in it, so its policy allows no other source than this
-//! server, no markup or code made of text, and no frame around it.
+//! The page has no privileges: it reads the public API. Its Content-Security-Policy forbids other
+//! origins, framing, and turning strings into markup or code, so member data cannot be executed.
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
@@ -15,7 +14,7 @@ use super::problem::Problem;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::member::keyed_hash;
 
-/// Keeps the hash of a file apart from other uses of the keyed hash.
+/// Domain separator for the keyed hash.
 const FILE_HASH_DOMAIN: u64 = 0x7061_6765;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -33,7 +32,6 @@ pub(super) struct Asset {
     pub(super) file: &'static str,
     /// Its media type.
     pub(super) kind: &'static str,
-    /// What is in it.
     pub(super) text: &'static str,
 }
 
@@ -55,7 +53,7 @@ pub(super) const INDEX: &Asset = &Asset {
     text: include_str!("page/index.html"),
 };
 
-/// What it consists of.
+/// Its scripts, style sheets and icon.
 pub(super) const ASSETS: &[Asset] = assets! {
     "api.js": SCRIPT,
     "app.js": SCRIPT,
@@ -96,7 +94,7 @@ pub(crate) fn index_doc() -> Operation {
         .header(&[200, 304], headers::FILE_ETAG)
 }
 
-/// A file that the page consists of.
+/// Serves an asset.
 pub(super) async fn file(
     path: Result<Path<String>, PathRejection>,
     headers: HeaderMap,
@@ -131,8 +129,7 @@ fn unknown(name: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
-/// The file, or that the browser holds it. A browser asks each time, so that the files of two
-/// versions are never mixed.
+/// Responds with the file or 304. Browsers must revalidate, so they never mix two versions.
 fn answer(asset: &Asset, headers: &HeaderMap) -> Response {
     let tag = entity_tag(asset);
     let fixed = |value: &'static str| HeaderValue::from_static(value);
@@ -158,7 +155,7 @@ fn answer(asset: &Asset, headers: &HeaderMap) -> Response {
     (kind, head, asset.text).into_response()
 }
 
-/// Another one for every other content.
+/// A hash of the content.
 fn entity_tag(asset: &Asset) -> String {
     format!(
         "\"{:016x}\"",

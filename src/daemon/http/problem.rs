@@ -9,10 +9,10 @@ use crate::daemon::json::schema;
 use crate::daemon::store::Answer;
 use crate::node::Stopped;
 
-/// The media type of all of them.
+/// The media type of a problem document.
 pub(crate) const KIND: &str = "application/problem+json";
 
-/// An error answer. Its text says what is wrong, where, and what to do.
+/// An error response. Its detail states the cause and the remedy.
 #[derive(Debug)]
 pub(crate) struct Problem {
     status: StatusCode,
@@ -44,7 +44,6 @@ pub(crate) struct Document<'a> {
 }
 
 impl Problem {
-    /// A problem of this status.
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         Problem {
             status,
@@ -56,7 +55,7 @@ impl Problem {
         }
     }
 
-    /// A query parameter that cannot be used, and what is allowed.
+    /// An invalid query parameter.
     pub(crate) fn parameter(name: &str, remedy: &str) -> Self {
         Self::new(
             StatusCode::BAD_REQUEST,
@@ -64,7 +63,7 @@ impl Problem {
         )
     }
 
-    /// The same problem with the word for what has become of the request.
+    /// Adds the machine-readable `state` field.
     pub(crate) fn with_state(self, state: &'static str) -> Self {
         Problem {
             state: Some(state),
@@ -72,7 +71,7 @@ impl Problem {
         }
     }
 
-    /// The same problem with when to ask again, in seconds.
+    /// Adds a `Retry-After` header.
     pub(crate) fn with_retry_after(self, seconds: u32) -> Self {
         Problem {
             retry_after: Some(seconds),
@@ -80,7 +79,7 @@ impl Problem {
         }
     }
 
-    /// The same problem with how a client may prove who it is.
+    /// Adds a `WWW-Authenticate` header.
     pub(crate) fn with_challenge(self, challenge: &'static str) -> Self {
         Problem {
             challenge: Some(challenge),
@@ -88,7 +87,7 @@ impl Problem {
         }
     }
 
-    /// The same as an answer that can be remembered.
+    /// Converts to a response that can be stored under an idempotency key.
     pub(crate) fn into_answer(self) -> Answer {
         let kind = ("content-type".to_owned(), KIND.to_owned());
         let retry = self
@@ -114,7 +113,7 @@ impl Problem {
         serde_json::to_vec(&document).unwrap_or_default()
     }
 
-    /// The same problem with the result of every join address.
+    /// Adds the result of each join address.
     pub(crate) fn with_results(self, results: Vec<JoinJson>) -> Self {
         Problem { results, ..self }
     }
@@ -141,7 +140,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// No place is left for a read that waits as `parameter` says.
+/// The limit on blocking queries was reached. `parameter` is the one that made this query block.
 pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
     let detail =
         format!("too many blocking queries; retry later or omit the {parameter} parameter");

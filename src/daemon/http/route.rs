@@ -7,7 +7,7 @@ use axum::routing::{self, MethodRouter};
 
 use super::extract::body::BODY_BYTES_MAX;
 use super::middleware::guard::admit_write;
-use super::middleware::idempotency::{Once, Rule, once};
+use super::middleware::idempotency::{Idempotency, KeyMode, once};
 use super::openapi::Operation;
 use super::state::App;
 
@@ -18,7 +18,7 @@ pub(crate) struct Route {
     handler: MethodRouter<App>,
     doc: fn() -> Operation,
     body_max: usize,
-    once: Once,
+    once: KeyMode,
 }
 
 macro_rules! constructors {
@@ -34,7 +34,7 @@ macro_rules! constructors {
                 handler: routing::$method(handler),
                 doc,
                 body_max: BODY_BYTES_MAX,
-                once: Once::Leased,
+                once: KeyMode::Leased,
             }
         }
     )*};
@@ -49,7 +49,7 @@ impl Route {
 
     /// Marks a handler that stores the idempotency key in its own transaction.
     pub(crate) fn transactional(mut self) -> Self {
-        self.once = Once::Transacted;
+        self.once = KeyMode::Transacted;
         self
     }
 
@@ -71,7 +71,7 @@ impl Route {
         if !self.is_write() {
             return self.handler;
         }
-        let rule = Rule {
+        let rule = Idempotency {
             app: app.clone(),
             once: self.once,
             body_max: self.body_max,

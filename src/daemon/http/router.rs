@@ -27,7 +27,7 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
 
-/// Every route: method, path, handler. The API's description lists exactly these.
+/// Every route that is served and documented.
 pub(super) fn routes() -> Vec<Route> {
     let own = vec![
         Route::get("/v1/members", members::list, members::list_doc),

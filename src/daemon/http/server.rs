@@ -22,43 +22,41 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use self::connection::{Connection, Listener};
-use self::parse_errors::Explained;
-use self::slots::{Admission, ConnectionState, Place, Slots};
+use self::parse_errors::WithErrorBodies;
+use self::slots::{Admission, ConnectionState, Slot, Slots};
 use super::state::App;
 use crate::daemon::credentials::identity::principal_of;
 use crate::daemon::telemetry::Refusal;
 use crate::node::Refusals;
 
-/// How long the handshake of TLS may take.
+/// The TLS handshake timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest head of a request, in bytes; it has at most 100 headers. Also what a connection holds
-/// of a request's body and of an answer that its client does not take.
+/// Maximum size of a request's headers. Also limits each connection's buffers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 
-/// What the task of a connection needs.
+/// State shared by the connection tasks.
 struct Server {
     app: App,
     router: TowerToHyperService<Router>,
     protocol: http1::Builder,
-    patience: Duration,
+    idle_timeout: Duration,
 }
 
-/// Serves `router` on `bounded` until `shutdown` is over and every connection has ended; idle ones
-/// end at once.
+/// Serves `router` until `shutdown` completes, then closes idle connections and waits for the rest.
 pub(crate) async fn run(
-    bounded: Listener,
+    listener: Listener,
     app: App,
     router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
-    let places = Slots::new(bounded.connections_max, bounded.grace);
-    let server = Arc::new(Server::new(app, router, bounded.patience));
+    let slots = Slots::new(listener.connections_max, listener.grace);
+    let server = Arc::new(Server::new(app, router, listener.idle_timeout));
     let mut connections = JoinSet::new();
     let mut refusals = Refusals::new("an HTTP connection");
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
-            accepted = bounded.listener.accept() => accepted,
+            accepted = listener.socket.accept() => accepted,
             () = &mut shutdown => break,
         };
         let (stream, peer) = match accepted {
@@ -68,42 +66,42 @@ pub(crate) async fn run(
                 continue;
             }
         };
-        let place = tokio::select! {
-            place = server.admit(&places, peer.ip()) => place,
+        let slot = tokio::select! {
+            slot = server.admit(&slots, peer.ip()) => slot,
             () = &mut shutdown => break,
         };
-        if let Some(place) = place {
-            connections.spawn(Arc::clone(&server).converse(stream, place));
+        if let Some(slot) = slot {
+            connections.spawn(Arc::clone(&server).serve_connection(stream, slot));
         }
         while connections.try_join_next().is_some() {}
     }
-    drop(bounded);
+    drop(listener);
     while connections.join_next().await.is_some() {}
 }
 
 impl Server {
-    fn new(app: App, router: Router, patience: Duration) -> Self {
+    fn new(app: App, router: Router, idle_timeout: Duration) -> Self {
         let mut protocol = http1::Builder::new();
         protocol
             .timer(TokioTimer::new())
-            .header_read_timeout(patience)
+            .header_read_timeout(idle_timeout)
             .max_header_size(HEAD_BYTES_MAX)
             .max_buf_size(HEAD_BYTES_MAX);
         Server {
             app,
             router: TowerToHyperService::new(router),
             protocol,
-            patience,
+            idle_timeout,
         }
     }
 
-    /// Finds a place for a connection of `peer`.
-    async fn admit(&self, places: &Arc<Slots>, peer: IpAddr) -> Option<Place> {
-        match places.admit(peer).await {
-            Admission::Place(place) => Some(place),
-            Admission::InsteadOf(place) => {
+    /// Acquires a connection slot for `peer`.
+    async fn admit(&self, slots: &Arc<Slots>, peer: IpAddr) -> Option<Slot> {
+        match slots.admit(peer).await {
+            Admission::Slot(slot) => Some(slot),
+            Admission::AfterEviction(slot) => {
                 self.app.metrics.refused(Refusal::Slow);
-                Some(place)
+                Some(slot)
             }
             Admission::None => {
                 self.app.metrics.refused(Refusal::Share);
@@ -113,20 +111,20 @@ impl Server {
     }
 
     /// Serves one connection to its end.
-    async fn converse(self: Arc<Self>, stream: TcpStream, place: Place) {
-        let seat = Arc::clone(place.seat());
-        let connection = Connection::new(stream, place, self.patience);
+    async fn serve_connection(self: Arc<Self>, stream: TcpStream, slot: Slot) {
+        let state = Arc::clone(slot.state());
+        let connection = Connection::new(stream, slot, self.idle_timeout);
         let Some(config) = self.app.credentials.tls() else {
-            return self.serve(connection, seat).await;
+            return self.serve(connection, state).await;
         };
         let handshake = TlsAcceptor::from(config).accept(connection);
         match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => {
                 let chain = stream.get_ref().1.peer_certificates();
                 if let Some(certificate) = chain.and_then(<[_]>::first) {
-                    seat.identify(principal_of(certificate));
+                    state.identify(principal_of(certificate));
                 }
-                self.serve(stream, seat).await;
+                self.serve(stream, state).await;
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "a TLS handshake failed");
@@ -136,19 +134,19 @@ impl Server {
         }
     }
 
-    async fn serve<S>(&self, stream: S, seat: Arc<ConnectionState>)
+    async fn serve<S>(&self, stream: S, state: Arc<ConnectionState>)
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let routes = service_fn(|mut request: hyper::Request<Incoming>| {
-            request.extensions_mut().insert(Arc::clone(&seat));
+            request.extensions_mut().insert(Arc::clone(&state));
             self.router.call(request)
         });
-        let stream = TokioIo::new(Explained::new(stream));
+        let stream = TokioIo::new(WithErrorBodies::new(stream));
         let served = self.protocol.serve_connection(stream, routes);
         let mut served = pin!(served);
         tokio::select! {
-            // What goes wrong on a connection is its client's affair.
+            // Connection errors affect only their client.
             _ = served.as_mut() => return,
             () = self.app.stopping() => served.as_mut().graceful_shutdown(),
         }

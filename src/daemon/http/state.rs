@@ -19,40 +19,41 @@ use crate::node::{
 };
 use crate::protocol::{DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport};
 
-/// An answer that is being worked on.
+/// A boxed future returned by [`Membership`].
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// What the API needs of a node.
+/// The node operations that the API uses. Implemented by [`Node`].
 pub trait Membership: Send + Sync + 'static {
-    /// The newest picture of the table. Never waits.
+    /// Returns the latest snapshot without blocking.
     fn snapshot(&self) -> Arc<Snapshot>;
-    /// Wakes when the snapshot's index has grown; `Err` when the node has stopped.
+    /// Watches the snapshot's index. The channel closes when the node stops.
     fn changes(&self) -> watch::Receiver<u64>;
-    /// Has the members tell more often, for `length`, who agrees; follows whether all do.
+    /// Has members report convergence every `pause` for `length`, and watches whether the cluster
+    /// has converged.
     fn await_agreement(
         &self,
         length: Duration,
         pause: Duration,
     ) -> Pending<Result<watch::Receiver<bool>, Stopped>>;
-    /// The log of what happened.
+    /// Returns the event log.
     fn events(&self) -> EventLog;
-    /// What waits to be told.
+    /// Returns the backlog of outgoing events.
     fn backlog(&self) -> Backlog;
-    /// How far an event of this node has come; `None` for those of others.
+    /// Returns the delivery state of an event, or `None` if another node sent it.
     fn delivery(&self, event: EventRef) -> Pending<Result<Option<DeliveryState>, Stopped>>;
-    /// Contacts `addresses` and waits for every one's answer.
+    /// Joins through `addresses` and returns the result for each.
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>>;
-    /// Removes a member for good, and says how far that has come.
+    /// Removes a member from the whole cluster and returns the progress.
     fn forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>>;
     /// Asks all alive members which keys they hold.
     fn keys(&self) -> Pending<Result<KeyringReport, KeysError>>;
-    /// Changes the ring of keys, cluster-wide.
+    /// Changes the keyring on every member.
     fn change_keys(&self, change: KeyringChange) -> Pending<Result<KeyringReport, KeysError>>;
-    /// Asks members by every way, and says how they answered.
+    /// Tests UDP and TCP connectivity to other members.
     fn examine(&self) -> Pending<Result<PathsReport, Stopped>>;
-    /// Leaves, and stops the node.
+    /// Leaves the cluster and stops the node.
     fn leave(&self) -> Pending<Result<LeaveReport, Stopped>>;
-    /// Changes what the node says of itself.
+    /// Updates the node's metadata if the precondition `expected` holds.
     fn describe(
         &self,
         change: MetadataChange,
@@ -131,24 +132,24 @@ impl Membership for Node {
     }
 }
 
-/// What the API serves.
+/// The dependencies of the HTTP server.
 #[derive(Clone)]
 pub struct State {
     /// The node.
     pub node: Arc<dyn Membership>,
-    /// Where events and idempotency keys are kept.
+    /// The store for events and idempotency keys.
     pub store: Arc<SqliteStore>,
-    /// What `/metrics` shows.
+    /// The metrics served at `/metrics`.
     pub metrics: Arc<Metrics>,
-    /// Whether anything may be changed.
+    /// Whether write requests are accepted.
     pub writes: Writes,
-    /// What clients prove who they are with.
+    /// Tokens and TLS configuration.
     pub credentials: Arc<Credentials>,
-    /// Where DNS is served.
+    /// The DNS server's address, if it is enabled.
     pub dns: Option<SocketAddr>,
 }
 
-/// What every handler sees.
+/// The state passed to every handler.
 #[derive(Clone)]
 pub(crate) struct App {
     pub(crate) node: Arc<dyn Membership>,
@@ -159,11 +160,11 @@ pub(crate) struct App {
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) hosts: Hosts,
     pub(crate) tables: Arc<TableCache>,
-    /// Places for blocked reads.
+    /// Permits for blocking queries.
     pub(crate) blocked: Arc<Semaphore>,
-    /// Places for event streams.
+    /// Permits for event streams.
     pub(crate) streams: Arc<Semaphore>,
-    /// Held by requests under a key for as long as they are worked on.
+    /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
     /// Closed when the server stops.
     pub(crate) stop: watch::Receiver<()>,

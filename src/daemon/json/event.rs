@@ -1,4 +1,4 @@
-//! The JSON of an event, as the API serves it and the store keeps it.
+//! The JSON representation of events, used by the API and the store.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -134,9 +134,9 @@ struct OverruledJson {
     sequence: u64,
 }
 
-/// What an event of a client is called where its kind is named.
+/// The kind of a user event.
 pub(in crate::daemon) const USER_KIND: &str = "user";
-/// And one whose key was used for two.
+/// The kind of an idempotency key conflict.
 pub(in crate::daemon) const CONFLICT_KIND: &str = "conflict";
 /// The kind of an entry that reports lost events.
 pub(in crate::daemon) const GAP_KIND: &str = "gap";
@@ -152,7 +152,6 @@ pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
 }
 
 impl EventJson {
-    /// The event of a log entry.
     pub(in crate::daemon) fn new(entry: &LogEntry) -> Self {
         EventJson {
             id: entry.id,
@@ -174,7 +173,7 @@ impl EventJson {
         &self.kind
     }
 
-    /// The log entry that it came from; `None` where a field is not what this version writes.
+    /// Converts back to a log entry. Returns `None` if a field is not recognised.
     pub(in crate::daemon) fn into_entry(self) -> Option<LogEntry> {
         let time = humantime::parse_rfc3339(&self.time).ok()?;
         let what = match self.what {
@@ -293,7 +292,7 @@ impl UserJson {
     }
 }
 
-/// What an origin's clock showed; a wrong one may say anything.
+/// The origin's timestamp, which may be out of range if its clock is wrong.
 fn sent(event: &UserEvent) -> SystemTime {
     let since = Duration::from_millis(event.unix_ms);
     let sent = SystemTime::UNIX_EPOCH.checked_add(since);
@@ -306,7 +305,7 @@ pub(in crate::daemon) fn delivery(word: &str) -> Option<Delivery> {
     all.find(|delivery| delivery.as_str() == word)
 }
 
-/// The key whose uid is written so.
+/// Parses the hexadecimal uid of an event that has an idempotency key.
 fn key(uid: &str) -> Option<EventKey> {
     let mut bytes = [0; 16];
     if uid.len() != 2 * bytes.len() || !uid.is_ascii() {
@@ -328,7 +327,7 @@ pub(in crate::daemon) mod tests {
         WitnessReport,
     };
 
-    /// A death, as number `id` of a log.
+    /// A `member-dead` entry.
     pub(in crate::daemon) fn death(id: u64) -> LogEntry {
         let event = MemberEvent {
             kind: EventKind::MemberDead,
@@ -352,7 +351,7 @@ pub(in crate::daemon) mod tests {
         }
     }
 
-    /// The same with all that it rests on.
+    /// A `member-dead` entry with full evidence.
     fn explained_death(id: u64) -> LogEntry {
         let ms = Duration::from_millis;
         let name = |text: &str| text.parse::<NodeName>().ok();
@@ -413,7 +412,7 @@ pub(in crate::daemon) mod tests {
     }
 
     #[test]
-    fn the_case_behind_a_death_comes_back_from_the_store() {
+    fn evidence_round_trips_through_json() {
         let json = serde_json::to_value(EventJson::new(&explained_death(3))).expect("plain");
         let evidence = &json["evidence"];
         assert_eq!(evidence["witnesses"], 2);
@@ -450,7 +449,7 @@ pub(in crate::daemon) mod tests {
     }
 
     #[test]
-    fn an_event_is_the_promised_json_and_comes_back() {
+    fn a_member_event_round_trips_through_json() {
         let json = serde_json::to_string(&EventJson::new(&death(17))).expect("plain");
         let expected = concat!(
             r#"{"id":17,"time":"2025-11-30T15:20:04.512Z","kind":"member-dead","member":"n3","#,
@@ -466,7 +465,7 @@ pub(in crate::daemon) mod tests {
         assert_eq!(foreign.into_entry(), None);
     }
 
-    /// An event of a client, as number `id` of a log.
+    /// A user event entry.
     pub(in crate::daemon) fn deploy(id: u64, key: Option<EventKey>, payload: &[u8]) -> LogEntry {
         let event = UserEvent {
             origin: "n1".parse().expect("valid"),
@@ -485,7 +484,7 @@ pub(in crate::daemon) mod tests {
     }
 
     #[test]
-    fn an_event_of_a_client_is_the_promised_json_and_comes_back() {
+    fn a_user_event_round_trips_through_json() {
         let text = deploy(18, None, b"v1");
         let json = serde_json::to_string(&EventJson::new(&text)).expect("plain");
         let expected = concat!(

@@ -1,4 +1,4 @@
-//! The JSON of evidence, in events, in the store and in explanations.
+//! The JSON representation of failure detector evidence.
 
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
@@ -124,7 +124,7 @@ pub(in crate::daemon) struct ProbeJson {
 }
 
 impl EvidenceJson {
-    /// `evidence` of a verdict reached at `time`.
+    /// Converts the evidence for a decision made at `time`.
     pub(in crate::daemon) fn new(evidence: &Evidence, time: SystemTime) -> Self {
         let report = evidence.report.as_deref();
         EvidenceJson {
@@ -137,7 +137,7 @@ impl EvidenceJson {
         }
     }
 
-    /// What it was made from, to the millisecond.
+    /// Converts back, with millisecond precision.
     pub(in crate::daemon) fn into_evidence(self, time: SystemTime) -> Evidence {
         let (phi, witnesses) = (self.phi, self.witnesses);
         let report = self.report;
@@ -209,7 +209,6 @@ impl ReportJson {
 }
 
 impl PartsJson {
-    /// Those of a case.
     pub(in crate::daemon) fn new(report: &CaseReport) -> Self {
         PartsJson {
             own_misses: thousandths(report.own_misses),
@@ -242,7 +241,6 @@ impl WitnessJson {
 }
 
 impl ThresholdsJson {
-    /// What a verdict needs.
     pub(in crate::daemon) fn new(thresholds: &Thresholds) -> Self {
         ThresholdsJson {
             phi_suspect: thousandths(thresholds.phi_suspect),
@@ -290,13 +288,12 @@ impl ProbeJson {
     }
 }
 
-/// Questions, as of `time`.
+/// Converts probes whose ages are relative to `time`.
 pub(in crate::daemon) fn probes(reports: &[ProbeReport], time: SystemTime) -> Vec<ProbeJson> {
     let reports = reports.iter();
     reports.map(|it| ProbeJson::new(it, time)).collect()
 }
 
-/// A member's name as text.
 pub(in crate::daemon) fn text(name: Option<&NodeName>) -> Option<String> {
     name.map(|name| name.as_str().to_owned())
 }

@@ -10,7 +10,7 @@ pub(in crate::daemon) fn timestamp(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(shown).to_string()
 }
 
-/// Rounded to three decimals: samples carry no more.
+/// Rounds a measurement to three decimals.
 pub(in crate::daemon) fn thousandths(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }

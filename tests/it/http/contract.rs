@@ -1,5 +1,5 @@
-//! The API's description against a live node: every route, every status that can be provoked, the
-//! type and the shape of each answer, and the examples.
+//! Checks the OpenAPI document against live agents: every route, every status that a client can
+//! provoke, each response's media type and schema, and the examples.
 
 mod document;
 mod wire;
@@ -16,15 +16,15 @@ use self::wire::{Answer, Request};
 use crate::agent::{Agent, count, poll};
 use crate::support::Dir;
 
-/// Statuses that need a queue to be full, a first request that still runs, a disk that fails or a
-/// client that dawdles: tests with a fake node show them, next to the code.
+/// Statuses that need a full queue, a concurrent request, a disk failure or a slow client. The unit
+/// tests cover them with a fake node.
 const ELSEWHERE: [&str; 5] = ["408", "409", "410", "429", "503"];
 
-/// The agents of one walk, and what was seen.
+/// The agents under test, and the responses seen so far.
 struct Walk {
     document: Document,
     agent: Agent,
-    /// Demands a token for every change.
+    /// Requires a token for writes.
     guarded: Agent,
     seen: BTreeSet<(String, String, String)>,
 }
@@ -142,7 +142,7 @@ impl Walk {
         self.get("/readyz", "/readyz?verbose");
     }
 
-    fn describing(&mut self) {
+    fn metadata(&mut self) {
         let tags = Request::new("PUT", "/v1/self/tags").json("{\"zone\": \"a\"}");
         self.expect(200, "/v1/self/tags", &tags);
         let (route, path) = ("/v1/self/services/{name}", "/v1/self/services/web");
@@ -175,7 +175,7 @@ impl Walk {
         let path = format!("/v1/outbox/{parked}/redrive");
         let redrive = Request::new("POST", &path).json("{}");
         self.expect(202, "/v1/outbox/{id}/redrive", &redrive);
-        // Where it has been made and parked again, or before.
+        // This works whether or not the retry has already failed.
         let discard = Request::new("DELETE", &format!("/v1/outbox/{parked}"));
         self.expect(204, "/v1/outbox/{id}", &discard);
     }
@@ -206,8 +206,8 @@ impl Walk {
         self.expect(202, "/v1/leave", &leave);
     }
 
-    /// Every status of mistakes that a client can make, on every route that describes it.
-    fn mistakes(&mut self) {
+    /// Provokes each documented client error on each route.
+    fn client_errors(&mut self) {
         for (method, route, statuses) in self.document.operations() {
             let path = filled(&route, false);
             let plain = || {
@@ -221,12 +221,12 @@ impl Walk {
                 let own_key = format!("{method}-{route}-{status}");
                 let wrong = match status.as_str() {
                     "400" => {
-                        let nonsense = match is_of_consul(&route) {
+                        let nonsense = match is_consul_route(&route) {
                             true => "filter=x",
                             false => "nonsense=1",
                         };
                         let path = match route.starts_with("/page/") {
-                            // A browser may add what it likes.
+                            // Page files ignore the query string.
                             true => "/page/%ff".to_owned(),
                             false => format!("{path}?{nonsense}"),
                         };
@@ -251,8 +251,8 @@ impl Walk {
         }
     }
 
-    /// Changes without the token that is demanded.
-    fn strangers(&mut self) {
+    /// Sends each write without the required token.
+    fn unauthenticated(&mut self) {
         let address = self.guarded.http.clone();
         for (method, route, statuses) in self.document.operations() {
             if statuses.iter().any(|status| status == "401") {
@@ -293,7 +293,7 @@ impl Walk {
     }
 }
 
-/// The path of `route` with something in its places: what there is, or what there is not.
+/// Fills the route's parameters with existing or unknown values.
 fn filled(route: &str, unknown: bool) -> String {
     let [name, id, file] = match unknown {
         true => ["nobody", "9000000000000000000", "nothing"],
@@ -308,14 +308,14 @@ fn filled(route: &str, unknown: bool) -> String {
         .fold(route.to_owned(), fill)
 }
 
-/// Whether it is one of those that pass over most of what they do not know, as Consul does.
-fn is_of_consul(route: &str) -> bool {
+/// Whether this is a Consul route, which ignores unknown parameters.
+fn is_consul_route(route: &str) -> bool {
     ["/v1/agent/", "/v1/catalog/", "/v1/health/"]
         .iter()
         .any(|prefix| route.starts_with(prefix))
 }
 
-/// A change that says all that its route needs.
+/// A minimal valid metadata write.
 fn plain_change(method: &str, path: &str) -> Request {
     match path.contains("services") {
         true => Request::new(method, path).json("{\"port\": 1}"),
@@ -329,7 +329,7 @@ fn secret(path: &str, text: &str) {
 }
 
 #[test]
-fn every_answer_is_as_described() {
+fn every_response_matches_the_openapi_document() {
     let dir = Dir::new();
     let mut walk = Walk::start(&dir);
     let join = walk.agent.gossip.clone();
@@ -342,17 +342,17 @@ fn every_answer_is_as_described() {
     lost.kill();
     walk.agent
         .wait_for("one dead", |table| count(table, "dead") == 1);
-    walk.mistakes();
-    walk.strangers();
+    walk.client_errors();
+    walk.unauthenticated();
     walk.keys_used_twice();
     walk.events();
     walk.reads();
-    walk.describing();
+    walk.metadata();
     walk.control(&other.gossip);
     walk.assert_complete();
 }
 
-/// An example that was made up would be wrong one day.
+/// Keeps the examples in step with the schemas.
 #[test]
 fn examples_are_as_described() {
     let agent = Agent::start("n1", &[]);
@@ -361,7 +361,7 @@ fn examples_are_as_described() {
 }
 
 #[test]
-fn a_node_that_waits_for_its_first_member_is_not_ready_as_described() {
+fn readiness_errors_match_the_openapi_document() {
     let agent = Agent::start("n1", &["--join", "127.0.0.1:1"]);
     let text = agent.get("/openapi.json").expect("it serves").body;
     let document = Document::parse(&text);

@@ -1,20 +1,18 @@
-//! Programs that nobody wrote for rumord find its members: dig, Prometheus, VictoriaMetrics and
-//! HAProxy, as Debian ships them.
+//! Service discovery with third-party clients: dig, Prometheus, VictoriaMetrics and HAProxy.
 
 mod dig;
-mod foreign;
 mod haproxy;
 mod isolation;
+mod programs;
 mod prometheus;
-mod refusing;
+mod settings;
 mod victoria_metrics;
 
 use std::process::Command;
 
 use crate::agent::{Agent, count, member};
 
-/// Agents n1, n2 and so on, each of which also serves DNS and offers the service `web` at its own
-/// HTTP port, once every table shows all of that.
+/// Starts a converged cluster in which each agent serves DNS and offers `web` on its HTTP port.
 fn offering(agents: usize, arguments: &[&str]) -> Vec<Agent> {
     let mut all: Vec<Agent> = Vec::new();
     for number in 1..=agents {
@@ -27,7 +25,6 @@ fn offering(agents: usize, arguments: &[&str]) -> Vec<Agent> {
     all
 }
 
-/// One of them.
 fn offer(name: &str, join: Option<&str>, arguments: &[&str]) -> Agent {
     let mut given = vec![
         "--profile",
@@ -53,13 +50,13 @@ fn shows(table: &serde_json::Value, agents: usize) -> bool {
 }
 
 /// The addresses at which `web` is offered, sorted.
-fn places(agents: &[Agent]) -> Vec<String> {
-    let mut places: Vec<_> = agents.iter().map(|agent| agent.http.clone()).collect();
-    places.sort();
-    places
+fn endpoints(agents: &[Agent]) -> Vec<String> {
+    let mut endpoints: Vec<_> = agents.iter().map(|agent| agent.http.clone()).collect();
+    endpoints.sort();
+    endpoints
 }
 
-/// A command of this program, without the settings of the surrounding shell.
+/// A rumord command without inherited `RUMORD_` variables.
 fn rumord() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
     for (name, _) in std::env::vars_os() {

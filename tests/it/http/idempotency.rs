@@ -1,4 +1,4 @@
-//! Requests that are sent again, to one node or to several.
+//! Retried requests, on one node and across nodes.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -47,7 +47,7 @@ fn the_same_key_at_three_nodes_at_once_is_one_event_everywhere() {
         };
         let first = uid(&sent[0]);
         for answer in &sent {
-            // Each node was asked for the first time.
+            // Each node saw the key for the first time.
             assert_eq!((answer.status, uid(answer)), (201, first.clone()));
         }
     }
@@ -67,7 +67,7 @@ fn agent_post(agent: &Agent, body: &str, key: &str) -> Answer {
     agent.post_once("/v1/events", body, key).expect("it serves")
 }
 
-/// An event that came from another node is this node's under its key too.
+/// The key also covers an event received from another node.
 #[test]
 fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
     let agents = three("lan");
@@ -81,7 +81,7 @@ fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
     });
     let other = agent_post(&agents[1], &body("6"), "k");
     assert_eq!(other.status, 422, "{}", other.body);
-    // The wrong request leaves the key to the right one.
+    // The conflicting request does not claim the key.
     assert_eq!(agent_post(&agents[1], &body("5"), "k").status, 201);
     assert_eq!(agent_post(&agents[1], &body("5"), "k").status, 200);
     assert_eq!(agent_post(&agents[1], &body("6"), "k").status, 422);
@@ -100,13 +100,13 @@ fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
     assert_eq!((own.len(), &own[0]["id"]), (1, &retry["id"]));
 }
 
-/// Two nodes take different requests under one key while they cannot know of each other.
+/// Two disconnected nodes accept different requests with the same key.
 #[test]
-fn of_two_requests_under_one_key_one_counts_and_the_other_learns_it() {
+fn conflicting_events_with_one_key_resolve_to_one_winner() {
     let first = Agent::start("n1", &["--profile", "local"]);
     let second = Agent::start("n2", &["--profile", "local"]);
     assert_eq!(agent_post(&first, &body("5"), "k").status, 201);
-    // Taken later by the clock, so that it does not count.
+    // This one is later, so it loses.
     thread::sleep(std::time::Duration::from_millis(20));
     assert_eq!(agent_post(&second, &body("6"), "k").status, 201);
     let before = crate::support::head(&second);
@@ -142,13 +142,13 @@ fn of_two_requests_under_one_key_one_counts_and_the_other_learns_it() {
     assert_eq!((conflicts(&first), conflicts(&second)), (0, 1));
 }
 
-/// Events sent before two clusters meet are not owed; those under the key come with the rest.
+/// Events from before the merge are not retried; the keyed ones arrive with later events.
 fn publish_other(agent: &Agent) {
     let answer = agent.post("/v1/events", &body("other")).expect("it serves");
     assert_eq!(answer.status, 201);
 }
 
-/// Every route that changes something takes a key, also one whose effect is not in the store.
+/// Keys also work for writes whose effect is not in the store.
 #[test]
 fn a_repeated_change_of_tags_is_one_change() {
     let dir = Dir::new();
@@ -174,9 +174,9 @@ fn a_repeated_change_of_tags_is_one_change() {
     assert_eq!(agent.metric("rumord_idempotency_keys", &[]), 2.0);
 }
 
-/// The load of the issue, for a moment: one key is one event, whatever is asked at once.
+/// Many concurrent requests with one key create one event.
 #[test]
-fn the_load_with_one_key_is_one_event() {
+fn concurrent_requests_with_one_key_create_one_event() {
     let agent = Agent::start("n1", &[]);
     for (arguments, events) in [(&["--key", "k"][..], Some(1)), (&[], None)] {
         let command = [&["bench", "charge", "--seconds", "2"], arguments].concat();
@@ -195,8 +195,7 @@ fn the_load_with_one_key_is_one_event() {
     }
 }
 
-/// A client asks for a leave and hangs up: the process does not end before the answer is remembered,
-/// and the same request after a restart leaves nothing a second time.
+/// The agent stores the response before it exits, so a retry after a restart does not leave again.
 #[test]
 fn a_leave_whose_client_hung_up_is_done_once() {
     let dir = Dir::new();
@@ -213,7 +212,7 @@ fn a_leave_whose_client_hung_up_is_done_once() {
         stream.write_all(request.as_bytes()).expect("it is read");
         thread::sleep(std::time::Duration::from_micros(200 * round));
         drop(stream);
-        // A request that was not read at all is no request: ask once more.
+        // Retry if the agent never read the request.
         let asked = agent.post_once("/v1/leave", "", &key);
         assert!(asked.is_none_or(|answer| [202, 409].contains(&answer.status)));
         agent.wait_for_end();

@@ -1,4 +1,4 @@
-//! The HTTP interface among strangers: tokens, certificates, and clients that mean no good.
+//! HTTP security: tokens, certificates and slow clients.
 
 mod files;
 mod slow;

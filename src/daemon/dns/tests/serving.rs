@@ -1,4 +1,4 @@
-//! The sockets.
+//! The DNS server over real sockets.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -11,31 +11,31 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Heard, crowd, question};
+use super::{Response, large_cluster, question};
 use crate::daemon::catalog::tests::offering;
 use crate::daemon::dns::{Served, Sockets, serve};
 use crate::daemon::telemetry::Metrics;
 use crate::node::Snapshot;
 
-/// A bound for everything that happens at once on a healthy machine.
+/// A generous timeout for operations that should be immediate.
 const SOON: Duration = Duration::from_secs(20);
 
 struct Server {
     address: SocketAddr,
-    shown: Arc<Mutex<Arc<Snapshot>>>,
+    snapshot: Arc<Mutex<Arc<Snapshot>>>,
     metrics: Arc<Metrics>,
     _task: JoinSet<()>,
 }
 
-async fn start(shown: Snapshot) -> Server {
-    start_at(([127, 0, 0, 1], 0).into(), shown).await
+async fn start(snapshot: Snapshot) -> Server {
+    start_at(([127, 0, 0, 1], 0).into(), snapshot).await
 }
 
-async fn start_at(address: SocketAddr, shown: Snapshot) -> Server {
+async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
     let sockets = Sockets::bind(address).await.expect("free ports");
     let address = sockets.address;
-    let shown = Arc::new(Mutex::new(Arc::new(shown)));
-    let table = Arc::clone(&shown);
+    let snapshot = Arc::new(Mutex::new(Arc::new(snapshot)));
+    let table = Arc::clone(&snapshot);
     let metrics = Arc::new(Metrics::new());
     let served = Served {
         table: Arc::new(move || table.lock().expect("unpoisoned").clone()),
@@ -46,20 +46,20 @@ async fn start_at(address: SocketAddr, shown: Snapshot) -> Server {
     task.spawn(serve(sockets, served));
     Server {
         address,
-        shown,
+        snapshot,
         metrics,
         _task: task,
     }
 }
 
 impl Server {
-    async fn by_datagram(&self, bytes: &[u8]) -> Heard {
+    async fn by_datagram(&self, bytes: &[u8]) -> Response {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
         socket.send_to(bytes, self.address).await.expect("sent");
         let mut buffer = vec![0; 65_536];
         let received = timeout(SOON, socket.recv(&mut buffer)).await;
         let length = received.expect("in time").expect("received");
-        Heard(Message::from_octets(buffer[..length].to_vec()).expect("a message"))
+        Response(Message::from_octets(buffer[..length].to_vec()).expect("a message"))
     }
 
     async fn connect(&self) -> TcpStream {
@@ -67,7 +67,9 @@ impl Server {
     }
 
     fn count(&self, outcome: &str) -> f64 {
-        let text = self.metrics.render(&self.shown.lock().expect("unpoisoned"));
+        let text = self
+            .metrics
+            .render(&self.snapshot.lock().expect("unpoisoned"));
         let series = format!("rumord_dns_queries_total{{outcome=\"{outcome}\"}} ");
         let value = text.lines().find_map(|line| line.strip_prefix(&series));
         value
@@ -85,7 +87,7 @@ async fn send(stream: &mut TcpStream, bytes: &[u8]) {
         .expect("sent");
 }
 
-async fn receive(stream: &mut TcpStream) -> Heard {
+async fn receive(stream: &mut TcpStream) -> Response {
     let read = async {
         let length = stream.read_u16().await.expect("a length");
         let mut bytes = vec![0; usize::from(length)];
@@ -93,17 +95,17 @@ async fn receive(stream: &mut TcpStream) -> Heard {
         bytes
     };
     let bytes = timeout(SOON, read).await.expect("in time");
-    Heard(Message::from_octets(bytes).expect("a message"))
+    Response(Message::from_octets(bytes).expect("a message"))
 }
 
 #[tokio::test]
-async fn a_datagram_is_cut_and_a_stream_has_all() {
-    let server = start(crowd(100)).await;
+async fn udp_truncates_and_tcp_does_not() {
+    let server = start(large_cluster(100)).await;
     let bytes = question("_web._tcp.service.rumord.", Rtype::SRV, None);
     let cut = server.by_datagram(&bytes).await;
     assert!(cut.0.header().tc() && cut.counts()[0] > 0);
     let mut stream = server.connect().await;
-    // Several questions on one stream, also before the first is answered.
+    // Pipeline two queries.
     send(&mut stream, &bytes).await;
     send(
         &mut stream,
@@ -118,19 +120,19 @@ async fn a_datagram_is_cut_and_a_stream_has_all() {
 }
 
 #[tokio::test]
-async fn every_answer_is_of_the_newest_table() {
+async fn responses_use_the_latest_snapshot() {
     let server = start(offering()).await;
     let bytes = question("db.service.rumord.", Rtype::A, None);
     assert_eq!(server.by_datagram(&bytes).await.texts(), ["10.0.0.1"]);
     let mut next = offering();
     next.members[0].address = Some(([10, 9, 9, 9], 7480).into());
-    *server.shown.lock().expect("unpoisoned") = Arc::new(next);
+    *server.snapshot.lock().expect("unpoisoned") = Arc::new(next);
     assert_eq!(server.by_datagram(&bytes).await.texts(), ["10.9.9.9"]);
 }
 
-/// An answer to an answer could go round for ever.
+/// Replying to a response could create a loop.
 #[tokio::test]
-async fn an_answer_gets_no_answer() {
+async fn responses_are_ignored() {
     let server = start(offering()).await;
     let mut bytes = question("db.service.rumord.", Rtype::A, None);
     bytes[2] |= 0x80;
@@ -148,7 +150,7 @@ async fn an_answer_gets_no_answer() {
 }
 
 #[tokio::test]
-async fn the_oldest_stream_gives_way_to_one_too_many() {
+async fn the_oldest_connection_is_closed_at_the_limit() {
     let server = start(offering()).await;
     let bytes = question("db.service.rumord.", Rtype::A, None);
     let mut streams = Vec::new();
@@ -165,7 +167,7 @@ async fn the_oldest_stream_gives_way_to_one_too_many() {
     assert_eq!(receive(&mut streams[1]).await.code(), OptRcode::NOERROR);
 }
 
-/// Resolvers take answers only from where they asked.
+/// Resolvers accept a response only from the address they queried.
 #[tokio::test]
 async fn an_answer_comes_from_the_address_that_was_asked() {
     let bytes = question("db.service.rumord.", Rtype::A, None);
@@ -182,7 +184,7 @@ async fn an_answer_comes_from_the_address_that_was_asked() {
             "[::1]:0"
         };
         let socket = UdpSocket::bind(own).await.expect("a free port");
-        // From now on it hears this address alone.
+        // A connected socket receives only from this address.
         socket.connect(asked).await.expect("it is of this host");
         socket.send(&bytes).await.expect("sent");
         let received = timeout(SOON, socket.recv(&mut [0; 512])).await;

@@ -1,8 +1,7 @@
-//! The part of Consul's HTTP API that tools discover services with, read-only: members, catalog,
-//! health, and blocking queries.
+//! The read-only discovery subset of Consul's HTTP API, including blocking queries.
 //!
-//! The cluster is the one datacenter. Members that have left are in no answer but that of
-//! `/v1/agent/members`; dead ones stay, as critical, until they are forgotten.
+//! The cluster is the only datacenter. Members that have left appear only in `/v1/agent/members`.
+//! Dead members remain, as critical, until they are forgotten.
 
 mod json;
 mod query;
@@ -15,8 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::json::{
-    CatalogServiceJson, CheckJson, Health as HealthEntry, MemberJson, NodeEntryJson, NodeJson,
-    SelfJson,
+    CatalogServiceJson, CheckJson, HealthEntry, MemberJson, NodeEntryJson, NodeJson, SelfJson,
 };
 pub(crate) use self::query::ConsulQuery;
 use crate::daemon::catalog::{Catalog, Health, Instance};
@@ -30,7 +28,7 @@ use crate::daemon::http::state::App;
 use crate::member::keyed_hash;
 use crate::node::Snapshot;
 
-/// Keeps hashes of answers apart from other uses of the keyed hash.
+/// Domain separator for the keyed hash.
 const ANSWER_HASH_DOMAIN: u64 = 0x636f_6e73;
 
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
@@ -41,7 +39,6 @@ type Answer = Result<Response, Problem>;
 type Encoded = Result<Vec<u8>, Problem>;
 type Named = Result<Path<String>, PathRejection>;
 
-/// All of them, as the router wants them.
 pub(crate) fn routes() -> [Route; 11] {
     [
         Route::get("/v1/agent/self", agent_self, agent_self_doc),
@@ -74,7 +71,7 @@ fn agent_self_doc() -> Operation {
         .json::<SelfJson<'_>>(200, "This agent.")
 }
 
-/// `GET /v1/agent/members`: everybody, also those who have left.
+/// `GET /v1/agent/members`.
 async fn agent_members(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
     let members: Vec<_> = snapshot.members.iter().map(MemberJson::new).collect();
@@ -102,14 +99,14 @@ fn datacenters_doc() -> Operation {
 
 /// `GET /v1/catalog/nodes`.
 async fn nodes(State(app): State<App>, query: Parameters) -> Answer {
-    let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
+    let request = ConsulQuery::of(&query, &app.node.snapshot())?;
     let view = |catalog: Catalog<'_>| {
-        let mut places: Vec<_> = catalog.places().filter(|it| asked.keeps(*it)).collect();
-        asked.arrange(catalog, &mut places, |place| *place);
-        let node = |place| NodeJson::new(catalog, place);
-        json(&places.into_iter().map(node).collect::<Vec<_>>())
+        let mut hosts: Vec<_> = catalog.hosts().filter(|it| request.keeps(*it)).collect();
+        request.sort_by_distance(catalog, &mut hosts, |host| *host);
+        let node = |host| NodeJson::new(catalog, host);
+        json(&hosts.into_iter().map(node).collect::<Vec<_>>())
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn nodes_doc() -> Operation {
@@ -119,9 +116,9 @@ fn nodes_doc() -> Operation {
 
 /// `GET /v1/catalog/services`: names, and the tags of all instances of each.
 async fn services(State(app): State<App>, query: Parameters) -> Answer {
-    let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
-    let view = |catalog: Catalog<'_>| json(&catalog.services(|place| asked.keeps(place)));
-    answer(&app, &asked, view).await
+    let request = ConsulQuery::of(&query, &app.node.snapshot())?;
+    let view = |catalog: Catalog<'_>| json(&catalog.services(|host| request.keeps(host)));
+    answer(&app, &request, view).await
 }
 
 fn services_doc() -> Operation {
@@ -136,20 +133,20 @@ fn services_doc() -> Operation {
 
 /// `GET /v1/catalog/service/{name}`.
 async fn service(State(app): State<App>, name: Named, query: Parameters) -> Answer {
-    let (name, asked) = (
+    let (name, request) = (
         path_text(name)?,
         ConsulQuery::of(&query, &app.node.snapshot())?,
     );
     let view = |catalog: Catalog<'_>| {
         let entry = |one| CatalogServiceJson::new(catalog, one);
         json(
-            &wanted(catalog, &name, &asked)
+            &wanted(catalog, &name, &request)
                 .into_iter()
                 .map(entry)
                 .collect::<Vec<_>>(),
         )
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn service_doc() -> Operation {
@@ -159,15 +156,15 @@ fn service_doc() -> Operation {
 
 /// `GET /v1/catalog/node/{name}`: a node with its services; `null` for one that is not there.
 async fn node(State(app): State<App>, name: Named, query: Parameters) -> Answer {
-    let (name, asked) = (
+    let (name, request) = (
         path_text(name)?,
         ConsulQuery::of(&query, &app.node.snapshot())?,
     );
     let view = |catalog: Catalog<'_>| {
-        let place = catalog.place(&name);
-        json(&place.map(|place| NodeEntryJson::new(catalog, place)))
+        let host = catalog.host(&name);
+        json(&host.map(|host| NodeEntryJson::new(catalog, host)))
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn node_doc() -> Operation {
@@ -182,21 +179,21 @@ fn node_doc() -> Operation {
 
 /// `GET /v1/health/service/{name}`: instances with their nodes and checks.
 async fn health_service(State(app): State<App>, name: Named, query: Parameters) -> Answer {
-    let (name, asked) = (
+    let (name, request) = (
         path_text(name)?,
         ConsulQuery::of(&query, &app.node.snapshot())?,
     );
     let view = |catalog: Catalog<'_>| {
-        let mut instances = wanted(catalog, &name, &asked);
+        let mut instances = wanted(catalog, &name, &request);
         let hidden = instances.iter().any(Instance::is_hidden_by_isolation);
-        instances.retain(|one| !asked.passing || one.is_ready());
+        instances.retain(|one| !request.passing || one.is_healthy());
         if instances.is_empty() && hidden {
             return Err(isolated());
         }
         let entry = |one| HealthEntry::new(catalog, one);
         json(&instances.into_iter().map(entry).collect::<Vec<_>>())
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn health_service_doc() -> Operation {
@@ -211,15 +208,15 @@ fn health_service_doc() -> Operation {
 
 /// `GET /v1/health/node/{name}`: the checks of a node.
 async fn health_node(State(app): State<App>, name: Named, query: Parameters) -> Answer {
-    let (name, asked) = (
+    let (name, request) = (
         path_text(name)?,
         ConsulQuery::of(&query, &app.node.snapshot())?,
     );
     let view = |catalog: Catalog<'_>| {
-        let checks = catalog.place(&name).map(CheckJson::of_place);
+        let checks = catalog.host(&name).map(CheckJson::of_host);
         json(&checks.unwrap_or_default())
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn health_node_doc() -> Operation {
@@ -232,22 +229,21 @@ fn health_node_doc() -> Operation {
         .json_list::<CheckJson<'_>>(200, "The checks.")
 }
 
-/// `GET /v1/health/checks/{name}`: what decides the health of a service: the checks of the nodes
-/// that offer it.
+/// `GET /v1/health/checks/{name}`: the checks of the nodes that offer a service.
 async fn health_checks(State(app): State<App>, name: Named, query: Parameters) -> Answer {
-    let (name, asked) = (
+    let (name, request) = (
         path_text(name)?,
         ConsulQuery::of(&query, &app.node.snapshot())?,
     );
     let view = |catalog: Catalog<'_>| {
-        let instances = wanted(catalog, &name, &asked);
+        let instances = wanted(catalog, &name, &request);
         let checks: Vec<_> = instances
             .into_iter()
             .flat_map(CheckJson::of_instance)
             .collect();
         json(&checks)
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn health_checks_doc() -> Operation {
@@ -258,19 +254,19 @@ fn health_checks_doc() -> Operation {
 /// `GET /v1/health/state/{state}`: the checks of all nodes that are in this state, or in any.
 async fn health_state(State(app): State<App>, state: Named, query: Parameters) -> Answer {
     let state = state_of(&path_text(state)?.to_ascii_lowercase())?;
-    let asked = ConsulQuery::of(&query, &app.node.snapshot())?;
+    let request = ConsulQuery::of(&query, &app.node.snapshot())?;
     let view = |catalog: Catalog<'_>| {
-        let mut places: Vec<_> = catalog.places().filter(|it| asked.keeps(*it)).collect();
-        asked.arrange(catalog, &mut places, |place| *place);
-        let hidden = places.iter().any(|place| place.member.isolated_verdict);
-        let mut checks: Vec<_> = places.into_iter().flat_map(CheckJson::of_place).collect();
+        let mut hosts: Vec<_> = catalog.hosts().filter(|it| request.keeps(*it)).collect();
+        request.sort_by_distance(catalog, &mut hosts, |host| *host);
+        let hidden = hosts.iter().any(|host| host.member.isolated_verdict);
+        let mut checks: Vec<_> = hosts.into_iter().flat_map(CheckJson::of_host).collect();
         checks.retain(|check| state.is_none_or(|state| check.status == state.as_str()));
         if checks.is_empty() && hidden && state == Some(Health::Passing) {
             return Err(isolated());
         }
         json(&checks)
     };
-    answer(&app, &asked, view).await
+    answer(&app, &request, view).await
 }
 
 fn health_state_doc() -> Operation {
@@ -343,7 +339,7 @@ fn instances_doc(id: &'static str, summary: &str) -> Operation {
         )
 }
 
-/// The state of a name; `None` for any.
+/// Parses a check state. `any` is `None`.
 fn state_of(word: &str) -> Result<Option<Health>, Problem> {
     if word == "any" {
         return Ok(None);
@@ -356,66 +352,64 @@ fn state_of(word: &str) -> Result<Option<Health>, Problem> {
     state.map(Some).ok_or_else(unknown)
 }
 
-/// The instances of `name` that were asked for, in the order asked for.
-fn wanted<'a>(catalog: Catalog<'a>, name: &str, asked: &ConsulQuery) -> Vec<Instance<'a>> {
-    let kept = |one: &Instance<'_>| asked.keeps(one.place) && asked.keeps_service(one.service);
+/// The instances of `name`, filtered and sorted as requested.
+fn wanted<'a>(catalog: Catalog<'a>, name: &str, request: &ConsulQuery) -> Vec<Instance<'a>> {
+    let kept = |one: &Instance<'_>| request.keeps(one.host) && request.keeps_service(one.service);
     let mut instances: Vec<_> = catalog.instances(name).filter(kept).collect();
-    asked.arrange(catalog, &mut instances, |one| one.place);
+    request.sort_by_distance(catalog, &mut instances, |one| one.host);
     instances
 }
 
-/// Answers with what `view` shows: at once, or where the client holds the present index, when the
-/// view has changed or the time is over. Changes of the table that leave the view alone wake
-/// nobody.
+/// Responds with the output of `view`. If the client has the current index, first blocks until that
+/// output changes or the wait elapses.
 ///
-/// A larger index than the present one is of another node; its client is answered at once, sees
-/// that the index went back, and begins again.
-async fn answer(app: &App, asked: &ConsulQuery, view: impl Fn(Catalog<'_>) -> Encoded) -> Answer {
-    let shown = app.node.snapshot();
-    let body = of_catalog(&shown, &view)?;
-    if asked.after == 0 || asked.after != shown.index {
-        return Ok(respond(&shown, body));
+/// Any other index, including a higher one from another node, returns immediately.
+async fn answer(app: &App, request: &ConsulQuery, view: impl Fn(Catalog<'_>) -> Encoded) -> Answer {
+    let snapshot = app.node.snapshot();
+    let body = of_catalog(&snapshot, &view)?;
+    if request.after == 0 || request.after != snapshot.index {
+        return Ok(respond(&snapshot, body));
     }
-    let _place = app
+    let _permit = app
         .blocked
         .try_acquire()
         .map_err(|_| too_many_blocked("index"))?;
-    let held = Held {
-        index: shown.index,
+    let held = Baseline {
+        index: snapshot.index,
         hash: hash(&body),
     };
-    // What waits for long holds little.
-    drop((shown, body));
+    // Free the snapshot and body before a long wait.
+    drop((snapshot, body));
     tokio::select! {
         () = changed(app, held, &view) => {}
-        () = tokio::time::sleep(asked.patience()) => {}
+        () = tokio::time::sleep(request.timeout()) => {}
         () = app.stopping() => {}
     }
-    let shown = app.node.snapshot();
-    let body = of_catalog(&shown, &view)?;
-    Ok(respond(&shown, body))
+    let snapshot = app.node.snapshot();
+    let body = of_catalog(&snapshot, &view)?;
+    Ok(respond(&snapshot, body))
 }
 
-/// What a waiting client has already.
-struct Held {
+/// The response that a blocked client already has.
+struct Baseline {
     index: u64,
     hash: u64,
 }
 
-/// Is over once the view is another, or there is none any more.
-async fn changed(app: &App, held: Held, view: &impl Fn(Catalog<'_>) -> Encoded) {
+/// Completes when the view changes or becomes an error.
+async fn changed(app: &App, held: Baseline, view: &impl Fn(Catalog<'_>) -> Encoded) {
     let mut changes = app.node.changes();
-    let mut looked_at = held.index;
+    let mut last_index = held.index;
     loop {
-        let shown = app.node.snapshot();
-        if shown.index != looked_at {
-            looked_at = shown.index;
-            let body = of_catalog(&shown, view);
+        let snapshot = app.node.snapshot();
+        if snapshot.index != last_index {
+            last_index = snapshot.index;
+            let body = of_catalog(&snapshot, view);
             if body.map_or(true, |body| hash(&body) != held.hash) {
                 return;
             }
         }
-        drop(shown);
+        drop(snapshot);
         if changes.changed().await.is_err() {
             return;
         }
@@ -442,7 +436,7 @@ fn respond(snapshot: &Snapshot, body: Vec<u8>) -> Response {
             HeaderValue::from_static("application/json"),
         ),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        // Clients take 0 for no index.
+        // Clients treat 0 as "no index".
         (INDEX, HeaderValue::from(snapshot.index.max(1))),
         (KNOWN_LEADER, HeaderValue::from_static("true")),
         (LAST_CONTACT, HeaderValue::from_static("0")),

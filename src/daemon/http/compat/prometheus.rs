@@ -1,7 +1,7 @@
-//! `GET /v1/sd/prometheus`: targets for Prometheus's HTTP service discovery.
+//! `GET /v1/sd/prometheus`: targets for Prometheus HTTP service discovery.
 //!
-//! Prometheus keeps its targets when this fails, and drops those that an answer lacks. So nothing
-//! but the whole list is ever answered with 200.
+//! Prometheus keeps its targets after an error but drops any that a response omits, so this route
+//! never returns a partial list.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ use crate::daemon::http::table::filter::Filter;
 use crate::member::Tags;
 use crate::node::Snapshot;
 
-/// Begins the names of all labels: Prometheus drops them after relabelling.
+/// The label prefix. Prometheus drops these labels after relabelling.
 const PREFIX: &str = "__meta_rumord";
 
 /// A target group. Each holds one target, because every target has its own labels.
@@ -37,7 +37,7 @@ struct Group {
     labels: BTreeMap<String, String>,
 }
 
-/// The ready instances of all services, or of one.
+/// Lists the healthy instances that match the query.
 pub(crate) async fn targets(
     State(app): State<App>,
     query: Parameters,
@@ -82,7 +82,7 @@ pub(crate) fn targets_doc() -> Operation {
 fn groups(snapshot: &Snapshot, filter: &Filter) -> Result<Vec<Group>, Problem> {
     let catalog = Catalog::of(snapshot).ok_or_else(|| not_ready(snapshot))?;
     let wanted = |one: &Instance<'_>| {
-        filter.matches(one.place.member)
+        filter.matches(one.host.member)
             && filter
                 .service()
                 .is_none_or(|name| one.service.name.as_str().eq_ignore_ascii_case(name))
@@ -91,34 +91,34 @@ fn groups(snapshot: &Snapshot, filter: &Filter) -> Result<Vec<Group>, Problem> {
     if all().any(|one| one.is_hidden_by_isolation()) {
         return Err(isolated());
     }
-    let ready = all().filter(Instance::is_ready);
+    let ready = all().filter(Instance::is_healthy);
     Ok(ready.map(|one| Group::new(&catalog, one)).collect())
 }
 
 impl Group {
-    fn new(catalog: &Catalog<'_>, Instance { place, service }: Instance<'_>) -> Self {
-        let member = place.member;
+    fn new(catalog: &Catalog<'_>, Instance { host, service }: Instance<'_>) -> Self {
+        let member = host.member;
         let port = service.port;
         let plain = [
             ("cluster", catalog.cluster.to_owned()),
             ("member", member.name.to_string()),
-            ("member_address", place.ip.to_string()),
+            ("member_address", host.ip.to_string()),
             ("service", service.name.to_string()),
             ("service_port", port.to_string()),
-            ("member_tags", list(place.tags())),
+            ("member_tags", list(host.tags())),
             ("service_tags", list(&service.tags)),
         ];
         let named = |(name, value): (&str, String)| (format!("{PREFIX}_{name}"), value);
         let mut labels: BTreeMap<_, _> = plain.into_iter().map(named).collect();
-        add(&mut labels, "member_tag", place.tags());
+        add(&mut labels, "member_tag", host.tags());
         add(&mut labels, "service_tag", &service.tags);
-        // Writes an address of IPv6 in brackets.
-        let targets = [SocketAddr::new(place.ip, port).to_string()];
+        // `SocketAddr` puts an IPv6 address in brackets.
+        let targets = [SocketAddr::new(host.ip, port).to_string()];
         Group { targets, labels }
     }
 }
 
-/// All of `tags` in one text, each between commas, so that a pattern can look for `,k=v,`.
+/// Joins tags with surrounding commas, so that a pattern can match `,k=v,`.
 fn list(tags: &Tags) -> String {
     let texts: Vec<_> = tags
         .iter()
@@ -130,8 +130,8 @@ fn list(tags: &Tags) -> String {
     }
 }
 
-/// A label for each of `tags`. A label's name may hold `[a-zA-Z0-9_]` only; the rest of a key
-/// becomes `_`. Keys that are then the same get a number, those that were not changed stay.
+/// Adds a label for each tag. Characters outside `[a-zA-Z0-9_]` become `_`, and a changed key that
+/// then collides gets a numeric suffix.
 fn add(labels: &mut BTreeMap<String, String>, kind: &str, tags: &Tags) {
     let name = |key: &str| format!("{PREFIX}_{kind}_{}", sanitized(key));
     let (same, changed): (Vec<_>, Vec<_>) =
@@ -143,7 +143,7 @@ fn add(labels: &mut BTreeMap<String, String>, kind: &str, tags: &Tags) {
         let plain = name(key);
         let numbered = (2..).map(|number| format!("{plain}_{number}"));
         let mut names = std::iter::once(plain.clone()).chain(numbered);
-        // There are fewer tags than numbers.
+        // Terminates, because the number of labels is finite.
         if let Some(free) = names.find(|name| !labels.contains_key(name)) {
             labels.insert(free, value.clone());
         }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_become_one_label_are_told_apart() {
+    fn colliding_label_names_get_a_suffix() {
         let keys = ["a-b", "a.b", "a_b", "a_b_2", "rack"];
         let tags = keys.map(|key| (key.to_owned(), format!("of {key}"))).into();
         let mut labels = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Request bodies: JSON, small, and sent without dawdling.
+//! JSON request bodies, with size and time limits.
 
 use std::fmt;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::daemon::http::problem::Problem;
 
 /// Largest request body, in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
-/// Largest body that describes this node, in bytes: JSON may spell one byte in six.
+/// The limit for tags and services. JSON escaping can make a value six times longer.
 pub(crate) const METADATA_BODY_BYTES_MAX: usize = 512 * 1024;
-/// Largest body with an event, in bytes: for the same reason.
+/// The limit for events, with the same allowance for escaping.
 pub(crate) const EVENT_BODY_BYTES_MAX: usize = 512 * 1024;
 /// How long a client may take to send its body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,8 +38,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     }
 }
 
-/// A JSON body of a route that describes this node; an empty one is refused, because it would
-/// remove what is not named.
+/// A JSON body that must not be empty, so that omitting it cannot erase all tags.
 pub(crate) struct RequiredBody<T>(pub(crate) T);
 
 impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
@@ -55,7 +54,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for RequiredBody<T> {
     }
 }
 
-/// The body as it came; `None` when it is empty. `limit` is what the route's layer allows.
+/// Reads the body, or `None` if it is empty. The route's layer enforces `limit`.
 async fn read<S: Send + Sync>(
     request: Request,
     state: &S,
@@ -78,7 +77,7 @@ async fn read<S: Send + Sync>(
     Ok(Some(bytes))
 }
 
-/// The whole of a body of at most `limit` bytes.
+/// Buffers a body of at most `limit` bytes.
 pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> {
     let mut request = Request::new(body);
     DefaultBodyLimit::max(limit).apply(&mut request);
@@ -88,12 +87,11 @@ pub(crate) async fn collect(body: Body, limit: usize) -> Result<Bytes, Problem> 
         .map_err(|error| unread(error.status(), limit))
 }
 
-/// Reads a JSON object into a type that takes no key twice: of two values nobody could say which
-/// one was meant.
+/// Parses a JSON object.
 pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     // Windows tools often write a byte order mark.
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    // A plain list would also pass for the fields in order.
+    // Serde would also accept an array of the fields in order.
     if bytes.trim_ascii_start().first() != Some(&b'{') {
         return Err(refuse("expected a JSON object"));
     }

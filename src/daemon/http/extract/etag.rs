@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, header};
 
-/// Whether the client holds the representation `tag` names, compared weakly (RFC 9110 13.1.2).
+/// Whether `If-None-Match` matches `tag`, by weak comparison (RFC 9110 13.1.2).
 pub(crate) fn is_not_modified(headers: &HeaderMap, tag: &str) -> bool {
     let opaque = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
     headers

@@ -6,13 +6,13 @@ use axum::http::StatusCode;
 
 use crate::daemon::http::problem::Problem;
 
-/// The name in the path.
+/// The decoded path parameter.
 pub(crate) fn path_text(path: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
     let Path(name) = path.map_err(|error| Problem::new(error.status(), error.body_text()))?;
     Ok(name)
 }
 
-/// The number in the path of something that `list` lists.
+/// The path parameter as an id. The error refers the client to the route `list`.
 pub(crate) fn path_id(
     path: Result<Path<String>, PathRejection>,
     list: &str,

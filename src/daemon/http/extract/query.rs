@@ -1,4 +1,4 @@
-//! Query parameters: each is known, and given as often as it may be.
+//! Query string parsing and validation.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 
 use crate::daemon::http::problem::Problem;
 
-/// Longest text of one query parameter, in bytes.
+/// Maximum length of a value.
 const VALUE_BYTES_MAX: usize = 1024;
 
 /// The query's parameters in the order given.
@@ -23,7 +23,6 @@ impl<S: Sync> FromRequestParts<S> for Parameters {
 }
 
 impl Parameters {
-    /// Those of the query of `uri`.
     pub(crate) fn of(uri: &Uri) -> Result<Self, Problem> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
             .map_err(|error| Problem::parameter("", &error.body_text()))?;

@@ -1,7 +1,7 @@
-//! Who asks: the bearer of a token, or of a client certificate.
+//! Authentication by bearer token or client certificate.
 //!
-//! Only what changes something is asked for a proof, on loopback too; reads are not. A token that
-//! is shown counts for itself: a wrong one is refused whatever the certificate.
+//! Only writes are authenticated, including on loopback. A token takes precedence: an invalid one
+//! is rejected even with a valid certificate.
 
 use std::sync::Arc;
 
@@ -15,26 +15,23 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::ConnectionState;
 use crate::daemon::telemetry::Refusal;
 
-/// What is said of a request without a token, and of one with a wrong token (RFC 6750).
+/// Challenges for a missing and an invalid token (RFC 6750).
 const CHALLENGE: &str = "Bearer realm=\"rumord\"";
 const WRONG_CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"invalid_token\"";
 
-/// Notes in `request` whose it is, and takes the proof out of it.
-///
-/// # Errors
-/// It has no proof, or a wrong one, where one is demanded.
+/// Adds the [`Principal`] to `request`. Fails if required credentials are missing or invalid.
 pub(crate) fn authenticate(
     credentials: &Credentials,
     request: &mut Request,
 ) -> Result<(), (Refusal, Problem)> {
-    let seat = request.extensions().get::<Arc<ConnectionState>>();
-    let certified = seat.and_then(|seat| seat.principal().map(str::to_owned));
+    let state = request.extensions().get::<Arc<ConnectionState>>();
+    let certified = state.and_then(|state| state.principal().map(str::to_owned));
     let principal = match credentials.tokens() {
         Some(tokens) => by_token(&tokens, request.headers(), certified)?,
         None if credentials.takes_certificates() => certified.ok_or_else(no_certificate)?,
         None => String::new(),
     };
-    // Nobody behind this needs it, and nobody can show it by mistake.
+    // Remove the token so that no handler can leak it.
     request.headers_mut().remove(header::AUTHORIZATION);
     request.extensions_mut().insert(Principal(principal));
     Ok(())

@@ -1,8 +1,7 @@
-//! Who may ask: defences that need no configuration.
+//! Access checks that need no configuration.
 //!
-//! A server on loopback is safe from other hosts, but not from a browser on its own: a page can
-//! point its host name at 127.0.0.1 (DNS rebinding; betrayed by `Host`), or post to it across
-//! origins (betrayed by `Origin`).
+//! A loopback server is unreachable from other hosts, but not from a local browser. Checking `Host`
+//! prevents DNS rebinding, and checking `Origin` prevents cross-site writes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ use crate::daemon::http::server::slots::{ConnectionState, Unread};
 use crate::daemon::http::state::App;
 use crate::daemon::telemetry::Refusal;
 
-/// The body of a request; its connection waits for the rest of it until it is dropped.
+/// A request body that keeps its connection evictable until it has been read.
 struct Watched {
     body: Body,
     _unread: Unread,
@@ -50,21 +49,21 @@ impl HttpBody for Watched {
     }
 }
 
-/// Lets a request through to the routes, and marks its connection as busy meanwhile.
+/// Checks `Host`, and marks the connection as busy while the request runs.
 pub(crate) async fn admit(
     State(app): State<App>,
-    Extension(seat): Extension<Arc<ConnectionState>>,
+    Extension(state): Extension<Arc<ConnectionState>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let _busy = seat.busy();
-    let unread = seat.unread();
+    let _busy = state.busy();
+    let unread = state.unread();
     if let Err(problem) = check_host(app.hosts, &request) {
         app.metrics.refused(Refusal::Host);
         return problem.into_response();
     }
     let request = request.map(|body| match body.is_end_stream() {
-        // All of it is there.
+        // There is no body to wait for.
         true => body,
         false => Body::new(Watched {
             body,
@@ -74,7 +73,7 @@ pub(crate) async fn admit(
     next.run(request).await
 }
 
-/// Lets a request that changes something through, and notes whose it is.
+/// Authorises and authenticates a write.
 pub(crate) async fn admit_write(
     State(app): State<App>,
     mut request: Request,
@@ -95,7 +94,7 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
     if hosts == Hosts::Any {
         return Ok(());
     }
-    // Browsers always send Host, so its absence (HTTP/1.0 health checks) is no rebinding.
+    // Browsers always send Host, so a request without it (an HTTP/1.0 health check) is safe.
     let named = request
         .headers()
         .get_all(header::HOST)
@@ -132,7 +131,7 @@ fn check_write(app: &App, headers: &HeaderMap) -> Result<(), (Refusal, Problem)>
     Ok(())
 }
 
-/// Whether a browser says that a page of another origin sent this to a server of `scheme`.
+/// Whether the `Origin` header differs from this server's origin.
 fn is_cross_origin(headers: &HeaderMap, scheme: &str) -> bool {
     let host = headers
         .get(header::HOST)
@@ -166,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_hosts_are_told_from_others() {
+    fn loopback_hosts_are_recognised() {
         for host in [
             "localhost",
             "LOCALHOST:7481",
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_the_other_scheme_is_of_another_origin() {
+    fn a_different_scheme_is_cross_origin() {
         let mut headers = HeaderMap::new();
         headers.insert(header::HOST, "n1:7481".parse().expect("valid"));
         assert!(!is_cross_origin(&headers, "https://"));

@@ -1,9 +1,8 @@
-//! `Idempotency-Key`: a request that is sent again is not done again.
+//! The `Idempotency-Key` header, which makes writes safe to retry.
 //!
-//! A key belongs to a principal and to one request: its method, target and body. The first to come
-//! takes the key, works in a task of its own, which a client that hangs up does not end, and
-//! completes the key with its answer; a repeat gets that answer. What may succeed later is not
-//! remembered: every 5xx, and 401, 403, 408, 409, 412, 413, 415 and 429.
+//! A key is bound to a principal and to one request's method, target and body. The first request
+//! claims the key, runs in its own task so that a disconnect cannot cancel it, and stores its
+//! response for retries. Failures that may be temporary are not stored; see [`is_final`].
 
 use std::time::Duration;
 
@@ -19,47 +18,51 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::store::{Answer, Keyed, Outcome, Token};
 
-/// Names the header that carries the key, and the one that marks a repeat's answer.
+/// The request header, and the response header that marks a replay.
 const KEY: &str = "idempotency-key";
 const REPLAYED: &str = "idempotency-replayed";
 /// Longest key, in bytes.
 const KEY_BYTES_MAX: usize = 255;
-/// How long a repeat waits for the first request.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Largest answer that is remembered, in bytes.
+/// How long a retry waits for the first request.
+const RETRY_WAIT: Duration = Duration::from_secs(2);
+/// The largest response body that is stored.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
-/// Largest answer of a route that changes something, in bytes.
+/// The largest response body that is buffered.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// When to ask again while a request runs, and when no key can be remembered, in seconds.
+/// `Retry-After` values for a request in progress and for a full key store.
 const RUNNING_RETRY_SECONDS: u32 = 1;
 const FULL_RETRY_SECONDS: u32 = 60;
-/// The headers that a repeat gets too.
-const REMEMBERED: [HeaderName; 3] = [header::CONTENT_TYPE, header::LOCATION, header::ETAG];
+/// The response headers that are replayed.
+const STORED_HEADERS: [HeaderName; 3] = [header::CONTENT_TYPE, header::LOCATION, header::ETAG];
 
-/// Who asks. Keys of one are none of another's. Where nobody proves who they are, all are one.
+/// The authenticated client, which scopes its keys. Empty if authentication is off.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Principal(pub(crate) String);
 
-/// How a route does what it was asked for once.
+/// The way in which a route records its idempotency key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Once {
-    /// It is worked on between taking the key and completing it.
+pub(crate) enum KeyMode {
+    /// The middleware claims the key before the handler runs, and completes it afterwards.
     Leased,
-    /// It takes its [`Keyed`] into the transaction that has the effect.
+    /// The handler stores the [`Keyed`] in the same transaction as its effect.
     Transacted,
 }
 
-/// What the layer of a route knows.
+/// The middleware's per-route state.
 #[derive(Clone)]
-pub(crate) struct Rule {
+pub(crate) struct Idempotency {
     pub(crate) app: App,
-    pub(crate) once: Once,
-    /// Largest body that the route takes, in bytes.
+    pub(crate) once: KeyMode,
+    /// The route's body limit, in bytes.
     pub(crate) body_max: usize,
 }
 
-/// Does a request with a key once.
-pub(crate) async fn once(State(rule): State<Rule>, mut request: Request, next: Next) -> Response {
+/// Runs a request at most once per key.
+pub(crate) async fn once(
+    State(rule): State<Idempotency>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let key = match key_of(request.headers()) {
         Ok(Some(key)) => key,
         Ok(None) => return next.run(request).await,
@@ -81,11 +84,11 @@ pub(crate) async fn once(State(rule): State<Rule>, mut request: Request, next: N
         fingerprint: of_request(&request, &bytes),
     };
     *request.body_mut() = Body::from(bytes);
-    if rule.once == Once::Transacted {
+    if rule.once == KeyMode::Transacted {
         request.extensions_mut().insert(keyed);
         return next.run(request).await;
     }
-    // Whether its client waits or not; the server does not end before.
+    // The task outlives a disconnected client, and shutdown waits for this lock.
     let working = rule.app.working.clone().read_owned().await;
     let work = async move {
         let response = lease(rule.app, keyed, request, next).await;
@@ -93,7 +96,7 @@ pub(crate) async fn once(State(rule): State<Rule>, mut request: Request, next: N
         response
     };
     let work = tokio::spawn(work);
-    work.await.unwrap_or_else(|_| broken().into_response())
+    work.await.unwrap_or_else(|_| interrupted().into_response())
 }
 
 fn of_request(request: &Request, body: &Bytes) -> [u8; 32] {
@@ -103,18 +106,18 @@ fn of_request(request: &Request, body: &Bytes) -> [u8; 32] {
 }
 
 async fn lease(app: App, keyed: Keyed, request: Request, next: Next) -> Response {
-    match app.store.begin(keyed.clone(), PATIENCE).await {
+    match app.store.begin(keyed.clone(), RETRY_WAIT).await {
         Outcome::Begun(token) => work(app, keyed, token, next.run(request).await).await,
         outcome => respond(&app, outcome),
     }
 }
 
-/// Remembers the answer, unless a repeat may get another one.
+/// Stores a final response, or releases the key so that a retry runs again.
 async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Response {
     let (parts, body) = response.into_parts();
-    // The routes make their answers whole.
+    // Write routes never stream their responses.
     let Ok(bytes) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
-        return broken().into_response();
+        return interrupted().into_response();
     };
     if is_final(parts.status) {
         app.metrics.keyed("executed");
@@ -129,7 +132,7 @@ async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Respo
     Response::from_parts(parts, Body::from(bytes))
 }
 
-/// Whether a repeat of a request that was answered so is answered the same.
+/// Whether a response with this status is replayed to retries.
 pub(crate) fn is_final(status: StatusCode) -> bool {
     !status.is_server_error()
         && !matches!(
@@ -160,18 +163,18 @@ fn answer(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> Answer {
     };
     Answer {
         status: status.as_u16(),
-        headers: REMEMBERED.iter().filter_map(pair).collect(),
+        headers: STORED_HEADERS.iter().filter_map(pair).collect(),
         body: body.to_vec(),
     }
 }
 
-/// What the store's word is over HTTP.
+/// Converts the store's outcome to a response.
 pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
     let problem = match outcome {
-        Outcome::Done(answer) => return shown(answer, Shown::First),
+        Outcome::Done(answer) => return to_response(answer, Attempt::First),
         Outcome::Replayed(answer) => {
             app.metrics.keyed("replayed");
-            return shown(answer, Shown::Again);
+            return to_response(answer, Attempt::Replay);
         }
         Outcome::OtherRequest => {
             app.metrics.keyed("other-request");
@@ -196,24 +199,24 @@ pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
                 format!("cannot write to the store ({reason}); the request was not applied");
             Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
         }
-        // Only who asked to begin is told so.
-        Outcome::Begun(_) => broken(),
+        // Only `lease` receives this outcome, and handles it.
+        Outcome::Begun(_) => interrupted(),
     };
     problem.into_response()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Shown {
+enum Attempt {
     First,
-    Again,
+    Replay,
 }
 
-/// A repeat never sees 201: exactly one request does.
-fn shown(answer: Answer, shown: Shown) -> Response {
+/// Builds the response. A replay turns 201 into 200, so that exactly one request sees 201.
+fn to_response(answer: Answer, attempt: Attempt) -> Response {
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::OK);
     let mut response = Response::new(Body::from(answer.body));
-    *response.status_mut() = match (status, shown) {
-        (StatusCode::CREATED, Shown::Again) => StatusCode::OK,
+    *response.status_mut() = match (status, attempt) {
+        (StatusCode::CREATED, Attempt::Replay) => StatusCode::OK,
         (status, _) => status,
     };
     let headers = response.headers_mut();
@@ -222,29 +225,28 @@ fn shown(answer: Answer, shown: Shown) -> Response {
             headers.insert(name, value);
         }
     }
-    if shown == Shown::Again {
+    if attempt == Attempt::Replay {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
     }
     response
 }
 
-fn broken() -> Problem {
+fn interrupted() -> Problem {
     let detail = "the request was interrupted and may have been applied; see the agent's log";
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
 }
 
-/// The key of a request. It may be given bare, or as a quoted string; twice, by a proxy, if it is
-/// the same.
+/// Reads the key, quoted or not. Identical duplicates, which proxies may add, are accepted.
 pub(crate) fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let mut found: Option<String> = None;
     for value in headers.get_all(KEY) {
         let text = value
             .to_str()
-            .map_err(|_| wrong("contains non-ASCII characters"))?;
+            .map_err(|_| invalid_key("contains non-ASCII characters"))?;
         for key in parse(text)? {
             match &found {
                 Some(other) if *other != key => {
-                    return Err(wrong("is given twice with different values"));
+                    return Err(invalid_key("is given twice with different values"));
                 }
                 _ => found = Some(key),
             }
@@ -253,30 +255,30 @@ pub(crate) fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     Ok(found)
 }
 
-/// The keys of one line: a proxy may have joined two.
+/// Parses one header line, in which a proxy may have joined several values.
 fn parse(line: &str) -> Result<Vec<String>, Problem> {
     let mut keys = Vec::new();
     let mut rest = line.trim();
     loop {
-        let (key, behind) = match rest.strip_prefix('"') {
+        let (key, remainder) = match rest.strip_prefix('"') {
             Some(quoted) => unquote(quoted)?,
-            // A bare key may hold commas: where a proxy has joined two, a space follows.
+            // An unquoted key may contain commas, so split only at a comma and a space.
             None => {
                 let end = rest.find(", ").unwrap_or(rest.len());
                 (rest[..end].trim().to_owned(), &rest[end..])
             }
         };
         keys.push(check(key)?);
-        let behind = behind.trim();
-        match behind.strip_prefix(',') {
+        let remainder = remainder.trim();
+        match remainder.strip_prefix(',') {
             Some(next) => rest = next.trim(),
-            None if behind.is_empty() => return Ok(keys),
-            None => return Err(wrong("has text after its closing quote")),
+            None if remainder.is_empty() => return Ok(keys),
+            None => return Err(invalid_key("has text after its closing quote")),
         }
     }
 }
 
-/// A quoted string (RFC 8941) without its quotes, and what is behind it.
+/// Parses a quoted string (RFC 8941), and returns it with the remaining text.
 fn unquote(quoted: &str) -> Result<(String, &str), Problem> {
     let mut key = String::new();
     let mut characters = quoted.char_indices();
@@ -285,28 +287,28 @@ fn unquote(quoted: &str) -> Result<(String, &str), Problem> {
             '"' => return Ok((key, &quoted[at + 1..])),
             '\\' => match characters.next() {
                 Some((_, escaped @ ('"' | '\\'))) => key.push(escaped),
-                _ => return Err(wrong("contains an invalid escape sequence")),
+                _ => return Err(invalid_key("contains an invalid escape sequence")),
             },
             character => key.push(character),
         }
     }
-    Err(wrong("has no closing quote"))
+    Err(invalid_key("has no closing quote"))
 }
 
 fn check(key: String) -> Result<String, Problem> {
     if key.is_empty() {
-        return Err(wrong("is empty"));
+        return Err(invalid_key("is empty"));
     }
     if key.len() > KEY_BYTES_MAX {
-        return Err(wrong("is longer than 255 characters"));
+        return Err(invalid_key("is longer than 255 characters"));
     }
     if !key.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(wrong("contains a space or control character"));
+        return Err(invalid_key("contains a space or control character"));
     }
     Ok(key)
 }
 
-fn wrong(what: &str) -> Problem {
+fn invalid_key(what: &str) -> Problem {
     let detail = format!(
         "Idempotency-Key {what}; expected 1-255 visible ASCII characters, optionally in double \
          quotes"
@@ -329,7 +331,7 @@ mod tests {
     /// ietf-wg-httpapi/idempotency PR#10, josipmusa/idempotency4j#20, granit-fx/granit-dotnet
     /// PR#1151: quoted or not, blank, too long, and sent twice by a proxy.
     #[test]
-    fn a_key_is_bare_or_quoted_visible_and_one() {
+    fn key_syntax_is_validated() {
         let long = "k".repeat(256);
         let fits = &long[..255];
         let quoted = format!("\"{fits}\"");
@@ -366,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_succeed_later_is_not_remembered() {
+    fn temporary_failures_are_not_stored() {
         for (status, remembered) in [
             (200, true),
             (201, true),
@@ -392,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_too_large_is_remembered_as_done() {
+    fn an_oversized_response_is_replayed_as_gone() {
         let body = Bytes::from(vec![b'x'; ANSWER_BYTES_MAX + 1]);
         let remembered = answer(StatusCode::OK, &HeaderMap::new(), &body);
         assert_eq!(remembered.status, 410);

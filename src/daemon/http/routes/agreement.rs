@@ -1,4 +1,4 @@
-//! `GET /v1/agreement`: whether all members hold this node's table, now or after a wait.
+//! `GET /v1/agreement`: convergence of the members on this node's table.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use crate::daemon::http::table::json::fingerprint;
 use crate::daemon::json::millis;
 use crate::node::Snapshot;
 
-/// How long an answer may be waited for; longer wishes are cut to this.
+/// The upper limit for `wait`.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
-/// The pause between two messages of a member while somebody waits.
+/// The default interval between convergence messages while a client is waiting.
 const PAUSE_DEFAULT: Duration = Duration::from_millis(200);
-/// The shortest and the longest pause that may be asked for.
+/// The allowed range of that interval.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -57,7 +57,7 @@ struct LaggardJson<'a> {
     heard_ms_ago: Option<u64>,
 }
 
-/// Whether all members agree; with `wait`, as soon as they do.
+/// Reports convergence, optionally waiting for it.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["wait", "pause"])?;
     let pause = query.duration("pause")?.unwrap_or(PAUSE_DEFAULT);
@@ -92,13 +92,12 @@ pub(crate) fn show_doc() -> Operation {
         .error(503, "There are too many blocking queries.")
 }
 
-/// The snapshot once all agree, or as it is when `wait` is over, the node has stopped or the server
-/// stops.
+/// Returns a snapshot once the cluster converges, `wait` elapses, or the node or server stops.
 async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Snapshot>, Problem> {
     if app.node.snapshot().agreement.converged || wait.is_zero() {
         return Ok(app.node.snapshot());
     }
-    let _place = app
+    let _permit = app
         .blocked
         .try_acquire()
         .map_err(|_| too_many_blocked("wait"))?;
@@ -117,7 +116,6 @@ async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Sna
 }
 
 impl<'a> AgreementJson<'a> {
-    /// What `snapshot` shows.
     pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
         let agreement = &snapshot.agreement;
         let laggards = || agreement.laggards.iter();

@@ -71,7 +71,7 @@ struct ExplainJson<'a> {
     #[schema(max_items = 16)]
     phi_history: Vec<PhiJson>,
     #[schema(max_items = 8)]
-    accusers: Vec<AccusationJson>,
+    accusers: Vec<SuspicionJson>,
     #[schema(max_items = 8)]
     refutations: Vec<RefutationJson>,
     #[schema(required)]
@@ -108,7 +108,7 @@ struct PhiJson {
 /// A peer's report that the member is suspect or dead.
 #[derive(Serialize, ToSchema)]
 #[schema(as = SuspicionReport)]
-struct AccusationJson {
+struct SuspicionJson {
     #[schema(required)]
     by: Option<String>,
     status: &'static str,
@@ -168,7 +168,6 @@ struct LatenessJson {
     ms: u64,
 }
 
-/// Why a member has its status.
 pub(crate) async fn show(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -214,7 +213,7 @@ impl<'a> ExplainJson<'a> {
             time: explained.map(|it| timestamp(it.at)),
             phi: thousandths(phi),
             parts: report.map_or_else(
-                // Without a case phi is that of the heartbeats.
+                // With no failed probes, phi comes from heartbeats alone.
                 || PartsJson {
                     own_misses: 0.0,
                     witnesses: 0.0,
@@ -229,11 +228,7 @@ impl<'a> ExplainJson<'a> {
                 .map(|verdict| VerdictJson::new(verdict, at)),
             probes: what.map_or_else(Vec::new, |what| probes(&what.probes, at)),
             phi_history: all(what, |what| &what.phi, |it| PhiJson::new(it, at)),
-            accusers: all(
-                what,
-                |what| &what.accusers,
-                |it| AccusationJson::new(it, at),
-            ),
+            accusers: all(what, |what| &what.accusers, |it| SuspicionJson::new(it, at)),
             refutations: all(what, |it| &it.refutations, |it| RefutationJson::new(it, at)),
             heartbeats: what
                 .and_then(|what| what.heartbeats.as_ref())
@@ -243,7 +238,7 @@ impl<'a> ExplainJson<'a> {
     }
 }
 
-/// Why the status is what it is, in a word.
+/// The source of the member's status.
 fn rule<'a>(member: &MemberView, what: Option<&'a Explanation>) -> Cow<'a, str> {
     match what {
         _ if member.stored => "stored".into(),
@@ -253,7 +248,7 @@ fn rule<'a>(member: &MemberView, what: Option<&'a Explanation>) -> Cow<'a, str> 
     }
 }
 
-/// Every item of a list of an explanation as JSON.
+/// Converts one of an explanation's lists to JSON.
 fn all<'a, T: 'a, J>(
     what: Option<&'a Explanation>,
     list: impl Fn(&'a Explanation) -> &'a Vec<T>,
@@ -291,9 +286,9 @@ impl PhiJson {
     }
 }
 
-impl AccusationJson {
+impl SuspicionJson {
     fn new(accusation: &Accusation, at: SystemTime) -> Self {
-        AccusationJson {
+        SuspicionJson {
             by: text(accusation.by.as_ref()),
             status: accusation.status.as_str(),
             incarnation: accusation.incarnation.0,

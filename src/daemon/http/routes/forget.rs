@@ -1,4 +1,4 @@
-//! `DELETE /v1/members/{name}`: removes a member for good, cluster-wide.
+//! `DELETE /v1/members/{name}`: removes a member from the whole cluster.
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
@@ -44,7 +44,7 @@ struct ForgetAnswer<'a> {
     answer_within_ms: Option<u64>,
 }
 
-/// Forgets a member, or says how far that has come.
+/// Starts removing a member, or reports the progress.
 pub(crate) async fn forget(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -108,7 +108,7 @@ fn answer(name: &str, progress: Forgetting) -> Option<ForgetAnswer<'_>> {
     }
 }
 
-/// Why it is not forgotten; `None` when nobody has the name.
+/// The error for a refused removal, or `None` if the member is unknown.
 fn refuse(name: &str, progress: Forgetting) -> Option<Problem> {
     let (status, detail) = match progress {
         Forgetting::Itself => (

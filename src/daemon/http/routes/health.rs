@@ -56,7 +56,7 @@ pub(crate) fn live_doc() -> Operation {
         .content(200, "text/plain", string())
 }
 
-/// The node is of use to its clients.
+/// Succeeds while the node is part of a cluster.
 pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["verbose"])?;
     let snapshot = app.node.snapshot();
@@ -81,7 +81,7 @@ pub(crate) fn ready_doc() -> Operation {
         .content(503, "text/plain", string())
 }
 
-/// This node does not know its cluster, or not yet all of it, and why.
+/// The error for a node whose view of the cluster is incomplete.
 pub(crate) fn not_ready(snapshot: &Snapshot) -> Problem {
     let detail = cause(snapshot).unwrap_or_else(|| RETURNING.into());
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
@@ -99,7 +99,7 @@ fn cause(snapshot: &Snapshot) -> Option<String> {
     }
 }
 
-/// Who else runs under this node's name, and what to do.
+/// Describes a name conflict and its remedy.
 fn conflict(snapshot: &Snapshot) -> String {
     let place = |address: Option<SocketAddr>| match address {
         Some(address) => format!("at {address}"),
@@ -173,7 +173,7 @@ fn explain(snapshot: &Snapshot, dns: Option<SocketAddr>) -> String {
     text
 }
 
-/// What this node knows of how the others agree and reach each other.
+/// The convergence and reachability checks.
 fn explain_others(snapshot: &Snapshot) -> String {
     let mut text = String::new();
     let agreement = &snapshot.agreement;

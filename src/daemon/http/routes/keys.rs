@@ -1,4 +1,4 @@
-//! `/v1/keys`: the ring of keys, and which members hold which. No answer holds a key.
+//! `/v1/keys`: lists and changes the keyring. Responses never contain key material.
 
 use axum::Json;
 use axum::extract::State;
@@ -30,7 +30,7 @@ pub(crate) enum KeyOperation {
 impl TryFrom<Zeroizing<String>> for KeyOperation {
     type Error = &'static str;
 
-    /// An error does not repeat the word: it may be a key in the wrong place.
+    /// The error omits the input, which could be a misplaced key.
     fn try_from(mut word: Zeroizing<String>) -> Result<Self, Self::Error> {
         word.make_ascii_lowercase();
         match word.as_str() {
@@ -85,7 +85,7 @@ struct KeyJson<'a> {
     missing_at: Vec<&'a str>,
 }
 
-/// Which members hold which keys.
+/// Reports which members have each key.
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let report = app.node.keys().await?;
@@ -100,7 +100,7 @@ pub(crate) fn list_doc() -> Operation {
         .error(503, "The node has stopped.")
 }
 
-/// Changes the ring, cluster-wide.
+/// Changes the keyring on every member.
 pub(crate) async fn change(
     State(app): State<App>,
     query: Parameters,

@@ -17,7 +17,7 @@ use crate::daemon::json::schema;
 use crate::node::{JoinResult, Snapshot};
 use crate::protocol::{JoinOutcome, RefusalReason};
 
-/// Most addresses of one join.
+/// Maximum addresses in one request.
 const ADDRESSES_MAX: usize = 64;
 
 #[derive(Deserialize, ToSchema)]
@@ -31,20 +31,20 @@ pub(crate) struct JoinBody {
 
 #[derive(Serialize, ToSchema)]
 #[schema(as = JoinResults)]
-struct JoinAnswer {
+struct JoinResponse {
     results: Vec<JoinJson>,
 }
 
 #[derive(Serialize, ToSchema)]
 #[schema(as = LeaveResult)]
-struct LeaveAnswer {
+struct LeaveResponse {
     /// Members that acknowledged the leave.
     acknowledged: usize,
     /// Members that were alive.
     expected: usize,
 }
 
-/// Joins through addresses; answers when each has.
+/// Responds once every address has succeeded or failed.
 pub(crate) async fn join(
     State(app): State<App>,
     query: Parameters,
@@ -61,7 +61,7 @@ pub(crate) async fn join(
     let results: Vec<JoinJson> = results.collect();
     let has = |word| move |result: &JoinJson| result.outcome == word;
     if results.iter().any(has("joined")) || results.iter().all(has("itself")) {
-        return Ok(Json(JoinAnswer { results }).into_response());
+        return Ok(Json(JoinResponse { results }).into_response());
     }
     let detail = "failed to join through any address; see results for the causes. Unreachable \
                   addresses are retried in the background";
@@ -72,14 +72,14 @@ pub(crate) fn join_doc() -> Operation {
     Operation::new("join", "Join a cluster")
         .description("Returns once every address has answered or failed.")
         .body::<JoinBody>()
-        .json::<JoinAnswer>(
+        .json::<JoinResponse>(
             200,
             "At least one join succeeded, or every address is this node's own.",
         )
         .error(502, "Every join failed; `results` gives the causes.")
 }
 
-/// Leaves; answers when the members know. The agent then stops.
+/// Responds once the leave has been announced. The agent then stops.
 pub(crate) async fn leave(
     State(app): State<App>,
     query: Parameters,
@@ -88,7 +88,7 @@ pub(crate) async fn leave(
     query.allow(&[])?;
     tracing::info!("leave requested over HTTP");
     let report = app.node.leave().await.map_err(stopped)?;
-    let answer = LeaveAnswer {
+    let answer = LeaveResponse {
         acknowledged: report.acknowledged,
         expected: report.expected,
     };
@@ -98,7 +98,7 @@ pub(crate) async fn leave(
 pub(crate) fn leave_doc() -> Operation {
     Operation::new("leave", "Leave the cluster and stop the agent")
         .optional_body::<EmptyBody>()
-        .json::<LeaveAnswer>(202, "This node has left.")
+        .json::<LeaveResponse>(202, "This node has left.")
         .error(415, "The Content-Type is not application/json.")
 }
 
@@ -140,7 +140,7 @@ fn result(result: JoinResult, snapshot: &Snapshot) -> JoinJson {
     }
 }
 
-/// The same with the addresses of both processes, where one name is the reason.
+/// Like [`refusal`], with both addresses in the case of a name conflict.
 fn refused(reason: RefusalReason, snapshot: &Snapshot) -> String {
     let own = snapshot.members.iter().find(|member| member.local);
     let addresses = (

@@ -85,7 +85,7 @@ struct SelfJson<'a> {
     agreement: AgreementJson<'a>,
     unreached_pairs: PairCountsJson,
     queued_updates: usize,
-    sealing: SealingJson<'a>,
+    sealing: EncryptionJson<'a>,
     detection: DetectionJson<'a>,
     counters: CountersJson,
 }
@@ -93,7 +93,7 @@ struct SelfJson<'a> {
 /// The state of gossip encryption.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Encryption)]
-struct SealingJson<'a> {
+struct EncryptionJson<'a> {
     /// `off` if there are no keys.
     #[schema(value_type = schema::EncryptionState)]
     mode: &'static str,
@@ -107,13 +107,13 @@ struct SealingJson<'a> {
     source: Option<&'static str>,
     /// Unencrypted frames accepted although keys are installed.
     plain_accepted: u64,
-    strangers: Vec<StrangerJson<'a>>,
+    strangers: Vec<RejectedSourceJson<'a>>,
 }
 
 /// An address whose frames are rejected because of an encryption mismatch.
 #[derive(Serialize, ToSchema)]
 #[schema(as = RejectedSource)]
-struct StrangerJson<'a> {
+struct RejectedSourceJson<'a> {
     #[schema(value_type = String)]
     address: SocketAddr,
     /// The member at that address, if any.
@@ -130,21 +130,21 @@ struct StrangerJson<'a> {
     last: String,
 }
 
-impl<'a> SealingJson<'a> {
+impl<'a> EncryptionJson<'a> {
     fn new(sealing: &'a SealingView) -> Self {
         let source = match sealing.of_file {
             true => "key-file",
             false => "ring",
         };
         let strangers = sealing.strangers.iter();
-        SealingJson {
+        EncryptionJson {
             mode: sealing.mode.map_or("off", |mode| mode.as_str()),
             keys: sealing.keys,
             primary: sealing.primary.map(|id| id.to_string()),
             source: sealing.primary.map(|_| source),
             plain_accepted: sealing.plain_accepted,
             strangers: strangers
-                .map(|(address, member, stranger)| StrangerJson {
+                .map(|(address, member, stranger)| RejectedSourceJson {
                     address: *address,
                     member: member.as_ref().map(|name| name.as_str()),
                     reason: stranger.strangeness.as_str(),
@@ -270,7 +270,7 @@ struct CountersJson {
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.node.snapshot();
-    // The tag is that of the tags and services alone; the rest moves without it.
+    // The ETag covers only the metadata, for use in If-Match.
     let etag = entity_tag(&snapshot).map(etag_header);
     Ok((etag, Json(SelfJson::new(&snapshot, app.dns))).into_response())
 }
@@ -318,7 +318,7 @@ impl<'a> SelfJson<'a> {
             agreement: AgreementJson::new(snapshot),
             unreached_pairs: PairCountsJson::new(snapshot),
             queued_updates: node.queued_updates,
-            sealing: SealingJson::new(&node.sealing),
+            sealing: EncryptionJson::new(&node.sealing),
             detection: DetectionJson::new(node),
             counters: CountersJson::new(&node.stats),
         }
@@ -365,7 +365,7 @@ impl CountersJson {
     }
 }
 
-/// The word for a readiness, as `readiness` shows it.
+/// The value of the `readiness` field.
 pub(crate) const fn readiness_word(readiness: Readiness) -> &'static str {
     match readiness {
         Readiness::Joining => "joining",

@@ -1,4 +1,4 @@
-//! `/v1/maintenance`: an absence that is planned, and no failure.
+//! `/v1/maintenance`: planned downtime that is not treated as a failure.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(crate) struct MaintenanceBody {
     reason: String,
 }
 
-/// Begins a maintenance, or replaces the running one.
+/// Starts or replaces a maintenance window.
 pub(crate) async fn begin(
     State(app): State<App>,
     query: Parameters,
@@ -52,7 +52,7 @@ pub(crate) async fn begin(
     describe(&app, MetadataChange::BeginMaintenance(lease), Expected::Any).await?;
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
-    // Absent only if it has been ended again meanwhile.
+    // Null only if the window has already ended.
     Ok(Json(own.and_then(MaintenanceJson::new)).into_response())
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn begin_doc() -> Operation {
         .json_or_null::<MaintenanceJson<'_>>(200, "The window, or null if it has already ended.")
 }
 
-/// Ends the maintenance; also when none runs.
+/// Ends maintenance. Succeeds even if none is active.
 pub(crate) async fn end(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     tracing::info!("end of maintenance requested over HTTP");

@@ -1,5 +1,4 @@
-//! `GET /v1/members` and `GET /v1/members/{name}`: the table, whole or filtered, now or when it
-//! has changed.
+//! `GET /v1/members` and `GET /v1/members/{name}`: the member table, with filters and blocking.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,15 +22,14 @@ use crate::daemon::json::schema;
 use crate::member::NodeName;
 use crate::node::{MemberView, Snapshot};
 
-/// How long a blocking read waits when it does not say.
+/// The default `wait` of a blocking query.
 const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
-/// How long a blocking read may wait; longer wishes are cut to this.
+/// The upper limit for `wait`.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// Carries the snapshot's index.
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-rumord-index");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The member table.
 pub(crate) async fn list(
     State(app): State<App>,
     query: Parameters,
@@ -103,7 +101,6 @@ pub(crate) fn list_doc() -> Operation {
         .error(503, "There are too many blocking queries.")
 }
 
-/// One member.
 pub(crate) async fn one(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -128,7 +125,7 @@ pub(crate) fn one_doc() -> Operation {
         .error(404, "No member has this name.")
 }
 
-/// The member of the name in the path.
+/// Finds the member named in the path.
 pub(crate) fn listed(
     snapshot: &Snapshot,
     path: Result<Path<String>, PathRejection>,
@@ -139,7 +136,7 @@ pub(crate) fn listed(
     member.ok_or_else(|| unknown(&name, snapshot))
 }
 
-/// Nobody is called `name`.
+/// The error for an unknown member.
 pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
     let cluster = &snapshot.cluster;
     let detail = format!(
@@ -149,11 +146,11 @@ pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
-/// The snapshot once its index differs from `after`, or whatever there is when `wait` is over, the
-/// node has stopped or the server stops. An index of 0 never waits.
+/// Returns a snapshot once its index differs from `after`, `wait` elapses, or the node or server
+/// stops. An index of 0 never blocks.
 async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, Problem> {
     if after > 0 && app.node.snapshot().index == after {
-        let _place = app
+        let _permit = app
             .blocked
             .try_acquire()
             .map_err(|_| too_many_blocked("index"))?;
@@ -170,7 +167,7 @@ async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, P
     Ok(app.node.snapshot())
 }
 
-/// Weak, because the samples in the answer (phi, round trips) move without it.
+/// A weak ETag, because phi and round-trip times change without changing it.
 fn entity_tag(snapshot: &Snapshot, filter: &Filter) -> String {
     format!("W/\"{:x}-{:x}\"", snapshot.index, filter.hash())
 }

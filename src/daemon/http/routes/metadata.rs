@@ -1,4 +1,4 @@
-//! `/v1/self/tags` and `/v1/self/services/{name}`: what this node says of itself.
+//! `/v1/self/tags` and `/v1/self/services/{name}`: this node's metadata.
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
@@ -40,7 +40,7 @@ pub(crate) struct ServiceBody {
 #[serde(transparent)]
 pub(crate) struct TagsBody(#[serde(deserialize_with = "values::tags")] Tags);
 
-/// This node's tags, with the tag for `If-Match`.
+/// Returns this node's tags and their ETag.
 pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.node.snapshot();
@@ -57,7 +57,7 @@ pub(crate) fn tags_doc() -> Operation {
         .header(&[200], headers::METADATA_ETAG)
 }
 
-/// One service of this node, with the tag for `If-Match`.
+/// Returns one service and the metadata's ETag.
 pub(crate) async fn service(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -111,7 +111,7 @@ pub(crate) fn put_tags_doc() -> Operation {
         .header(&[200], headers::METADATA_ETAG)
 }
 
-/// Offers a service, or replaces it.
+/// Registers or replaces a service.
 pub(crate) async fn put_service(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -147,7 +147,7 @@ pub(crate) async fn put_service(
     if described.outcome != MetadataOutcome::Added {
         return Ok((etag, json).into_response());
     }
-    // A name has no byte that a URL would spell otherwise.
+    // Valid names need no percent-encoding.
     let location = format!("/v1/self/services/{}", service.name);
     let location = HeaderValue::try_from(location).map(|value| [(header::LOCATION, value)]);
     Ok((StatusCode::CREATED, etag, location.ok(), json).into_response())
@@ -220,7 +220,7 @@ fn service_name(path: Result<Path<String>, PathRejection>) -> Result<NodeName, P
     })
 }
 
-/// Changes the node's self-description.
+/// Updates this node's metadata.
 pub(crate) async fn describe(
     app: &App,
     change: MetadataChange,
@@ -258,7 +258,7 @@ fn refusal(error: DescribeError) -> Problem {
     Problem::new(status, error.to_string())
 }
 
-/// The tag of what this node says of itself: another one after every change.
+/// The ETag of this node's metadata.
 pub(crate) fn entity_tag(snapshot: &Snapshot) -> Option<String> {
     let own = snapshot.members.iter().find(|member| member.local)?;
     let metadata = own.metadata.as_deref()?;
@@ -278,7 +278,7 @@ pub(crate) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1]
     [(header::ETAG, value)]
 }
 
-/// What the headers ask for.
+/// Parses the precondition headers.
 pub(crate) fn expected(headers: &HeaderMap) -> Result<Expected, Problem> {
     let mut absent = headers.get_all(header::IF_NONE_MATCH).iter().peekable();
     if absent.peek().is_none() {
@@ -295,7 +295,7 @@ pub(crate) fn expected(headers: &HeaderMap) -> Result<Expected, Problem> {
     Ok(Expected::Absent)
 }
 
-/// What `If-Match` asks for (RFC 9110 13.1.1: compared strongly, so a weak tag matches nothing).
+/// Parses `If-Match`. Comparison is strong (RFC 9110 13.1.1), so a weak ETag never matches.
 fn matching(headers: &HeaderMap) -> Result<Expected, Problem> {
     let mut versions = Vec::new();
     let mut given = false;

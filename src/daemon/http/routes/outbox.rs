@@ -1,4 +1,4 @@
-//! `/v1/outbox`: which handlers and webhooks are still to be told of which events.
+//! `/v1/outbox`: pending and failed deliveries to handlers and webhooks.
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
@@ -19,7 +19,7 @@ use crate::daemon::http::state::App;
 use crate::daemon::json::{schema, timestamp};
 
 const LIST: &str = "/v1/outbox";
-/// Calls in one answer unless fewer are asked for.
+/// The default and maximum page size.
 const LIMIT_MAX: u64 = 1000;
 
 #[derive(Serialize, ToSchema)]
@@ -83,7 +83,7 @@ impl From<CallView> for CallJson {
     }
 }
 
-/// `parked-17`: behind that call.
+/// Parses a cursor such as `parked-17`.
 fn cursor(text: &str) -> Option<CallCursor> {
     let (word, id) = text.split_once('-')?;
     let parked = [true, false].into_iter().find(|&it| state(it) == word)?;
@@ -91,7 +91,7 @@ fn cursor(text: &str) -> Option<CallCursor> {
     Some(CallCursor { parked, id })
 }
 
-/// The calls that have not succeeded, those that are parked first.
+/// Lists the deliveries, parked ones first.
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["after", "limit"])?;
     let wrong = || Problem::parameter("after", "expected the next field of the previous page");
@@ -129,7 +129,7 @@ pub(crate) fn list_doc() -> Operation {
     .error(503, "The store is unavailable.")
 }
 
-/// The call in the path of a request that has no parameters.
+/// Reads the delivery id, and rejects query parameters.
 fn named_call(
     path: Result<Path<String>, PathRejection>,
     query: &Parameters,
@@ -138,7 +138,7 @@ fn named_call(
     path_id(path, LIST)
 }
 
-/// Has a call made again, with all its attempts.
+/// Retries a delivery and resets its attempt count.
 pub(crate) async fn redrive(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -170,7 +170,7 @@ pub(crate) fn redrive_doc() -> Operation {
         .error(409, "The handler or webhook is no longer configured.")
 }
 
-/// Drops a call: nobody is told of its event any more.
+/// Discards a delivery.
 pub(crate) async fn discard(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,

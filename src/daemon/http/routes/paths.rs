@@ -1,4 +1,4 @@
-//! `GET /v1/paths`: how members answer when they are asked by every way, now.
+//! `GET /v1/paths`: an on-demand test of UDP and TCP connectivity to other members.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -64,10 +64,9 @@ struct PathJson<'a> {
     clock_ahead_s: Option<i32>,
 }
 
-/// Asks, and says how they answered.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let _place = app.blocked.try_acquire().map_err(|_| {
+    let _permit = app.blocked.try_acquire().map_err(|_| {
         let detail = "too many blocking queries; retry later";
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;

@@ -1,4 +1,4 @@
-//! `GET /v1/reachability`: who cannot see whom, and the likely cause.
+//! `GET /v1/reachability`: connectivity problems between members, and their likely causes.
 
 use axum::Json;
 use axum::extract::State;
@@ -52,7 +52,6 @@ pub(crate) struct PairCountsJson {
     stream: usize,
 }
 
-/// Who cannot see whom.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.node.snapshot();

@@ -25,9 +25,9 @@ use crate::member::NodeName;
 use crate::member::ring::{Ring, RingMember, ZONE_TAG};
 use crate::node::{Readiness, Selection, Snapshot};
 
-/// Owners named when nobody says how many.
+/// The default for `n`.
 const OWNERS_DEFAULT: u64 = 3;
-/// Most owners named.
+/// The upper limit for `n`.
 const OWNERS_MAX: u64 = 1000;
 /// Longest key, in bytes.
 const KEY_BYTES_MAX: usize = 1024;
@@ -65,7 +65,6 @@ struct OwnerJson<'a> {
     service_address: Option<SocketAddr>,
 }
 
-/// The owners of a key, now.
 pub(crate) async fn show(
     State(app): State<App>,
     path: Result<Path<String>, PathRejection>,
@@ -157,7 +156,7 @@ fn ring(snapshot: &Snapshot, filter: &Filter) -> Ring {
     }))
 }
 
-/// A node that has not joined knows nobody, and would call itself the owner of everything.
+/// Fails while the node does not know its peers, because it would claim every key.
 fn check(snapshot: &Snapshot) -> Result<(), Problem> {
     match snapshot.node.readiness {
         Readiness::Ready | Readiness::Leaving if !snapshot.node.returning => Ok(()),

@@ -1,4 +1,4 @@
-//! Connections: a bounded number of them, none of which can idle or dawdle for ever.
+//! The listener's limits, and connections with idle timeouts.
 
 use std::io;
 use std::pin::Pin;
@@ -9,37 +9,37 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 
-use super::slots::{ConnectionState, Place};
+use super::slots::{ConnectionState, Slot};
 
-/// Most connections at once; for a further one another gives way, or it waits.
+/// Maximum open connections. A further one evicts an idle connection or waits.
 pub(crate) const CONNECTIONS_MAX: usize = 576;
-/// One connection in so many is not for blocked reads.
+/// One connection in this many is reserved for non-blocking requests.
 const RESERVED_SHARE: usize = 9;
-/// How long a client may take to send the whole head of a request, counted from the connection's
-/// start or the last answer, and how long it may leave an answer untouched.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The time allowed for sending a request's headers, counted from the connection's start or the
+/// previous response. Also the time a client may go without reading a response.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long a connection may wait for its request in any case.
+/// The minimum wait before a connection may be evicted.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// A listener, and what its connections may cost.
+/// A TCP listener with connection limits.
 pub(crate) struct Listener {
-    pub(crate) listener: TcpListener,
+    pub(crate) socket: TcpListener,
     pub(crate) connections_max: usize,
-    pub(crate) patience: Duration,
+    pub(crate) idle_timeout: Duration,
     pub(crate) grace: Duration,
 }
 
-/// One accepted connection, holding its place.
+/// An accepted connection and its slot.
 pub(crate) struct Connection {
     stream: TcpStream,
-    place: Place,
-    /// Runs out when the client has dawdled.
-    patience: Pin<Box<Sleep>>,
+    slot: Slot,
+    /// The idle timer.
+    timer: Pin<Box<Sleep>>,
     length: Duration,
-    /// The phase that `patience` is counted for.
+    /// The phase in which the timer was started.
     phase: u64,
-    /// Whether the client did not take the last bytes at once.
+    /// Whether the last write would have blocked.
     is_stuck: bool,
 }
 
@@ -47,55 +47,57 @@ impl Listener {
     /// Takes connections from `listener`, at most `connections_max` at once.
     pub(crate) fn new(listener: TcpListener, connections_max: usize) -> Self {
         Listener {
-            listener,
+            socket: listener,
             connections_max,
-            patience: PATIENCE,
+            idle_timeout: IDLE_TIMEOUT,
             grace: GRACE,
         }
     }
 
-    /// Reads that may wait for a change at a time: fewer than connections, so that health checks
-    /// and commands find a place whatever the readers do.
+    /// Maximum concurrent blocking queries. Leaves connections free for health checks and commands.
     pub(crate) fn blocked_reads_max(&self) -> usize {
         self.connections_max - self.connections_max.div_ceil(RESERVED_SHARE)
     }
 
-    /// The same with another patience.
+    /// Overrides the idle timeout.
     #[cfg(test)]
-    pub(crate) fn with_patience(self, patience: Duration) -> Self {
-        Listener { patience, ..self }
+    pub(crate) fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
+        Listener {
+            idle_timeout,
+            ..self
+        }
     }
 }
 
 impl Connection {
-    pub(crate) fn new(stream: TcpStream, place: Place, length: Duration) -> Self {
-        // Answers are written in one piece; waiting for more would only delay them.
+    pub(crate) fn new(stream: TcpStream, slot: Slot, length: Duration) -> Self {
+        // Responses are written whole, so Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
         Connection {
             stream,
-            place,
-            patience: Box::pin(tokio::time::sleep(length)),
+            slot,
+            timer: Box::pin(tokio::time::sleep(length)),
             length,
             phase: 0,
             is_stuck: false,
         }
     }
 
-    /// Fails once the connection is cut, or patience has run out; there is no limit to the latter
-    /// while a request is being answered.
+    /// Fails once the connection is evicted or times out. It never times out during a request.
     ///
-    /// The clock runs all the time, because nobody polls a connection when its answer is done.
-    fn poll_patience<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
-        if self.place.seat().poll_cut(context).is_ready() {
+    /// The timer keeps running even then, because nothing else polls the connection after the
+    /// response is complete.
+    fn poll_timeout<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+        if self.slot.state().poll_evicted(context).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         loop {
-            let phase = self.place.seat().phase();
+            let phase = self.slot.state().phase();
             if phase != self.phase {
                 self.phase = phase;
                 self.restart();
             }
-            ready!(self.patience.as_mut().poll(context));
+            ready!(self.timer.as_mut().poll(context));
             if !ConnectionState::is_busy(phase) {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -105,14 +107,14 @@ impl Connection {
 
     fn restart(&mut self) {
         let deadline = Instant::now() + self.length;
-        self.patience.as_mut().reset(deadline);
+        self.timer.as_mut().reset(deadline);
     }
 
-    /// The client has taken some bytes.
-    fn note_taken(&mut self) {
+    /// Records a successful write.
+    fn record_write(&mut self) {
         self.restart();
         if std::mem::take(&mut self.is_stuck) {
-            self.place.seat().note_progress();
+            self.slot.state().note_progress();
         }
     }
 }
@@ -126,7 +128,7 @@ impl AsyncRead for Connection {
         match Pin::new(&mut self.stream).poll_read(context, buffer) {
             Poll::Ready(result) => Poll::Ready(result),
             // Bytes that trickle in do not restart the clock.
-            Poll::Pending => self.poll_patience(context),
+            Poll::Pending => self.poll_timeout(context),
         }
     }
 }
@@ -139,12 +141,12 @@ impl AsyncWrite for Connection {
     ) -> Poll<io::Result<usize>> {
         match Pin::new(&mut self.stream).poll_write(context, bytes) {
             Poll::Ready(result) => {
-                self.note_taken();
+                self.record_write();
                 Poll::Ready(result)
             }
             Poll::Pending => {
                 self.is_stuck = true;
-                self.poll_patience(context)
+                self.poll_timeout(context)
             }
         }
     }

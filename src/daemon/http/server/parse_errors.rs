@@ -1,5 +1,4 @@
-//! Requests that the HTTP library cannot read: it answers them by itself, and without a word. Here
-//! its answers get a body, as every other error has one.
+//! Adds a problem document to the empty error responses that hyper sends for malformed requests.
 
 use std::io;
 use std::pin::Pin;
@@ -10,24 +9,24 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::daemon::http::problem::{KIND, Problem};
 
-/// How the library says that an answer has no body.
+/// The header that identifies such a response.
 const NO_BODY: &[u8] = b"content-length: 0\r\n";
 
-/// A connection, as the library writes to it.
-pub(super) struct Explained<S> {
+/// A stream that rewrites those responses.
+pub(super) struct WithErrorBodies<S> {
     stream: S,
-    /// What goes out in the place of the library's answer, and how much of it has.
+    /// The replacement response, and the number of bytes already sent.
     answer: Option<(Vec<u8>, usize)>,
 }
 
-impl<S> Explained<S> {
+impl<S> WithErrorBodies<S> {
     pub(super) fn new(stream: S) -> Self {
         let answer = None;
-        Explained { stream, answer }
+        WithErrorBodies { stream, answer }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Explained<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WithErrorBodies<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -37,15 +36,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for Explained<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Explained<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WithErrorBodies<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let Explained { stream, answer } = &mut *self;
+        let WithErrorBodies { stream, answer } = &mut *self;
         if answer.is_none() {
-            *answer = explained(bytes).map(|answer| (answer, 0));
+            *answer = with_body(bytes).map(|answer| (answer, 0));
         }
         while let Some((text, sent)) = answer {
             if *sent == text.len() {
@@ -69,8 +68,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Explained<S> {
     }
 }
 
-/// The same answer with a body; `None` for those of the routes, which have one.
-fn explained(answer: &[u8]) -> Option<Vec<u8>> {
+/// Returns the response with a body added, or `None` if it needs no change.
+fn with_body(answer: &[u8]) -> Option<Vec<u8>> {
     let status = answer.strip_prefix(b"HTTP/1.1 ")?.get(..3)?;
     let status = StatusCode::from_bytes(status).ok()?;
     let detail = match status {
@@ -80,11 +79,11 @@ fn explained(answer: &[u8]) -> Option<Vec<u8>> {
         }
         _ => return None,
     };
-    let place = answer
+    let offset = answer
         .windows(NO_BODY.len())
         .position(|part| part == NO_BODY)?;
     let body = Problem::new(status, detail).into_answer().body;
     let fields = format!("content-type: {KIND}\r\ncontent-length: {}\r\n", body.len());
-    let (head, rest) = (&answer[..place], &answer[place + NO_BODY.len()..]);
+    let (head, rest) = (&answer[..offset], &answer[offset + NO_BODY.len()..]);
     Some([head, fields.as_bytes(), rest, &body].concat())
 }

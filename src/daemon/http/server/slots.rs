@@ -1,10 +1,9 @@
-//! Places for connections: how many there are, and who gives one up when all are taken.
+//! Connection limit and eviction policy.
 //!
-//! A client that sends its request slowly, or nothing at all, costs nobody else anything: when no
-//! place is free, the connection that has waited longest for the rest of a request is cut, once it
-//! has had a moment: an honest request is there within a round trip. The source with the most
-//! connections that wait loses one first, so that a crowd from one address does not push out the
-//! idle connections of others; and no source beyond this host holds more than half of the places.
+//! Slow or idle clients must not lock others out. When no slot is free, the connection that has
+//! waited longest for a complete request is evicted, after a short grace period. It is taken from
+//! the source with the most waiting connections, so a flood from one address evicts its own first.
+//! A remote source may hold at most half of the slots.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,54 +16,53 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-/// The share of places that one source may hold, if it is not this host: one of so many.
+/// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
-/// Far longer than a connection that is cut needs to end.
-const ENOUGH: Duration = Duration::from_secs(1);
-/// The turn of a connection that does not wait.
+/// Ample time for an evicted connection to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The ticket of a connection that is not waiting.
 const NONE: u64 = 0;
 
-/// All places.
 pub(crate) struct Slots {
     total: usize,
-    /// How long a connection may wait in any case.
+    /// The minimum wait before a connection may be evicted.
     grace: Duration,
     free: Arc<Semaphore>,
-    held: Mutex<Held>,
+    held: Mutex<Registry>,
 }
 
 #[derive(Default)]
-struct Held {
-    /// The last turn given.
-    turn: u64,
+struct Registry {
+    /// The last ticket issued.
+    ticket: u64,
     sources: BTreeMap<IpAddr, Source>,
 }
 
-/// The connections of one source that are not cut.
+/// One source's connections, excluding evicted ones.
 #[derive(Default)]
 struct Source {
     count: usize,
-    /// Those that wait for a request and since when, the longest wait first.
+    /// Connections waiting for a request, by ticket, with the start of the wait.
     waiting: BTreeMap<u64, (Instant, Arc<ConnectionState>)>,
 }
 
-/// A connection's place, until dropped.
-pub(crate) struct Place {
-    seat: Arc<ConnectionState>,
+/// A connection slot, released on drop.
+pub(crate) struct Slot {
+    state: Arc<ConnectionState>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// What is known of one connection by all who deal with it.
+/// Connection state shared by the socket, the middleware and [`Slots`].
 pub(crate) struct ConnectionState {
-    places: Arc<Slots>,
+    slots: Arc<Slots>,
     source: IpAddr,
     /// Odd while a request is being answered; grows with every change.
     phase: AtomicU64,
-    /// Since when it has waited, in turns. Changed under the lock of the places only.
-    turn: AtomicU64,
-    /// Whether it is no longer counted: it is cut, or closed.
+    /// The position in the waiting order. Changed only under the lock in [`Slots`].
+    ticket: AtomicU64,
+    /// Whether the connection was evicted or closed.
     is_gone: AtomicBool,
-    /// Wakes its task when it is cut.
+    /// Wakes the connection's task on eviction.
     waker: Mutex<Option<Waker>>,
     principal: OnceLock<String>,
 }
@@ -74,35 +72,35 @@ pub(crate) struct Busy(Arc<ConnectionState>);
 
 /// A request that is being read, until dropped.
 pub(crate) struct Unread {
-    seat: Arc<ConnectionState>,
+    state: Arc<ConnectionState>,
     phase: u64,
 }
 
-/// What a connection gets.
+/// The result of requesting a slot.
 pub(crate) enum Admission {
-    /// A place.
-    Place(Place),
-    /// A place that another had.
-    InsteadOf(Place),
-    /// None: its source holds its share, and all of that is in use.
+    /// A free slot.
+    Slot(Slot),
+    /// A slot freed by an eviction.
+    AfterEviction(Slot),
+    /// The source is at its limit, and all its connections are busy.
     None,
 }
 
-/// What there is for a further connection.
+/// The result of trying to free a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Room {
-    /// A place is free.
+    /// A slot is free.
     Free,
-    /// Another was cut.
-    Cut,
-    /// Nobody can give way before so much time has passed.
+    /// A connection was evicted.
+    Evicted,
+    /// No connection can be evicted until this time has passed.
     Later(Duration),
-    /// Its source holds its share, and all of that is in use.
+    /// The source is at its limit, and all its connections are busy.
     None,
 }
 
 impl Slots {
-    /// So many places; a connection is cut when it has waited for `grace` at the earliest.
+    /// Creates `total` slots. Connections become evictable after waiting for `grace`.
     pub(crate) fn new(total: usize, grace: Duration) -> Arc<Self> {
         Arc::new(Slots {
             total,
@@ -112,39 +110,39 @@ impl Slots {
         })
     }
 
-    /// Finds a place for a connection of `peer`, for which others may have to give way.
+    /// Acquires a slot for `peer`, evicting another connection if necessary.
     pub(crate) async fn admit(self: &Arc<Self>, peer: IpAddr) -> Admission {
         let source = source_of(peer);
-        let mut has_cut = false;
+        let mut has_evicted = false;
         loop {
-            let patience = match self.make_room(source) {
+            let wait = match self.make_room(source) {
                 Room::None => return Admission::None,
-                Room::Free => ENOUGH,
-                Room::Cut => {
-                    has_cut = true;
-                    ENOUGH
+                Room::Free => CLOSE_TIMEOUT,
+                Room::Evicted => {
+                    has_evicted = true;
+                    CLOSE_TIMEOUT
                 }
                 Room::Later(time) => time,
             };
             let permit = Arc::clone(&self.free).acquire_owned();
-            // The semaphore is never closed. When it takes long, things have changed.
-            if let Ok(Ok(permit)) = timeout(patience, permit).await {
-                let place = self.seat(source, permit);
-                return match has_cut {
-                    true => Admission::InsteadOf(place),
-                    false => Admission::Place(place),
+            // The semaphore is never closed. After a timeout, reconsider what to evict.
+            if let Ok(Ok(permit)) = timeout(wait, permit).await {
+                let slot = self.register(source, permit);
+                return match has_evicted {
+                    true => Admission::AfterEviction(slot),
+                    false => Admission::Slot(slot),
                 };
             }
         }
     }
 
-    /// Cuts what must give way to a connection of `source`.
+    /// Evicts a connection if that is needed to admit one from `source`.
     fn make_room(&self, source: IpAddr) -> Room {
         let mut held = self.lock();
         let count = held.sources.get(&source).map_or(0, |source| source.count);
         if !source.is_loopback() && count >= self.share() {
-            return match held.cut(source) {
-                true => Room::Cut,
+            return match held.evict(source) {
+                true => Room::Evicted,
                 false => Room::None,
             };
         }
@@ -157,112 +155,112 @@ impl Slots {
         match self.grace.checked_sub(since.elapsed()) {
             Some(left) if !left.is_zero() => Room::Later(left),
             _ => {
-                held.cut(source);
-                Room::Cut
+                held.evict(source);
+                Room::Evicted
             }
         }
     }
 
-    fn seat(self: &Arc<Self>, source: IpAddr, permit: OwnedSemaphorePermit) -> Place {
-        let seat = Arc::new(ConnectionState {
-            places: Arc::clone(self),
+    fn register(self: &Arc<Self>, source: IpAddr, permit: OwnedSemaphorePermit) -> Slot {
+        let state = Arc::new(ConnectionState {
+            slots: Arc::clone(self),
             source,
             phase: AtomicU64::new(0),
-            turn: AtomicU64::new(NONE),
+            ticket: AtomicU64::new(NONE),
             is_gone: AtomicBool::new(false),
             waker: Mutex::default(),
             principal: OnceLock::new(),
         });
         let mut held = self.lock();
         held.sources.entry(source).or_default().count += 1;
-        held.wait(&seat);
+        held.wait(&state);
         drop(held);
-        Place {
-            seat,
+        Slot {
+            state,
             _permit: permit,
         }
     }
 
-    /// Most places that a source beyond this host may hold.
+    /// Maximum slots for a remote source.
     fn share(&self) -> usize {
         (self.total / SHARE).max(1)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Held> {
+    fn lock(&self) -> MutexGuard<'_, Registry> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Held {
-    /// Puts a connection behind all that wait.
-    fn wait(&mut self, seat: &Arc<ConnectionState>) {
-        self.unwait(seat);
-        if seat.is_gone() {
+impl Registry {
+    /// Moves a connection to the back of the waiting order.
+    fn wait(&mut self, state: &Arc<ConnectionState>) {
+        self.stop_waiting(state);
+        if state.is_gone() {
             return;
         }
-        self.turn += 1;
-        seat.turn.store(self.turn, Ordering::Relaxed);
-        let source = self.sources.entry(seat.source).or_default();
-        let since = (Instant::now(), Arc::clone(seat));
-        source.waiting.insert(self.turn, since);
+        self.ticket += 1;
+        state.ticket.store(self.ticket, Ordering::Relaxed);
+        let source = self.sources.entry(state.source).or_default();
+        let since = (Instant::now(), Arc::clone(state));
+        source.waiting.insert(self.ticket, since);
     }
 
-    fn unwait(&mut self, seat: &ConnectionState) {
-        let turn = seat.turn.swap(NONE, Ordering::Relaxed);
-        if let Some(source) = self.sources.get_mut(&seat.source) {
-            source.waiting.remove(&turn);
+    fn stop_waiting(&mut self, state: &ConnectionState) {
+        let ticket = state.ticket.swap(NONE, Ordering::Relaxed);
+        if let Some(source) = self.sources.get_mut(&state.source) {
+            source.waiting.remove(&ticket);
         }
     }
 
-    /// Counts a connection no longer.
-    fn discount(&mut self, seat: &ConnectionState) {
-        self.unwait(seat);
-        if seat.is_gone.swap(true, Ordering::AcqRel) {
+    /// Removes a connection from the counts.
+    fn unregister(&mut self, state: &ConnectionState) {
+        self.stop_waiting(state);
+        if state.is_gone.swap(true, Ordering::AcqRel) {
             return;
         }
-        if let Some(source) = self.sources.get_mut(&seat.source) {
+        if let Some(source) = self.sources.get_mut(&state.source) {
             source.count -= 1;
             if source.count == 0 {
-                self.sources.remove(&seat.source);
+                self.sources.remove(&state.source);
             }
         }
     }
 
-    /// The source of which the most connections wait, and since when the first of them has; of
-    /// several, the one that has waited longest.
+    /// The source with the most waiting connections, and the start of its longest wait. Ties go to
+    /// the longer wait.
     fn most_waiting(&self) -> Option<(Instant, IpAddr)> {
         let sources = self.sources.iter().filter_map(|(&address, source)| {
-            let (&turn, &(since, _)) = source.waiting.first_key_value()?;
-            Some(((source.waiting.len(), Reverse(turn)), (since, address)))
+            let (&ticket, &(since, _)) = source.waiting.first_key_value()?;
+            Some(((source.waiting.len(), Reverse(ticket)), (since, address)))
         });
         let most = sources.max_by_key(|&(rank, _)| rank);
         most.map(|(_, found)| found)
     }
 
-    /// Cuts the connection of `source` that has waited longest.
-    fn cut(&mut self, source: IpAddr) -> bool {
+    /// Evicts the longest-waiting connection of `source`.
+    fn evict(&mut self, source: IpAddr) -> bool {
         let waiting = self.sources.get(&source).map(|source| &source.waiting);
-        let Some((_, (_, seat))) = waiting.and_then(BTreeMap::first_key_value) else {
+        let Some((_, (_, state))) = waiting.and_then(BTreeMap::first_key_value) else {
             return false;
         };
-        let seat = Arc::clone(seat);
-        self.discount(&seat);
-        if let Some(waker) = seat.waker().take() {
+        let state = Arc::clone(state);
+        self.unregister(&state);
+        if let Some(waker) = state.waker().take() {
             waker.wake();
         }
         true
     }
 }
 
-impl Place {
-    pub(crate) fn seat(&self) -> &Arc<ConnectionState> {
-        &self.seat
+impl Slot {
+    pub(crate) fn state(&self) -> &Arc<ConnectionState> {
+        &self.state
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.seat.places.lock().discount(&self.seat);
+        self.state.slots.lock().unregister(&self.state);
     }
 }
 
@@ -273,15 +271,15 @@ impl ConnectionState {
         Busy(Arc::clone(self))
     }
 
-    /// What to hold while the rest of a request is read, on a connection that is busy.
+    /// Returns a guard that keeps a busy connection evictable while its body is read.
     pub(crate) fn unread(self: &Arc<Self>) -> Unread {
         Unread {
-            seat: Arc::clone(self),
+            state: Arc::clone(self),
             phase: self.phase(),
         }
     }
 
-    /// What changes when a request begins or ends.
+    /// A counter that advances when a request begins or ends.
     pub(crate) fn phase(&self) -> u64 {
         self.phase.load(Ordering::Acquire)
     }
@@ -291,16 +289,16 @@ impl ConnectionState {
         !phase.is_multiple_of(2)
     }
 
-    /// The client has taken a part of an answer: if the connection waits, its wait begins anew.
+    /// Restarts the wait of a connection whose client is reading a response.
     pub(crate) fn note_progress(self: &Arc<Self>) {
-        let mut held = self.places.lock();
-        if self.turn.load(Ordering::Relaxed) != NONE {
+        let mut held = self.slots.lock();
+        if self.ticket.load(Ordering::Relaxed) != NONE {
             held.wait(self);
         }
     }
 
-    /// Is over when the connection is cut.
-    pub(crate) fn poll_cut(&self, context: &mut Context<'_>) -> Poll<()> {
+    /// Completes when the connection is evicted.
+    pub(crate) fn poll_evicted(&self, context: &mut Context<'_>) -> Poll<()> {
         let mut waker = self.waker();
         if self.is_gone() {
             return Poll::Ready(());
@@ -314,18 +312,18 @@ impl ConnectionState {
         Poll::Pending
     }
 
-    /// Whether it is cut, or closed.
+    /// Whether the connection was evicted or closed.
     pub(crate) fn is_gone(&self) -> bool {
         self.is_gone.load(Ordering::Acquire)
     }
 
-    /// Notes who the client has proved to be.
+    /// Records the principal from the client certificate.
     pub(crate) fn identify(&self, principal: String) {
         // A connection has one handshake.
         let _ = self.principal.set(principal);
     }
 
-    /// Who the client has proved to be by its certificate.
+    /// The principal from the client certificate, if any.
     pub(crate) fn principal(&self) -> Option<&str> {
         self.principal.get().map(String::as_str)
     }
@@ -337,7 +335,7 @@ impl ConnectionState {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        let mut held = self.0.places.lock();
+        let mut held = self.0.slots.lock();
         self.0.phase.fetch_add(1, Ordering::AcqRel);
         held.wait(&self.0);
     }
@@ -345,15 +343,15 @@ impl Drop for Busy {
 
 impl Drop for Unread {
     fn drop(&mut self) {
-        let mut held = self.seat.places.lock();
-        // A request that outlives its answer says nothing about the next one.
-        if self.seat.phase() == self.phase {
-            held.unwait(&self.seat);
+        let mut held = self.state.slots.lock();
+        // A body dropped after its response must not affect the next request.
+        if self.state.phase() == self.phase {
+            held.stop_waiting(&self.state);
         }
     }
 }
 
-/// Who counts as one source: an IPv4 address, or the network that a host of IPv6 is given.
+/// Groups peers by IPv4 address or IPv6 /64 prefix.
 fn source_of(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(address) if !address.is_loopback() => {
@@ -367,143 +365,143 @@ fn source_of(peer: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    const NEAR: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const LOCAL: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-    fn far(n: u8) -> IpAddr {
+    fn remote(n: u8) -> IpAddr {
         IpAddr::from([192, 0, 2, n])
     }
 
-    fn places(total: usize) -> Arc<Slots> {
+    fn slots(total: usize) -> Arc<Slots> {
         Slots::new(total, Duration::ZERO)
     }
 
-    /// A place for a connection of `peer`, which nobody has to give up.
-    async fn take(places: &Arc<Slots>, peer: IpAddr) -> Place {
-        match places.admit(peer).await {
-            Admission::Place(place) => place,
+    /// Acquires a slot that must be free.
+    async fn take(slots: &Arc<Slots>, peer: IpAddr) -> Slot {
+        match slots.admit(peer).await {
+            Admission::Slot(slot) => slot,
             _ => panic!("no place is free"),
         }
     }
 
-    fn gone(places: &[Place]) -> Vec<bool> {
-        places.iter().map(|place| place.seat.is_gone()).collect()
+    fn gone(slots: &[Slot]) -> Vec<bool> {
+        slots.iter().map(|slot| slot.state.is_gone()).collect()
     }
 
-    /// As while a whole request is answered.
-    fn answering(place: &Place) -> Busy {
-        let busy = place.seat.busy();
-        drop(place.seat.unread());
+    /// Marks the connection as handling a complete request.
+    fn answering(slot: &Slot) -> Busy {
+        let busy = slot.state.busy();
+        drop(slot.state.unread());
         busy
     }
 
     #[tokio::test]
-    async fn the_longest_wait_ends_when_no_place_is_free() {
-        let places = places(3);
+    async fn the_longest_waiting_connection_is_evicted_first() {
+        let slots = slots(3);
         let mut held = Vec::new();
         for _ in 0..3 {
-            assert_eq!(places.make_room(NEAR), Room::Free);
-            held.push(take(&places, NEAR).await);
+            assert_eq!(slots.make_room(LOCAL), Room::Free);
+            held.push(take(&slots, LOCAL).await);
         }
-        held[0].seat.note_progress();
+        held[0].state.note_progress();
         let busy = answering(&held[1]);
-        assert_eq!(places.make_room(NEAR), Room::Cut);
-        // Neither the busy one, nor the one that goes on.
+        assert_eq!(slots.make_room(LOCAL), Room::Evicted);
+        // The busy connection and the one making progress survive.
         assert_eq!(gone(&held), [false, false, true]);
         held.pop();
-        held.push(take(&places, NEAR).await);
+        held.push(take(&slots, LOCAL).await);
         drop(busy);
         for expected in [
             [true, false, false],
             [true, false, true],
             [true, true, true],
         ] {
-            assert_eq!(places.make_room(NEAR), Room::Cut);
+            assert_eq!(slots.make_room(LOCAL), Room::Evicted);
             assert_eq!(gone(&held), expected);
         }
-        assert_eq!(places.make_room(NEAR), Room::Later(Duration::ZERO));
+        assert_eq!(slots.make_room(LOCAL), Room::Later(Duration::ZERO));
         drop(held);
-        assert!(places.lock().sources.is_empty());
-        assert_eq!(places.free.available_permits(), 3);
+        assert!(slots.lock().sources.is_empty());
+        assert_eq!(slots.free.available_permits(), 3);
     }
 
     #[tokio::test]
-    async fn who_is_cut_makes_place_for_the_next() {
-        let places = places(1);
-        let first = take(&places, NEAR).await;
-        let seat = Arc::clone(&first.seat);
-        let cut = std::future::poll_fn(|context| seat.poll_cut(context));
-        let (admitted, ()) = tokio::join!(places.admit(NEAR), async {
-            cut.await;
+    async fn eviction_frees_a_slot() {
+        let slots = slots(1);
+        let first = take(&slots, LOCAL).await;
+        let state = Arc::clone(&first.state);
+        let evict = std::future::poll_fn(|context| state.poll_evicted(context));
+        let (admitted, ()) = tokio::join!(slots.admit(LOCAL), async {
+            evict.await;
             drop(first);
         });
-        assert!(matches!(admitted, Admission::InsteadOf(_)));
+        assert!(matches!(admitted, Admission::AfterEviction(_)));
     }
 
     #[tokio::test]
-    async fn everybody_has_a_moment() {
+    async fn the_grace_period_delays_eviction() {
         let grace = Duration::from_secs(3600);
-        let places = Slots::new(1, grace);
-        let place = take(&places, NEAR).await;
-        assert!(matches!(places.make_room(NEAR), Room::Later(left) if left <= grace));
-        assert!(!place.seat.is_gone());
-        let next = places.admit(NEAR);
+        let slots = Slots::new(1, grace);
+        let slot = take(&slots, LOCAL).await;
+        assert!(matches!(slots.make_room(LOCAL), Room::Later(left) if left <= grace));
+        assert!(!slot.state.is_gone());
+        let next = slots.admit(LOCAL);
         let end = async {
             tokio::task::yield_now().await;
-            drop(place);
+            drop(slot);
         };
-        // The place is free before the moment is over.
+        // The slot is released within the grace period.
         let (next, ()) = tokio::join!(next, end);
-        assert!(matches!(next, Admission::Place(_)));
+        assert!(matches!(next, Admission::Slot(_)));
     }
 
     #[tokio::test]
-    async fn a_request_that_is_not_complete_waits_and_a_complete_one_does_not() {
-        let places = places(1);
-        let place = take(&places, NEAR).await;
-        let busy = answering(&place);
-        assert_eq!(places.make_room(NEAR), Room::Later(Duration::ZERO));
-        let late = place.seat.unread();
+    async fn only_incomplete_requests_are_evictable() {
+        let slots = slots(1);
+        let slot = take(&slots, LOCAL).await;
+        let busy = answering(&slot);
+        assert_eq!(slots.make_room(LOCAL), Room::Later(Duration::ZERO));
+        let late = slot.state.unread();
         drop(busy);
         drop(late);
-        // The late end of a request says nothing of the next one.
-        assert_eq!(places.make_room(NEAR), Room::Cut);
-        // Whoever is gone does not come back to wait.
-        drop(place.seat.busy());
-        assert_eq!(places.lock().most_waiting(), None);
+        // A body dropped after its response must not affect the next request.
+        assert_eq!(slots.make_room(LOCAL), Room::Evicted);
+        // An evicted connection does not wait again.
+        drop(slot.state.busy());
+        assert_eq!(slots.lock().most_waiting(), None);
     }
 
     #[tokio::test]
-    async fn a_crowd_from_one_source_pushes_out_itself() {
-        let places = places(4);
-        let quiet = take(&places, far(1)).await;
-        let crowd = [take(&places, far(2)).await, take(&places, far(2)).await];
+    async fn a_flooding_source_evicts_its_own_connections() {
+        let slots = slots(4);
+        let quiet = take(&slots, remote(1)).await;
+        let crowd = [take(&slots, remote(2)).await, take(&slots, remote(2)).await];
         // A third would be more than half.
-        assert_eq!(places.make_room(far(2)), Room::Cut);
+        assert_eq!(slots.make_room(remote(2)), Room::Evicted);
         assert_eq!(gone(&crowd), [true, false]);
         drop(crowd);
-        let crowd = [take(&places, far(2)).await, take(&places, far(2)).await];
-        let last = take(&places, far(3)).await;
-        assert_eq!(places.make_room(far(4)), Room::Cut);
+        let crowd = [take(&slots, remote(2)).await, take(&slots, remote(2)).await];
+        let last = take(&slots, remote(3)).await;
+        assert_eq!(slots.make_room(remote(4)), Room::Evicted);
         assert_eq!(gone(&crowd), [true, false]);
         let busy = answering(&crowd[1]);
-        // Of the two that wait, the longer.
-        assert_eq!(places.make_room(far(4)), Room::Cut);
-        assert!(quiet.seat.is_gone() && !last.seat.is_gone());
+        // The longer of the two waits is evicted.
+        assert_eq!(slots.make_room(remote(4)), Room::Evicted);
+        assert!(quiet.state.is_gone() && !last.state.is_gone());
         drop(busy);
     }
 
     #[tokio::test]
     async fn a_source_whose_share_is_in_use_is_refused() {
-        let places = places(4);
-        let held = [take(&places, far(1)).await, take(&places, far(1)).await];
+        let slots = slots(4);
+        let held = [take(&slots, remote(1)).await, take(&slots, remote(1)).await];
         let _busy = held.each_ref().map(answering);
-        assert!(matches!(places.admit(far(1)).await, Admission::None));
-        assert_eq!(places.make_room(far(2)), Room::Free);
-        assert_eq!(places.make_room(NEAR), Room::Free);
+        assert!(matches!(slots.admit(remote(1)).await, Admission::None));
+        assert_eq!(slots.make_room(remote(2)), Room::Free);
+        assert_eq!(slots.make_room(LOCAL), Room::Free);
     }
 
     #[test]
-    fn hosts_of_one_network_of_ipv6_are_one_source() {
+    fn an_ipv6_prefix_counts_as_one_source() {
         let source = |text: &str| source_of(text.parse().expect("an address")).to_string();
         assert_eq!(source("2001:db8::1"), source("2001:db8::ffff:1:2:3"));
         assert_ne!(source("2001:db8::1"), source("2001:db8:0:1::1"));

@@ -1,5 +1,4 @@
-//! The bodies of member tables: each is encoded once for as long as its snapshot is the newest, and
-//! shared by all who ask for it meanwhile.
+//! Caches encoded member tables, so that each is serialized once per snapshot and filter.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -9,13 +8,12 @@ use super::filter::Filter;
 use super::json::TableJson;
 use crate::node::Snapshot;
 
-/// Bodies that are kept of one snapshot: one for each filter. What is asked for beyond is encoded
-/// each time.
+/// Maximum cached filters. Further ones are encoded on every request.
 const FILTERS_MAX: usize = 32;
-/// Larger ones are not kept: 32 of them would be too much.
+/// Larger bodies are not cached, to bound memory use.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The bodies of the newest snapshot that was asked for.
+/// The encoded tables of the most recently requested snapshot.
 #[derive(Default)]
 pub(crate) struct TableCache(Mutex<Held>);
 
@@ -26,16 +24,13 @@ struct Held {
 }
 
 impl TableCache {
-    /// The members of `snapshot` that `filter` leaves, as JSON.
-    ///
-    /// # Errors
-    /// They cannot be encoded.
+    /// Returns the filtered table as JSON.
     pub(crate) fn body(
         &self,
         snapshot: &Arc<Snapshot>,
         filter: Filter,
     ) -> Result<Bytes, serde_json::Error> {
-        // Held while encoding: who waits for it would encode the same.
+        // Hold the lock while encoding, so that concurrent readers reuse the result.
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let same = held.snapshot.as_ref();
         if !same.is_some_and(|same| Arc::ptr_eq(same, snapshot)) {

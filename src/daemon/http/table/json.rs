@@ -1,4 +1,4 @@
-//! The JSON of members, as the API promises it.
+//! The JSON representation of members.
 
 use std::net::SocketAddr;
 
@@ -120,7 +120,7 @@ impl Serialize for UserTags<'_> {
 }
 
 impl<'a> TableJson<'a> {
-    /// The members of `snapshot` that `filter` leaves, under the head of the whole table.
+    /// The members that match `filter`, with the counts of the whole table.
     pub(crate) fn new(snapshot: &'a Snapshot, filter: &Filter) -> Self {
         let kept = snapshot
             .members
@@ -138,7 +138,6 @@ impl<'a> TableJson<'a> {
 }
 
 impl CountsJson {
-    /// Counts the members of `snapshot`.
     pub(crate) fn new(snapshot: &Snapshot) -> Self {
         CountsJson {
             alive: snapshot.count(Status::Alive),
@@ -180,7 +179,7 @@ impl<'a> MemberJson<'a> {
 }
 
 impl<'a> MaintenanceJson<'a> {
-    /// What `member` has announced; `None` without one or after its end.
+    /// The member's active maintenance window, if any.
     pub(crate) fn new(member: &'a MemberView) -> Option<Self> {
         let lease = member.metadata.as_deref()?.maintenance.as_ref()?;
         Some(MaintenanceJson {
@@ -191,7 +190,6 @@ impl<'a> MaintenanceJson<'a> {
 }
 
 impl<'a> ServiceJson<'a> {
-    /// One service.
     pub(crate) fn new(service: &'a Service) -> Self {
         ServiceJson {
             name: service.name.as_str(),

@@ -1,4 +1,4 @@
-//! Who agrees, over HTTP.
+//! The convergence route.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ async fn agreement_has_the_promised_shape() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_when_all_agree_and_asks_the_members_to_hurry() {
+async fn waiting_speeds_up_reports_and_ends_on_convergence() {
     let api = Api::serve(differing()).await;
     let read = api.get("/v1/agreement?wait=10m&pause=100ms");
     let agreed = async {
@@ -62,7 +62,7 @@ async fn a_wait_ends_when_all_agree_and_asks_the_members_to_hurry() {
 }
 
 #[tokio::test]
-async fn when_the_wait_is_over_who_lags_is_named() {
+async fn a_timed_out_wait_lists_the_laggards() {
     let api = Api::serve(differing()).await;
     let answer = api.get("/v1/agreement?wait=20ms").await;
     assert_eq!(

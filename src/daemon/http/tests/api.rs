@@ -1,4 +1,4 @@
-//! A server for one test, and the smallest HTTP client that can also misbehave.
+//! A test server, and a minimal HTTP client that can send invalid requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,21 +21,20 @@ use crate::daemon::telemetry::Metrics;
 use crate::member::{Generation, NodeId};
 use crate::node::{Durable, Kept, Snapshot, Store};
 
-/// A bound for everything that happens at once on a healthy machine.
+/// A generous timeout for operations that should be immediate.
 pub(super) const SOON: Duration = Duration::from_secs(20);
 
 /// A server and the node it shows.
 pub(super) struct Api {
     pub(super) node: Arc<FakeNode>,
-    pub(super) store: Arc<SqliteStore>,
-    /// What the store says is durable; nobody tells it to anybody.
+    /// The store's durability notifications. The fake node does not gossip them.
     pub(super) durable: mpsc::UnboundedReceiver<Durable>,
     pub(super) address: SocketAddr,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
-/// An answer, taken apart.
+/// A parsed response.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -59,7 +58,7 @@ impl Api {
         Self::serve_proven(snapshot, (writes, credentials), adjust).await
     }
 
-    /// The same to clients who prove who they are.
+    /// Serves `snapshot` with authentication.
     pub(super) async fn serve_proven(
         snapshot: Snapshot,
         (writes, credentials): (Writes, Credentials),
@@ -73,7 +72,7 @@ impl Api {
         store.count_in(&metrics);
         let state = State {
             node: node.clone(),
-            store: store.clone(),
+            store,
             metrics,
             writes,
             credentials: Arc::new(credentials),
@@ -87,7 +86,6 @@ impl Api {
         let task = tokio::spawn(serve_on(bounded, state, shutdown));
         Api {
             node,
-            store,
             durable,
             address,
             stop,
@@ -150,7 +148,7 @@ impl Api {
     }
 }
 
-/// A store in memory of the node's log.
+/// An in-memory store for the node's log.
 pub(super) fn store(node: &FakeNode) -> (Arc<SqliteStore>, mpsc::UnboundedReceiver<Durable>) {
     let generation = Generation(1_764_516_000);
     let store = SqliteStore::in_memory("default", generation, NodeId(1)).expect("memory");

@@ -1,4 +1,4 @@
-//! Reads that wait for a change.
+//! Blocking queries.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn while_blocked(api: &Api, act: impl FnOnce()) -> Answer {
 }
 
 #[tokio::test]
-async fn a_read_waits_until_the_index_is_above() {
+async fn a_query_blocks_until_the_index_changes() {
     let api = Api::serve(snapshot()).await;
     let answer = while_blocked(&api, || {
         // A newer sample without a change of the index does not end the wait.
@@ -42,7 +42,7 @@ async fn a_read_waits_until_the_index_is_above() {
 }
 
 #[tokio::test]
-async fn index_zero_and_an_index_already_passed_answer_at_once() {
+async fn any_index_but_the_current_one_returns_immediately() {
     let api = Api::serve(snapshot()).await;
     assert_eq!(
         api.get("/v1/members?index=0&wait=10m").await.json()["index"],
@@ -58,7 +58,7 @@ async fn index_zero_and_an_index_already_passed_answer_at_once() {
 }
 
 #[tokio::test]
-async fn when_the_wait_is_over_the_table_comes_as_it_is() {
+async fn a_timed_out_query_returns_the_current_table() {
     let api = Api::serve(snapshot()).await;
     let answer = api.get("/v1/members?index=42&wait=20ms").await;
     assert_eq!(
@@ -107,9 +107,9 @@ async fn a_stopping_server_ends_the_wait_and_delivers_the_answer() {
     drop(node);
 }
 
-/// Readers that wait for minutes took every connection, and the supervisor's check found none.
+/// Blocking queries must leave connections free for health checks.
 #[tokio::test]
-async fn one_blocked_read_too_many_is_refused_and_health_checks_go_on() {
+async fn the_blocking_query_limit_leaves_room_for_health_checks() {
     let api = Api::serve(snapshot()).await;
     // The test's server has eight connections.
     let places = 7;

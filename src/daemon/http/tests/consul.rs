@@ -1,4 +1,4 @@
-//! What tools that speak to Consul are told.
+//! The Consul-compatible routes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -203,7 +203,7 @@ async fn filters_narrow_and_near_sorts() {
 }
 
 #[tokio::test]
-async fn who_does_not_know_the_cluster_shows_no_catalog() {
+async fn an_unready_node_serves_no_catalog() {
     let api = serve().await;
     api.node
         .change(|shown| shown.node.readiness = Readiness::Joining);
@@ -255,10 +255,10 @@ async fn no_index_and_another_index_are_answered_at_once() {
 }
 
 #[tokio::test]
-async fn a_blocking_query_ends_when_its_answer_is_another() {
+async fn a_blocking_query_returns_when_its_result_changes() {
     let api = serve().await;
     let answer = while_blocked(&api, "/v1/health/service/web", || {
-        // Another service changes, which is no news for this query.
+        // A change to another service does not affect this query.
         api.node.change(|shown| {
             shown.index = 43;
             if let Some(metadata) = &mut shown.members[0].metadata {
@@ -277,7 +277,7 @@ async fn a_blocking_query_ends_when_its_answer_is_another() {
 }
 
 #[tokio::test]
-async fn changes_that_leave_the_answer_alone_wake_nobody() {
+async fn unrelated_changes_do_not_wake_a_blocking_query() {
     let api = serve().await;
     let read = api.get("/v1/catalog/service/db?index=42&wait=4s");
     let acted = async {
@@ -293,7 +293,7 @@ async fn changes_that_leave_the_answer_alone_wake_nobody() {
     };
     let (answer, followers) = tokio::join!(read, acted);
     assert_eq!(followers, 1, "it waits still");
-    // When its time is over it comes with the present index.
+    // On timeout, the response has the current index.
     assert_eq!(answer.header("x-consul-index"), Some("59"));
     assert_eq!(each(&answer.json(), "/Node"), ["n1"]);
 }

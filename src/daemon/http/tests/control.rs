@@ -1,4 +1,4 @@
-//! Join and leave, and who may ask for them.
+//! Join, leave and forget, and their access checks.
 
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ async fn join_answers_for_every_address() {
 }
 
 #[tokio::test]
-async fn a_join_that_nobody_admitted_is_a_problem_with_the_results() {
+async fn a_failed_join_lists_each_result() {
     let api = Api::serve(snapshot()).await;
     let answer = api
         .post("/v1/join", r#"{"addresses": ["elsewhere", "itself"]}"#)
@@ -45,7 +45,7 @@ async fn a_join_that_nobody_admitted_is_a_problem_with_the_results() {
 }
 
 #[tokio::test]
-async fn unusable_join_bodies_say_why() {
+async fn invalid_join_bodies_are_explained() {
     let api = Api::serve(snapshot()).await;
     let many = format!("{{\"addresses\": [{}\"a\"]}}", "\"a\",".repeat(64));
     for (body, reason) in [
@@ -65,7 +65,7 @@ async fn unusable_join_bodies_say_why() {
 }
 
 #[tokio::test]
-async fn leave_reports_who_knows_and_a_stopped_node_says_so() {
+async fn leave_reports_acks_and_fails_on_a_stopped_node() {
     let api = Api::serve(snapshot()).await;
     let answer = api.send("POST", "/v1/leave", &[], "").await;
     assert_eq!(answer.status, 202);
@@ -78,7 +78,7 @@ async fn leave_reports_who_knows_and_a_stopped_node_says_so() {
 }
 
 #[tokio::test]
-async fn a_body_needs_its_type_and_a_modest_size() {
+async fn content_type_and_body_size_are_checked() {
     let api = Api::serve(snapshot()).await;
     let body = r#"{"addresses": ["joined"]}"#;
     for wrong in [
@@ -120,7 +120,7 @@ async fn changes_can_be_off_while_reads_are_served() {
 }
 
 #[tokio::test]
-async fn a_foreign_page_can_neither_rebind_nor_post() {
+async fn dns_rebinding_and_cross_origin_writes_are_refused() {
     let api = Api::serve(snapshot()).await;
     for host in [
         "Host: evil.example",
@@ -152,9 +152,9 @@ async fn a_foreign_page_can_neither_rebind_nor_post() {
     assert_eq!(api.send("POST", "/v1/leave", &[&own], "").await.status, 202);
 }
 
-/// The state, and how many of how many know.
+/// The state and progress of a removal.
 #[tokio::test]
-async fn forgetting_says_how_far_it_has_come() {
+async fn forget_reports_its_progress() {
     let api = Api::serve(snapshot()).await;
     for (name, expected) in [
         (
@@ -177,7 +177,7 @@ async fn forgetting_says_how_far_it_has_come() {
 
 /// hashicorp/serf PR#504: removing a member that does not exist was a success.
 #[tokio::test]
-async fn what_cannot_be_forgotten_says_why_and_what_to_do() {
+async fn forget_errors_state_cause_and_remedy() {
     let api = Api::serve(snapshot()).await;
     let long = "a".repeat(64);
     for (name, status, words) in [

@@ -38,7 +38,7 @@ impl Reader {
         }
     }
 
-    /// Reads until the stream has said `wanted`, and returns all that it has said.
+    /// Reads until `wanted` appears, and returns everything read.
     async fn until(&mut self, wanted: &str) -> &str {
         let read = async {
             let mut bytes = [0; 4096];
@@ -56,7 +56,7 @@ impl Reader {
 }
 
 #[tokio::test]
-async fn pages_go_on_where_the_last_one_ended() {
+async fn pages_continue_from_the_cursor() {
     let api = Api::serve(snapshot()).await;
     append(&api, 5);
     let page = api.get("/v1/events?limit=2").await.json();
@@ -105,7 +105,7 @@ async fn one_event_is_found_gone_or_not_there_yet() {
 }
 
 #[tokio::test]
-async fn a_read_waits_for_the_next_event_and_no_longer_than_it_says() {
+async fn a_read_blocks_until_an_event_or_the_timeout() {
     let api = Api::serve(snapshot()).await;
     append(&api, 1);
     let read = api.get("/v1/events?after=1&wait=10m");
@@ -123,7 +123,7 @@ async fn a_read_waits_for_the_next_event_and_no_longer_than_it_says() {
 }
 
 #[tokio::test]
-async fn a_stream_brings_the_past_then_the_present_and_goes_on_after_an_id() {
+async fn a_stream_replays_follows_and_resumes() {
     let api = Api::serve(snapshot()).await;
     append(&api, 2);
     let mut reader = Reader::open(&api, "/v1/events", "").await;
@@ -158,15 +158,15 @@ async fn a_gap_and_a_foreign_cursor_are_announced() {
     assert!(detail.contains("Last-Event-ID"), "{detail}");
 }
 
-/// hashicorp/serf#369, moby#5456: one reader that did not read held up everything.
+/// A stalled reader must not block others (hashicorp/serf#369, moby#5456).
 #[tokio::test]
-async fn a_reader_that_does_not_read_is_cut_and_the_log_goes_on() {
-    let patience = Duration::from_millis(300);
-    let adjust = |listener: Listener| listener.with_patience(patience);
+async fn a_stalled_reader_is_disconnected() {
+    let idle_timeout = Duration::from_millis(300);
+    let adjust = |listener: Listener| listener.with_idle_timeout(idle_timeout);
     let api = Api::serve_with(snapshot(), Writes::On, adjust).await;
     let mut reader = Reader::open(&api, "/v1/events", "").await;
     reader.until("retry:").await;
-    // More than the sockets hold: it never reads again.
+    // Overfill the socket buffers of a client that no longer reads.
     let start = std::time::Instant::now();
     append(&api, EVENTS_MAX);
     assert!(start.elapsed() < SOON, "appending waits for nobody");
@@ -175,7 +175,7 @@ async fn a_reader_that_does_not_read_is_cut_and_the_log_goes_on() {
         loop {
             append(&api, 100);
             tokio::time::sleep(Duration::from_millis(10)).await;
-            // Reading nothing, it learns of the cut by writing.
+            // Detect the disconnect by writing.
             if reader.stream.write_all(b"x").await.is_err() {
                 break;
             }
@@ -186,7 +186,7 @@ async fn a_reader_that_does_not_read_is_cut_and_the_log_goes_on() {
 }
 
 #[tokio::test]
-async fn streams_have_places_and_a_stopping_server_ends_them() {
+async fn streams_are_limited_and_end_at_shutdown() {
     let api = Api::serve(snapshot()).await;
     let mut readers = Vec::new();
     // The test's server has eight connections.

@@ -22,10 +22,10 @@ use crate::protocol::{
     MetadataChange, MetadataOutcome, PathReport, PathsReport, Queue, RefusalReason, Stats,
 };
 
-/// Forgets that may run at a time.
+/// Maximum concurrent forget calls.
 const HELD: usize = 64;
 
-/// Shows what the test stores in it.
+/// A node that serves a snapshot set by the test.
 pub(super) struct FakeNode {
     snapshot: Mutex<Arc<Snapshot>>,
     changes: Mutex<Option<watch::Sender<u64>>>,
@@ -34,15 +34,15 @@ pub(super) struct FakeNode {
     waits: Mutex<Vec<(Duration, Duration)>>,
     /// The log, which begins at event 1.
     pub(super) log: EventLog,
-    /// What waits to be told.
+    /// The outgoing event backlog.
     pub(super) backlog: Backlog,
-    /// How far every event has come.
+    /// The delivery state reported for every event.
     pub(super) delivery: Mutex<Option<DeliveryState>>,
-    /// Changes of the self-description that were made.
+    /// Metadata changes applied so far.
     pub(super) changes_made: AtomicUsize,
-    /// Forgets wait for a permit of it.
+    /// Each forget call waits for a permit.
     gate: Arc<Semaphore>,
-    /// Forgets that were begun.
+    /// Forget calls started so far.
     pub(super) begun: AtomicUsize,
 }
 
@@ -77,14 +77,14 @@ impl FakeNode {
         self.converged.send_replace(converged);
     }
 
-    /// Has forgets wait until this is dropped.
+    /// Blocks forget calls until the result is dropped.
     pub(super) async fn hold(&self) -> OwnedSemaphorePermit {
         let all = u32::try_from(HELD).expect("small");
         let gate = Arc::clone(&self.gate);
         gate.acquire_many_owned(all).await.expect("never closed")
     }
 
-    /// Waits until so many forgets were begun.
+    /// Waits until the given number of forget calls have started.
     pub(super) async fn until_begun(&self, count: usize) {
         let begun = async {
             while self.begun.load(Ordering::Relaxed) < count {
@@ -95,7 +95,7 @@ impl FakeNode {
         tokio::time::timeout(soon, begun).await.expect("in time");
     }
 
-    /// For how long agreement was waited for, and the pauses wanted.
+    /// The duration and interval of each convergence wait.
     pub(super) fn waits(&self) -> Vec<(Duration, Duration)> {
         self.waits.lock().expect("unpoisoned").clone()
     }
@@ -105,7 +105,7 @@ impl FakeNode {
         self.changes.lock().expect("unpoisoned").take();
     }
 
-    /// Readers that follow the index now.
+    /// The number of readers watching the index.
     pub(super) fn followers(&self) -> usize {
         let changes = self.changes.lock().expect("unpoisoned");
         // One receiver is the node's own.
@@ -218,13 +218,13 @@ impl Membership for FakeNode {
         Box::pin(async move { Ok(state) })
     }
 
-    /// The address says how it answers.
+    /// The address selects the outcome.
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>> {
         let results = addresses.into_iter().map(answer).collect();
         Box::pin(async { Ok(results) })
     }
 
-    /// The name says how far it has come.
+    /// The name selects the outcome.
     fn forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>> {
         let second = Duration::from_secs(1);
         let answer = match name.as_str() {
@@ -261,7 +261,7 @@ impl Membership for FakeNode {
         Box::pin(async move { outcome })
     }
 
-    /// n2 answers in every way but by stream.
+    /// n2 is reachable over UDP but not TCP.
     fn examine(&self) -> Pending<Result<PathsReport, Stopped>> {
         let path = PathReport {
             member: "n2".parse().expect("valid"),

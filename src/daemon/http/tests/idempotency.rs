@@ -1,4 +1,4 @@
-//! `Idempotency-Key`: requests that are sent again, at the same time, or with something else.
+//! `Idempotency-Key` with repeated, concurrent and conflicting requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ async fn keyed(api: &Api, method: &str, path: &str, key: &str, body: &str) -> An
 /// fullstackhero/dotnet-starter-kit PR#1333, granit-fx/granit-dotnet PR#1151: a replay lost its
 /// status, its body or its headers.
 #[tokio::test]
-async fn a_repeat_gets_the_same_answer_and_says_so() {
+async fn a_retry_gets_the_stored_response() {
     let api = Api::serve(snapshot()).await;
     let first = keyed(&api, "POST", "/v1/events", "k", EVENT).await;
     assert_eq!(
@@ -74,7 +74,7 @@ async fn a_repeat_gets_the_same_answer_and_says_so() {
 }
 
 #[tokio::test]
-async fn without_a_key_every_request_is_one_of_its_own() {
+async fn requests_without_a_key_are_independent() {
     let api = Api::serve(snapshot()).await;
     for id in 1..=3 {
         assert_eq!(api.post("/v1/events", EVENT).await.json()["id"], id);
@@ -84,7 +84,7 @@ async fn without_a_key_every_request_is_one_of_its_own() {
 /// idempot-dev/idempot-js PR#186, PR#191: the loser of a race got 503, and another payload got 409
 /// while the first request ran.
 #[tokio::test]
-async fn a_repeat_waits_while_the_first_runs_and_another_request_never_does() {
+async fn a_retry_waits_for_the_original_but_a_conflict_does_not() {
     let api = Api::serve(snapshot()).await;
     let hold = api.node.hold().await;
     let path = "/v1/members/n3";
@@ -95,11 +95,11 @@ async fn a_repeat_waits_while_the_first_runs_and_another_request_never_does() {
             .await
             .problem(422);
         assert!(detail.contains("another request"), "{detail}");
-        // Longer than a repeat waits.
+        // Longer than a retry waits.
         let running = keyed(&api, "DELETE", path, "k", "").await;
         running.problem(409);
         assert_eq!(running.header("retry-after"), Some("1"));
-        // Who is held up for longer than a repeat waits is told to come back.
+        // A retry that times out is told to try again.
         let waiting = async {
             loop {
                 let answer = keyed(&api, "DELETE", path, "k", "").await;
@@ -123,7 +123,7 @@ async fn a_repeat_waits_while_the_first_runs_and_another_request_never_does() {
         .problem(422);
     keyed(&api, "DELETE", path, "k", "{}").await.problem(422);
     assert_eq!(api.node.begun.load(Ordering::Relaxed), 1, "one effect");
-    // The same for an event, whose key has its answer at once.
+    // An event's key is completed immediately.
     keyed(&api, "POST", "/v1/events", "e", EVENT).await;
     let other = r#"{"name": "charge", "payload": "6"}"#;
     keyed(&api, "POST", "/v1/events", "e", other)
@@ -134,10 +134,10 @@ async fn a_repeat_waits_while_the_first_runs_and_another_request_never_does() {
         .problem(422);
 }
 
-/// LabsCrypt/remitlend#1329, ietf-wg-httpapi/idempotency#41: a passing failure was replayed for a
-/// day.
+/// A temporary failure must not be replayed (LabsCrypt/remitlend#1329,
+/// ietf-wg-httpapi/idempotency#41).
 #[tokio::test]
-async fn what_failed_without_an_effect_is_tried_again() {
+async fn a_temporary_failure_is_retried() {
     let api = Api::serve(snapshot()).await;
     api.node
         .change(|snapshot| snapshot.node.readiness = Readiness::Joining);
@@ -170,7 +170,7 @@ async fn what_failed_without_an_effect_is_tried_again() {
             .status,
         201
     );
-    // What is wrong stays wrong.
+    // A validation error is replayed.
     let wrong = r#"{"name": ""}"#;
     let first = keyed(&api, "POST", "/v1/events", "w", wrong).await;
     let again = keyed(&api, "POST", "/v1/events", "w", wrong).await;
@@ -179,7 +179,7 @@ async fn what_failed_without_an_effect_is_tried_again() {
     keyed(&api, "POST", "/v1/events", "w", EVENT)
         .await
         .problem(422);
-    // Forbidden changes are not looked at.
+    // A forbidden write does not claim its key.
     let closed = Api::serve_with(snapshot(), Writes::Off, |listener| listener).await;
     keyed(&closed, "POST", "/v1/events", "k", EVENT)
         .await
@@ -189,7 +189,7 @@ async fn what_failed_without_an_effect_is_tried_again() {
 /// caura-ai/caura PR#1629: the client hung up after the effect and before the record, and the
 /// retry had the effect again.
 #[tokio::test]
-async fn a_client_that_hangs_up_changes_nothing() {
+async fn a_disconnect_does_not_cancel_the_request() {
     let api = Api::serve(snapshot()).await;
     for n in 0..10_u64 {
         let hold = api.node.hold().await;
@@ -250,9 +250,9 @@ async fn a_malformed_key_is_refused_before_anything_is_done() {
     );
 }
 
-/// The gap between a check and a write lets two through; the database does not.
+/// Checking and claiming a key must be atomic.
 #[tokio::test]
-async fn of_many_at_once_exactly_one_is_first() {
+async fn exactly_one_concurrent_request_executes() {
     let places = |bounded| Listener {
         connections_max: 64,
         ..bounded
@@ -276,7 +276,7 @@ async fn of_many_at_once_exactly_one_is_first() {
 }
 
 #[tokio::test]
-async fn what_a_body_is_too_large_for_is_known_with_a_key_too() {
+async fn body_limits_apply_to_requests_with_a_key() {
     let api = Api::serve(snapshot()).await;
     let tags = json!({ "k": "v".repeat(70_000) }).to_string();
     let answer = keyed(&api, "PUT", "/v1/self/tags", "t", &tags).await;

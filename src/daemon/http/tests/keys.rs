@@ -1,4 +1,4 @@
-//! The ring of keys over HTTP.
+//! The keyring routes.
 
 use serde_json::json;
 
@@ -8,7 +8,7 @@ use super::snapshot;
 use crate::daemon::keyring::key_text;
 
 #[tokio::test]
-async fn the_ring_is_shown_by_ids_with_who_holds_them() {
+async fn keys_are_listed_by_id_with_their_holders() {
     let api = Api::serve(snapshot()).await;
     let answer = api.get("/v1/keys").await;
     assert_eq!(answer.status, 200);
@@ -26,7 +26,7 @@ async fn the_ring_is_shown_by_ids_with_who_holds_them() {
 }
 
 #[tokio::test]
-async fn a_change_is_accepted_and_a_refusal_says_who_stands_in_the_way() {
+async fn a_refused_change_names_the_blocking_members() {
     let api = Api::serve(snapshot()).await;
     let (secret, id) = (key_text(&key()), key().id().to_string());
     let body = |op: &str, key: &str| json!({"op": op, "key": key}).to_string();

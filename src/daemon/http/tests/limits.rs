@@ -1,4 +1,4 @@
-//! Clients that dawdle, and too many of them.
+//! Connection limits and slow clients.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const SHORT: Duration = Duration::from_millis(150);
 
 async fn impatient() -> Api {
     Api::serve_with(snapshot(), Writes::On, |listener| {
-        listener.with_patience(SHORT)
+        listener.with_idle_timeout(SHORT)
     })
     .await
 }
@@ -29,12 +29,12 @@ async fn drained(mut stream: TcpStream) -> String {
 }
 
 #[tokio::test]
-async fn a_head_that_never_ends_is_cut_off() {
+async fn incomplete_headers_time_out() {
     let api = impatient().await;
     let mut stream = TcpStream::connect(api.address).await.expect("connects");
     let (mut reader, mut writer) = stream.split();
     let trickle = async {
-        // Each byte is progress, but not enough of it.
+        // Trickling bytes does not extend the timeout.
         while writer.write_all(b"G").await.is_ok() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -64,33 +64,33 @@ async fn an_idle_connection_is_closed_and_a_blocked_read_is_not() {
         api.address
     );
     stream.write_all(request.as_bytes()).await.expect("sent");
-    // The answer comes after patience would have run out; then the idle connection is closed.
+    // The query outlasts the idle timeout, which applies only after the response.
     let text = drained(stream).await;
     assert!(text.starts_with("HTTP/1.1 200 OK"), "{text}");
     assert!(text.contains("\"index\":42"), "{text}");
 }
 
 #[tokio::test]
-async fn one_connection_too_many_waits_for_a_place() {
+async fn an_excess_connection_waits_for_a_slot() {
     let api = impatient().await;
     let mut idle = Vec::new();
     for _ in 0..8 {
         idle.push(TcpStream::connect(api.address).await.expect("connects"));
     }
-    // All places are taken by connections that say nothing, until patience with one runs out.
+    // Idle connections hold every slot until one times out.
     assert_eq!(api.get("/livez").await.status, 200);
 }
 
-/// Long before patience with them runs out.
+/// Eviction happens long before the idle timeout.
 #[tokio::test]
-async fn clients_that_do_not_finish_their_request_give_way() {
+async fn incomplete_requests_are_evicted() {
     let api = Api::serve(snapshot()).await;
     let body = "POST /v1/join HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n{";
     let starts = ["", "G", "GET /livez HTTP/1.1\r\nHost: localhost\r\n", body];
     let mut slow = Vec::new();
     for start in starts.into_iter().cycle().take(24) {
         let mut stream = TcpStream::connect(api.address).await.expect("connects");
-        // It may be cut by now.
+        // The connection may already have been evicted.
         let _ = stream.write_all(start.as_bytes()).await;
         slow.push(stream);
     }
@@ -106,9 +106,9 @@ async fn clients_that_do_not_finish_their_request_give_way() {
     drop(slow);
 }
 
-/// A blocked read has sent its request: it does not give way.
+/// A blocking query is a complete request, so it is not evicted.
 #[tokio::test]
-async fn clients_that_wait_for_an_answer_keep_their_place() {
+async fn blocking_queries_are_not_evicted() {
     let api = Api::serve(snapshot()).await;
     let read = api.get("/v1/members?index=42&wait=60s");
     let crowd = async {
@@ -128,7 +128,7 @@ async fn clients_that_wait_for_an_answer_keep_their_place() {
 }
 
 #[tokio::test]
-async fn a_head_has_a_limit() {
+async fn header_size_is_limited() {
     let api = Api::serve(snapshot()).await;
     let long = format!("X-Long: {}", "x".repeat(40_000));
     let detail = api.send("GET", "/livez", &[&long], "").await.problem(431);
@@ -142,7 +142,7 @@ async fn a_head_has_a_limit() {
 }
 
 #[tokio::test]
-async fn clients_that_hold_connections_open_do_not_hold_the_stop_up() {
+async fn open_connections_do_not_delay_shutdown() {
     let api = Api::serve(snapshot()).await;
     let idle = TcpStream::connect(api.address).await.expect("connects");
     let mut half = TcpStream::connect(api.address).await.expect("connects");

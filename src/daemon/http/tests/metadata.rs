@@ -18,7 +18,7 @@ async fn put_if(api: &Api, path: &str, tag: &str, body: &str) -> Answer {
 }
 
 #[tokio::test]
-async fn tags_are_replaced_as_a_whole_and_only_over_the_state_that_was_read() {
+async fn replacing_tags_honours_if_match() {
     let api = Api::serve(snapshot()).await;
     let read = api.get("/v1/self/tags").await;
     assert_eq!(read.json(), json!({"zone": "a"}));
@@ -108,7 +108,7 @@ async fn services_are_added_replaced_and_removed() {
 }
 
 #[tokio::test]
-async fn a_service_is_changed_only_over_the_state_it_was_meant_for() {
+async fn service_writes_honour_preconditions() {
     let api = Api::serve(snapshot()).await;
     let path = "/v1/self/services/api";
     let body = r#"{"port": 81}"#;
@@ -145,7 +145,7 @@ async fn a_service_is_changed_only_over_the_state_it_was_meant_for() {
 }
 
 #[tokio::test]
-async fn a_maintenance_is_begun_and_ended() {
+async fn maintenance_starts_and_ends() {
     let api = Api::serve(snapshot()).await;
     let body = r#"{"for": "60s", "reason": "deploy"}"#;
     let begun = api.post("/v1/maintenance", body).await;
@@ -172,7 +172,7 @@ async fn a_maintenance_is_begun_and_ended() {
 }
 
 #[tokio::test]
-async fn a_stopped_node_and_forbidden_changes_say_so() {
+async fn writes_fail_when_stopped_or_disabled() {
     let api = Api::serve(snapshot()).await;
     api.node.stop();
     put(&api, "/v1/self/tags", "{}").await.problem(503);

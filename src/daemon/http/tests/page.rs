@@ -1,4 +1,4 @@
-//! The page at `/` as it is served; `tests/browser` has it drawn.
+//! The web page's files and headers. `tests/browser` tests its behaviour.
 
 use super::api::{Answer, Api};
 use super::snapshot;
@@ -21,7 +21,7 @@ fn policy(answer: &Answer) -> Vec<(&str, &str)> {
 }
 
 #[tokio::test]
-async fn everything_comes_with_its_type_and_a_policy_that_allows_nothing_else() {
+async fn files_have_a_media_type_and_a_strict_policy() {
     let api = Api::serve(snapshot()).await;
     for target in targets() {
         let answer = api.get(&target).await;
@@ -61,7 +61,7 @@ async fn everything_comes_with_its_type_and_a_policy_that_allows_nothing_else() 
 }
 
 #[tokio::test]
-async fn a_file_that_is_held_is_not_sent_again() {
+async fn a_cached_file_returns_not_modified() {
     let api = Api::serve(snapshot()).await;
     let mut tags = Vec::new();
     for target in targets() {
@@ -110,8 +110,7 @@ async fn it_is_read_only_and_has_no_other_files() {
     );
 }
 
-/// The page is behind the same doors as the rest of the API: a foreign name for this host (DNS
-/// rebinding) gets neither the page nor its files.
+/// DNS rebinding protection also covers the page and its files.
 #[tokio::test]
 async fn a_foreign_host_name_gets_no_page() {
     let api = Api::serve_with(snapshot(), Writes::Off, |listener| listener).await;
@@ -129,7 +128,7 @@ fn quoted<'a>(text: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
 }
 
 #[test]
-fn every_file_that_is_wanted_is_served_and_every_file_served_is_wanted() {
+fn served_files_match_referenced_files() {
     let mut wanted: Vec<&str> = ["href=\"page/", "src=\"page/"]
         .iter()
         .flat_map(|start| quoted(INDEX.text, start))
@@ -145,7 +144,7 @@ fn every_file_that_is_wanted_is_served_and_every_file_served_is_wanted() {
 
 /// The policy would refuse these; the browser would say so in its console only.
 #[test]
-fn no_file_has_code_or_style_in_it_that_the_policy_refuses() {
+fn files_comply_with_the_content_security_policy() {
     for asset in ASSETS.iter().chain([INDEX]) {
         for banned in [
             "innerHTML",
@@ -162,16 +161,16 @@ fn no_file_has_code_or_style_in_it_that_the_policy_refuses() {
         ] {
             assert!(!asset.text.contains(banned), "{}: {banned}", asset.file);
         }
-        // Names of XML vocabularies are no requests, and a node's own address none to elsewhere.
+        // XML namespaces and the default agent address are not external requests.
         let text = asset.text.replace("http://www.w3.org/", "");
         let text = text.replace("http://127.0.0.1:7481", "");
         assert!(!text.contains("://"), "{}", asset.file);
     }
 }
 
-/// What the rules of the architecture ask of the sources, they ask of the page's files too.
+/// Applies the source style rules to the page's files.
 #[test]
-fn every_file_says_what_it_is_for_and_is_short() {
+fn files_have_a_header_comment_and_short_lines() {
     for asset in ASSETS.iter().chain([INDEX]) {
         let long = asset.text.lines().find(|line| line.chars().count() > 100);
         assert_eq!(long, None, "{}", asset.file);

@@ -15,7 +15,7 @@ async fn unknown_routes_and_members_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_name_that_is_no_text_is_refused() {
+async fn a_name_with_invalid_utf8_is_refused() {
     let api = Api::serve(snapshot()).await;
     api.get("/v1/members/%ff%fe").await.problem(400);
 }
@@ -81,7 +81,7 @@ async fn a_bad_query_names_the_parameter() {
 }
 
 #[tokio::test]
-async fn a_wait_beyond_every_bound_is_cut_not_refused() {
+async fn an_excessive_wait_is_capped() {
     let api = Api::serve(snapshot()).await;
     let answer = api.get("/v1/members?index=41&wait=500000000years").await;
     assert_eq!(answer.status, 200);

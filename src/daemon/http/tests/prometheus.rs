@@ -47,10 +47,10 @@ async fn the_ready_instances_are_targets_with_all_labels_as_text() {
     assert_eq!((none.status, none.body.as_str()), (200, "[]"));
 }
 
-/// prometheus/docs#1975, prometheus/prometheus#2924: a list that is empty because its server does
-/// not know better removes every target.
+/// A wrongly empty list would remove every target (prometheus/docs#1975,
+/// prometheus/prometheus#2924).
 #[tokio::test]
-async fn who_does_not_know_the_cluster_gives_no_list() {
+async fn an_unready_node_returns_an_error() {
     let api = Api::serve(offering()).await;
     for readiness in [Readiness::Joining, Readiness::Leaving, Readiness::Forgotten] {
         api.node.change(|shown| shown.node.readiness = readiness);
@@ -63,7 +63,7 @@ async fn who_does_not_know_the_cluster_gives_no_list() {
 }
 
 #[tokio::test]
-async fn who_is_cut_off_removes_no_targets() {
+async fn an_isolated_node_removes_no_targets() {
     let api = Api::serve(offering()).await;
     api.node.change(|shown| {
         shown.node.isolated = true;
@@ -72,9 +72,9 @@ async fn who_is_cut_off_removes_no_targets() {
     });
     let answer = api.get("/v1/sd/prometheus?service=web").await;
     assert!(answer.problem(503).contains("lost contact"));
-    // What only runs here is known.
+    // Purely local services are unaffected.
     assert_eq!(api.get("/v1/sd/prometheus?service=db").await.status, 200);
-    // A verdict that others made too stands.
+    // A death confirmed by peers still removes the target.
     api.node
         .change(|shown| shown.members[1].isolated_verdict = false);
     let list = api.get("/v1/sd/prometheus?service=web").await.json();

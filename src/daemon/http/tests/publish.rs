@@ -1,4 +1,4 @@
-//! Events of clients: taken, numbered, shown, and turned away.
+//! Sending user events.
 
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ async fn an_event_is_answered_once_it_is_in_the_log() {
     assert_eq!(answer.body, expected);
     let bytes = r#"{"name": "bin", "payload_base64": "AJ+Slg==", "delivery": "at-most-once"}"#;
     let most = api.post(PATH, bytes).await.json();
-    // Each delivery is numbered by itself.
+    // Each delivery mode has its own sequence.
     assert_eq!((&most["id"], &most["sequence"]), (&json!(2), &json!(1)));
     assert_eq!(most["uid"], "n1/1764516000/m1");
     let empty = api.post(PATH, r#"{"name": "tick"}"#).await.json();
@@ -46,7 +46,7 @@ async fn an_event_is_answered_once_it_is_in_the_log() {
 }
 
 #[tokio::test]
-async fn what_is_no_event_says_why() {
+async fn invalid_events_are_explained() {
     let api = Api::serve(snapshot()).await;
     let long = format!(r#"{{"name": "{}"}}"#, "n".repeat(129));
     let large = format!(r#"{{"name": "a", "payload": "{}"}}"#, "x".repeat(65_537));
@@ -93,7 +93,7 @@ async fn what_is_no_event_says_why() {
         .problem(400);
     assert!(detail.contains("\"x\""), "{detail}");
     assert_eq!(api.node.log.head(), 0, "nothing of it is in the log");
-    // JSON may spell one byte in six.
+    // JSON escaping can make a payload six times longer.
     let spelt = format!(
         r#"{{"name": "a", "payload": "{}"}}"#,
         "\\u0001".repeat(65_536)
@@ -102,7 +102,7 @@ async fn what_is_no_event_says_why() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_ready_or_has_too_much_to_tell_stores_nothing() {
+async fn an_unready_or_overloaded_node_stores_nothing() {
     let api = Api::serve(snapshot()).await;
     api.node
         .change(|snapshot| snapshot.node.readiness = Readiness::Joining);
@@ -122,7 +122,7 @@ async fn a_node_that_is_not_ready_or_has_too_much_to_tell_stores_nothing() {
 }
 
 #[tokio::test]
-async fn one_event_shows_who_has_it() {
+async fn an_event_shows_its_delivery_state() {
     let api = Api::serve(snapshot()).await;
     api.post(PATH, r#"{"name": "a"}"#).await;
     let one = api.get("/v1/events/1").await.json();
@@ -143,7 +143,7 @@ async fn one_event_shows_who_has_it() {
 }
 
 #[tokio::test]
-async fn events_are_found_by_kind_and_name_and_the_cursor_goes_on() {
+async fn filters_by_kind_and_name_advance_the_cursor() {
     let api = Api::serve(snapshot()).await;
     for name in ["a", "b", "a"] {
         api.post(PATH, &json!({ "name": name }).to_string()).await;
@@ -174,7 +174,7 @@ async fn events_are_found_by_kind_and_name_and_the_cursor_goes_on() {
     }
     let detail = api.get("/v1/events?kind=userr").await.problem(400);
     assert!(detail.contains("member-up"), "{detail}");
-    // What is not wanted ends no wait.
+    // An event that does not match the filter does not end the wait.
     let read = api.get("/v1/events?name=c&after=6&wait=10m");
     let act = async {
         super::events::append(&api, 3);

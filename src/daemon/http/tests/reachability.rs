@@ -1,4 +1,4 @@
-//! Who cannot see whom, over HTTP.
+//! The reachability and path routes.
 
 use std::time::{Duration, SystemTime};
 
@@ -27,7 +27,7 @@ fn blocked() -> Snapshot {
 }
 
 #[tokio::test]
-async fn a_cluster_that_is_well_has_an_empty_list() {
+async fn a_healthy_cluster_lists_no_pairs() {
     let api = Api::serve(snapshot()).await;
     let body = api.get("/v1/reachability").await.json();
     assert_eq!(body, json!({"pairs": [], "isolated": false}));
@@ -36,7 +36,7 @@ async fn a_cluster_that_is_well_has_an_empty_list() {
 }
 
 #[tokio::test]
-async fn a_node_that_reaches_nobody_does_not_say_that_all_is_well() {
+async fn an_isolated_node_reports_its_isolation() {
     let mut snapshot = snapshot();
     snapshot.node.isolated = true;
     let api = Api::serve(snapshot).await;

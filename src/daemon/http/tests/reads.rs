@@ -1,4 +1,4 @@
-//! What the reading routes show.
+//! The read-only routes.
 
 use serde_json::{Value, json};
 
@@ -36,7 +36,7 @@ async fn the_table_has_the_promised_shape() {
 }
 
 #[tokio::test]
-async fn what_is_not_known_is_null_and_an_isolated_verdict_is_marked() {
+async fn unknown_fields_are_null_and_isolation_is_marked() {
     let mut snapshot = snapshot();
     snapshot.members[2].isolated_verdict = true;
     let api = Api::serve(snapshot).await;

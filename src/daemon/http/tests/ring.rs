@@ -37,7 +37,7 @@ async fn owners_are_those_of_the_ring_and_the_dead_own_nothing() {
 }
 
 #[tokio::test]
-async fn a_service_and_tags_say_who_shares_the_keys() {
+async fn service_and_tag_filters_select_the_owners() {
     let api = Api::serve(snapshot()).await;
     let body = api.get("/v1/ring/k?service=WEB").await.json();
     assert_eq!(
@@ -52,7 +52,7 @@ async fn a_service_and_tags_say_who_shares_the_keys() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_is_named() {
+async fn invalid_parameters_are_named() {
     let api = Api::serve(snapshot()).await;
     let wrong = ["n=0", "n=1001", "n=x", "service=", "tag=:a", "index=1"];
     for query in wrong {
@@ -66,9 +66,9 @@ async fn what_cannot_be_asked_is_named() {
     assert_eq!(api.get(&format!("/v1/ring/{long}")).await.status, 400);
 }
 
-/// A node that knows nobody yet must not call itself the owner of everything.
+/// Otherwise it would claim every key.
 #[tokio::test]
-async fn a_node_that_has_not_joined_names_nobody() {
+async fn a_node_that_has_not_joined_returns_an_error() {
     let mut alone = snapshot();
     alone.node.readiness = Readiness::Joining;
     let api = Api::serve(alone).await;

@@ -1,4 +1,4 @@
-//! The description: which answers it promises, and whether a value is of a schema.
+//! Validates responses against the OpenAPI document.
 
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ impl Document {
         operations
     }
 
-    /// What stands behind a reference.
+    /// Follows `$ref`.
     fn resolve<'a>(&'a self, value: &'a Value) -> &'a Value {
         match value["$ref"].as_str() {
             Some(target) => {
@@ -65,8 +65,7 @@ impl Document {
         }
     }
 
-    /// Asserts that there are examples of all JSON that is answered to a success, and that each is
-    /// of its schema.
+    /// Asserts that every successful JSON response has a valid example.
     pub fn check_examples(&self) {
         let mut count = 0;
         for (method, route, statuses) in self.operations() {
@@ -90,7 +89,7 @@ impl Document {
         assert!(count > 15, "{count} examples");
     }
 
-    /// What of `value` is not as `schema` says; also fields that it does not name.
+    /// Lists schema violations, including undocumented fields.
     pub fn problems(&self, value: &Value, schema: &Value) -> Vec<String> {
         let mut root = json!({
             "allOf": [schema],
@@ -121,7 +120,7 @@ fn forbid_undocumented_fields(schema: &mut Value) {
 }
 
 #[test]
-fn what_is_not_as_described_is_found() {
+fn schema_violations_are_detected() {
     let document = Document::parse(
         r##"{"components": {"schemas": {"N": {"type": "integer", "minimum": 0, "maximum": 8}}}}"##,
     );

@@ -1,4 +1,4 @@
-//! Requests written by hand: a client library would mend what must be wrong.
+//! A raw HTTP client, because a library would correct deliberately invalid requests.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -21,7 +21,7 @@ pub struct Request {
 pub struct Answer {
     pub status: u16,
     pub content_type: Option<String>,
-    /// Nothing of a stream is read.
+    /// Empty for a streaming response.
     pub body: String,
 }
 
@@ -80,7 +80,7 @@ impl Request {
         }
         let body = self.body.as_deref().unwrap_or_default();
         text += &format!("Content-Length: {}\r\n\r\n", body.len());
-        // Who refuses a body need not read it.
+        // The server may reject the body without reading it.
         let _ = stream.write_all(text.as_bytes());
         let _ = stream.write_all(body.as_bytes());
         read(stream)

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{Agent, offering, places};
+use super::{Agent, endpoints, offering};
 use crate::agent::{NOBODY, poll};
 use crate::tools::find;
 
-/// What dig shows of an answer.
+/// The output of dig.
 #[derive(Debug)]
 struct Shown(String);
 
@@ -47,7 +47,7 @@ impl Shown {
         records.map(|(_, record)| record).collect()
     }
 
-    /// Where the services of an answer are, sorted, by the addresses that come with it.
+    /// The sorted SRV endpoints, resolved through the additional section.
     fn services(&self) -> Vec<String> {
         let hosts = self.records("ADDITIONAL");
         let address = |host: &str| {
@@ -88,13 +88,13 @@ fn dig(program: &Path, agent: &Agent, question: &str) -> Shown {
     Shown(text)
 }
 
-/// Asks until the answer is as `wanted`: a member that was slow to answer is left out for a while.
+/// Retries until `wanted` holds, because a slow member may briefly be suspect.
 fn await_answer(question: &str, ask: impl Fn(&str) -> Shown, wanted: impl Fn(&Shown) -> bool) {
     poll(question, || wanted(&ask(question)).then_some(()));
 }
 
 #[test]
-fn members_and_services_are_found_and_the_rest_is_told_apart() {
+fn members_and_services_resolve() {
     let Some(program) = find("dig", "bind9-dnsutils") else {
         return;
     };
@@ -111,7 +111,7 @@ fn members_and_services_are_found_and_the_rest_is_told_apart() {
     });
     for name in ["_web._tcp", "web", "green.web", "v-2.web", "_web._green"] {
         await_answer(&format!("{name}.service.rumord SRV"), ask, |shown| {
-            shown.services() == places(&agents) && shown.section("ADDITIONAL").len() == 3
+            shown.services() == endpoints(&agents) && shown.section("ADDITIONAL").len() == 3
         });
     }
     let v6 = ask("n1.node.rumord AAAA");
@@ -142,15 +142,15 @@ fn members_and_services_are_found_and_the_rest_is_told_apart() {
     );
 }
 
-/// What dig shows of an agent's own address.
+/// An agent's address as dig prints it.
 fn address_of(agent: &Agent) -> String {
     let (ip, _) = agent.http.split_once(':').expect("an address");
     format!("A {ip}")
 }
 
-/// No address of IPv6 is needed to tell others of one.
+/// The host needs no IPv6 address to advertise one.
 #[test]
-fn an_address_of_ipv6_is_an_aaaa_and_a_target_in_brackets() {
+fn ipv6_members_get_aaaa_records_and_bracketed_targets() {
     let Some(program) = find("dig", "bind9-dnsutils") else {
         return;
     };
@@ -187,20 +187,20 @@ fn maintenance_death_and_return_show_in_every_nodes_answers() {
     };
     let begun = agents[0].post("/v1/maintenance", r#"{"for":"10m"}"#);
     assert_eq!(begun.expect("it serves").status, 200);
-    wait(&agents, "no member in maintenance", places(&agents[1..]));
+    wait(&agents, "no member in maintenance", endpoints(&agents[1..]));
     let end = agents[0].command(&["maintenance", "off"]);
     assert!(end.status.success());
-    wait(&agents, "the member again", places(&agents));
+    wait(&agents, "the member again", endpoints(&agents));
     let mut killed = agents.pop().expect("four");
     let its_address = address_of(&killed);
     killed.kill();
-    wait(&agents, "no dead member", places(&agents));
-    // A name is no less a name because its holder is dead.
+    wait(&agents, "no dead member", endpoints(&agents));
+    // A dead member's name still resolves.
     let dead = dig(&program, &agents[0], "n4.node.rumord A");
     assert_eq!(dead.section("ANSWER"), [its_address]);
     let back = super::offer("n4", Some(&agents[0].gossip), &[]);
     agents.push(back);
-    wait(&agents, "the member after its return", places(&agents));
+    wait(&agents, "the member after its return", endpoints(&agents));
     let left = agents[3].command(&["leave"]);
     assert!(left.status.success());
     poll("no member that left", || {
@@ -209,9 +209,9 @@ fn maintenance_death_and_return_show_in_every_nodes_answers() {
     });
 }
 
-/// hashicorp/consul#1931, #788: cut answers were empty, or did not say that they were cut.
+/// A truncated response must have records and the TC bit (hashicorp/consul#1931, #788).
 #[test]
-fn a_large_answer_is_cut_over_udp_and_whole_over_tcp() {
+fn a_large_answer_is_truncated_over_udp_and_complete_over_tcp() {
     let Some(program) = find("dig", "bind9-dnsutils") else {
         return;
     };
@@ -231,7 +231,7 @@ fn a_large_answer_is_cut_over_udp_and_whole_over_tcp() {
     assert!(plain.flags().contains(&"tc"), "{plain:?}");
     let some = plain.section("ANSWER").len();
     assert!((1..8).contains(&some), "{plain:?}");
-    let is_whole = |shown: &Shown| shown.services() == places(&agents);
+    let is_whole = |shown: &Shown| shown.services() == endpoints(&agents);
     await_answer("+bufsize=4096 +ignore", ask, |sized| {
         !sized.flags().contains(&"tc") && is_whole(sized)
     });
@@ -242,7 +242,7 @@ fn a_large_answer_is_cut_over_udp_and_whole_over_tcp() {
 }
 
 #[test]
-fn who_has_not_joined_knows_no_name_and_denies_none() {
+fn an_agent_that_has_not_joined_returns_servfail() {
     let Some(program) = find("dig", "bind9-dnsutils") else {
         return;
     };

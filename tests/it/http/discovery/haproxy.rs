@@ -5,15 +5,15 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 
-use super::foreign::{Dir, Program, free};
-use super::{Agent, offer, offering, places};
+use super::programs::{Dir, Program, free};
+use super::{Agent, endpoints, offer, offering};
 use crate::agent::poll;
 use crate::tools::find;
 
-/// The bits of a server that is not used: forced, by its settings, or for lack of an address.
+/// State bits of a disabled server: forced, configured, or unresolved.
 const MAINTENANCE: u32 = 0x27;
 
-/// Asks HAProxy at its socket.
+/// Sends a command to HAProxy's admin socket.
 fn ask(socket: &str, command: &str) -> Option<String> {
     let mut stream = UnixStream::connect(socket).ok()?;
     stream.write_all(format!("{command}\n").as_bytes()).ok()?;
@@ -82,7 +82,7 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
             (servers(&state)? == expected).then_some(())
         });
     };
-    wait("every instance is a server", places(&agents));
+    wait("every instance is a server", endpoints(&agents));
     let through = || {
         let answer = ureq::get(format!("http://{front}/livez")).call().ok()?;
         Some(answer.status().as_u16())
@@ -94,7 +94,7 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
         version(&program)
     );
     agents.pop().expect("four").kill();
-    wait("the dead one is no server", places(&agents));
+    wait("the dead one is no server", endpoints(&agents));
     agents.push(offer("n4", Some(&agents[0].gossip), &[]));
-    wait("the one that returned is a server", places(&agents));
+    wait("the one that returned is a server", endpoints(&agents));
 }

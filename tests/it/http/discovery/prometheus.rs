@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::foreign::{Dir, Program, free, json};
-use super::{offering, places};
+use super::programs::{Dir, Program, free, json};
+use super::{endpoints, offering};
 use crate::agent::poll;
 use crate::tools::find;
 
@@ -56,7 +56,7 @@ fn targets_come_and_go_with_members_and_are_up() {
             (scraped(&answer) == expected).then_some(answer)
         })
     };
-    let answer = wait("all targets are up", places(&agents));
+    let answer = wait("all targets are up", endpoints(&agents));
     let target = &answer["data"]["activeTargets"][0];
     assert_eq!(target["labels"]["zone"], "a");
     let member = target["labels"]["member"].as_str().expect("a label");
@@ -64,5 +64,5 @@ fn targets_come_and_go_with_members_and_are_up() {
     let discovered = &target["discoveredLabels"];
     assert_eq!(discovered["__meta_rumord_service_tag_v"], "2");
     agents.pop().expect("four").kill();
-    wait("the dead one is no target", places(&agents));
+    wait("the dead one is no target", endpoints(&agents));
 }

@@ -1,8 +1,8 @@
 //! VictoriaMetrics finds targets as it does with Consul, and scrapes them.
 
-use super::foreign::{Dir, Program, free, json};
+use super::programs::{Dir, Program, free, json};
 use super::prometheus::scraped;
-use super::{offering, places};
+use super::{endpoints, offering};
 use crate::agent::poll;
 use crate::tools::find;
 
@@ -50,7 +50,7 @@ fn targets_come_and_go_with_members_and_are_up() {
             (scraped(&answer) == expected).then_some(answer)
         })
     };
-    let answer = wait("all targets are up", places(&agents));
+    let answer = wait("all targets are up", endpoints(&agents));
     let labels = &answer["data"]["activeTargets"][0]["labels"];
     assert_eq!(labels["dc"], "default", "{labels}");
     assert_eq!(labels["zone"], "a", "{labels}");
@@ -58,5 +58,5 @@ fn targets_come_and_go_with_members_and_are_up() {
     let member = labels["member"].as_str().expect("a label");
     assert!(["n1", "n2", "n3", "n4"].contains(&member), "{labels}");
     agents.pop().expect("four").kill();
-    wait("the dead one is no target", places(&agents));
+    wait("the dead one is no target", endpoints(&agents));
 }

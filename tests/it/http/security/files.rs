@@ -51,7 +51,7 @@ impl Drop for Dir {
     }
 }
 
-/// An authority for certificates.
+/// A certificate authority.
 pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
@@ -98,7 +98,7 @@ impl Authority {
         ]
     }
 
-    /// A client that believes this authority.
+    /// A client that trusts this CA.
     pub(super) fn believed(&self) -> ureq::Agent {
         let root = Certificate::from_der(self.0.der()).to_owned();
         let tls = TlsConfig::builder()
@@ -131,7 +131,7 @@ pub(super) fn charge(agent: &Agent, key: &str, token: Option<&str>) -> Answer {
     }
 }
 
-/// Runs the program to its end, with nothing of this environment but `variables`.
+/// Runs rumord with only `variables` in its environment.
 pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_rumord"))
         .args(arguments)
@@ -142,7 +142,7 @@ pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output 
         .expect("the program runs")
 }
 
-/// What an agent with these arguments says when it does not start, with exit code 78.
+/// The error output of an agent that refuses to start with exit code 78.
 pub(super) fn refused(arguments: &[&str]) -> String {
     let common = ["agent", "--name", "n1", "--bind", "127.0.0.1:0"];
     let output = program(&[&common[..], arguments].concat(), &[]);

@@ -1,4 +1,4 @@
-//! Clients that send slowly, or nothing, and what they cost the others.
+//! Slow and idle clients must not delay others.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use crate::agent::{Agent, BOUND};
 
-/// Half a head, as long as it likes.
+/// Incomplete headers.
 const HEAD: &[u8] = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Padding: ";
-/// A head whose body does not follow.
+/// Complete headers without the announced body.
 const BODY: &[u8] = b"POST /v1/join HTTP/1.1\r\nHost: localhost\r\n\
                       Content-Type: application/json\r\nContent-Length: 60000\r\n\r\n{";
 
@@ -19,7 +19,7 @@ fn connect(agent: &Agent) -> TcpStream {
     TcpStream::connect_timeout(&address, BOUND).expect("the agent accepts")
 }
 
-/// Asks on a new connection; how long the answer took.
+/// Times one request on a new connection.
 fn live(agent: &Agent) -> Duration {
     let begun = Instant::now();
     let mut stream = connect(agent);
@@ -33,7 +33,7 @@ fn live(agent: &Agent) -> Duration {
     begun.elapsed()
 }
 
-/// Asks so often, a moment apart, and prints how long the slow ones took.
+/// Times a series of requests and prints the slowest.
 fn measure(agent: &Agent, what: &str, count: usize) {
     let mut taken: Vec<Duration> = (0..count)
         .map(|_| {
@@ -51,12 +51,11 @@ fn measure(agent: &Agent, what: &str, count: usize) {
     );
 }
 
-/// Sends a byte a second on each of so many connections while `work` runs; one that is cut is
-/// opened again.
+/// Trickles a byte a second on many connections while `work` runs, reopening evicted ones.
 fn beside_slow(agent: &Agent, start: &[u8], count: usize, work: impl FnOnce()) {
     let open = || {
         let mut stream = connect(agent);
-        // It may have been cut at once.
+        // The connection may already have been evicted.
         let _ = stream.write_all(start);
         stream
     };
@@ -89,10 +88,10 @@ fn slow_clients_delay_nobody() {
     });
 }
 
-/// gd-arnold/tiny-nginx#3, ninenines/cowboy#212: requests whose heads never end took every place, and
-/// nobody else was let in (the half-open head).
+/// Unfinished requests must not exhaust the connection limit (gd-arnold/tiny-nginx#3,
+/// ninenines/cowboy#212).
 #[test]
-fn half_open_heads_take_no_place_for_long() {
+fn incomplete_requests_do_not_hold_slots() {
     let agent = Agent::start("n1", &[]);
     let half: Vec<TcpStream> = (0..2000)
         .map(|_| {
@@ -108,9 +107,9 @@ fn half_open_heads_take_no_place_for_long() {
     measure(&agent, "after them", 20);
 }
 
-/// An idle connection is one too, and a blocked read is none.
+/// Idle connections can be evicted, but blocking queries cannot.
 #[test]
-fn a_reader_that_waits_is_not_cut_for_a_crowd() {
+fn a_blocking_query_survives_a_connection_flood() {
     let agent = Agent::start("n1", &[]);
     let index = agent.members(0).expect("it serves")["index"].clone();
     let mut reader = connect(&agent);
@@ -121,7 +120,7 @@ fn a_reader_that_waits_is_not_cut_for_a_crowd() {
     reader
         .write_all(request.as_bytes())
         .expect("it takes a request");
-    // Until its request has been read it is one of the crowd.
+    // The connection is evictable until its request has been read.
     live(&agent);
     let crowd: Vec<TcpStream> = (0..1200).map(|_| connect(&agent)).collect();
     live(&agent);

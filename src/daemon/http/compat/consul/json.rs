@@ -6,18 +6,18 @@ use std::net::IpAddr;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::daemon::catalog::{Catalog, Health as Fitness, Instance, Place, tag};
+use crate::daemon::catalog::{Catalog, Health, Host, Instance, tag};
 use crate::daemon::json::schema;
 use crate::member::{NodeId, Service, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
-/// What Consul calls the check that membership itself is.
+/// The id and name of Consul's membership check.
 const MEMBERSHIP_CHECK: (&str, &str) = ("serfHealth", "Serf Health Status");
-/// What Consul calls the check that fails during a maintenance.
+/// The id and name of Consul's maintenance check.
 const MAINTENANCE_CHECK: (&str, &str) = ("_node_maintenance", "Node Maintenance Mode");
 
 type Addresses = BTreeMap<&'static str, String>;
-type Nothing = BTreeMap<&'static str, &'static str>;
+type EmptyObject = BTreeMap<&'static str, &'static str>;
 
 /// A catalog node.
 #[derive(Serialize, ToSchema)]
@@ -61,7 +61,7 @@ pub(super) struct ServiceJson<'a> {
     tags: Vec<String>,
     address: String,
     #[schema(value_type = Object)]
-    tagged_addresses: Nothing,
+    tagged_addresses: EmptyObject,
     #[schema(value_type = schema::Tags)]
     meta: &'a Tags,
     port: u16,
@@ -95,7 +95,7 @@ pub(super) struct CatalogServiceJson<'a> {
     service_tags: Vec<String>,
     service_address: String,
     #[schema(value_type = Object)]
-    service_tagged_addresses: Nothing,
+    service_tagged_addresses: EmptyObject,
     service_weights: WeightsJson,
     #[schema(value_type = schema::Tags)]
     service_meta: &'a Tags,
@@ -128,7 +128,7 @@ pub(super) struct NodeEntryJson<'a> {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 #[schema(as = ConsulHealth)]
-pub(super) struct Health<'a> {
+pub(super) struct HealthEntry<'a> {
     node: NodeJson<'a>,
     service: ServiceJson<'a>,
     checks: Vec<CheckJson<'a>>,
@@ -156,7 +156,7 @@ pub(super) struct CheckJson<'a> {
     service_tags: Vec<String>,
     r#type: &'static str,
     #[schema(value_type = Object)]
-    definition: Nothing,
+    definition: EmptyObject,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
@@ -190,13 +190,13 @@ pub(super) struct MemberJson<'a> {
 pub(super) struct SelfJson<'a> {
     config: ConfigJson<'a>,
     #[schema(value_type = Object)]
-    coord: Nothing,
+    coord: EmptyObject,
     #[schema(required)]
     member: Option<MemberJson<'a>>,
     #[schema(value_type = schema::Tags)]
     meta: Tags,
     #[schema(value_type = Object)]
-    stats: Nothing,
+    stats: EmptyObject,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -216,28 +216,28 @@ struct ConfigJson<'a> {
 }
 
 impl<'a> NodeJson<'a> {
-    pub(super) fn new(catalog: Catalog<'a>, place: Place<'a>) -> Self {
+    pub(super) fn new(catalog: Catalog<'a>, host: Host<'a>) -> Self {
         NodeJson {
-            id: uuid(place.member.node_id),
-            node: place.member.name.as_str(),
-            address: place.ip.to_string(),
+            id: uuid(host.member.node_id),
+            node: host.member.name.as_str(),
+            address: host.ip.to_string(),
             datacenter: catalog.cluster,
-            tagged_addresses: tagged(place.ip),
-            meta: place.tags(),
-            indexes: IndexesJson::new(place),
+            tagged_addresses: tagged(host.ip),
+            meta: host.tags(),
+            indexes: IndexesJson::new(host),
         }
     }
 }
 
 impl IndexesJson {
-    fn new(place: Place<'_>) -> Self {
-        let generation = place.member.generation.0;
-        let told = place.metadata().map_or(0, |metadata| metadata.version);
-        let refuted = place.member.incarnation.0;
+    fn new(host: Host<'_>) -> Self {
+        let generation = host.member.generation.0;
+        let version = host.metadata().map_or(0, |metadata| metadata.version);
+        let refuted = host.member.incarnation.0;
         IndexesJson {
             create_index: generation,
             modify_index: generation
-                .saturating_add(u64::from(told))
+                .saturating_add(u64::from(version))
                 .saturating_add(u64::from(refuted)),
         }
     }
@@ -251,95 +251,90 @@ impl WeightsJson {
 }
 
 impl<'a> ServiceJson<'a> {
-    fn new(Instance { place, service }: Instance<'a>) -> Self {
+    fn new(Instance { host, service }: Instance<'a>) -> Self {
         ServiceJson {
             id: service.name.as_str(),
             service: service.name.as_str(),
             tags: texts(service),
-            address: place.ip.to_string(),
-            tagged_addresses: Nothing::new(),
+            address: host.ip.to_string(),
+            tagged_addresses: EmptyObject::new(),
             meta: &service.tags,
             port: service.port,
             weights: WeightsJson::EQUAL,
             enable_tag_override: false,
-            indexes: IndexesJson::new(place),
+            indexes: IndexesJson::new(host),
         }
     }
 }
 
 impl<'a> CatalogServiceJson<'a> {
-    pub(super) fn new(catalog: Catalog<'a>, Instance { place, service }: Instance<'a>) -> Self {
+    pub(super) fn new(catalog: Catalog<'a>, Instance { host, service }: Instance<'a>) -> Self {
         CatalogServiceJson {
-            id: uuid(place.member.node_id),
-            node: place.member.name.as_str(),
-            address: place.ip.to_string(),
+            id: uuid(host.member.node_id),
+            node: host.member.name.as_str(),
+            address: host.ip.to_string(),
             datacenter: catalog.cluster,
-            tagged_addresses: tagged(place.ip),
-            node_meta: place.tags(),
+            tagged_addresses: tagged(host.ip),
+            node_meta: host.tags(),
             service_kind: "",
             service_id: service.name.as_str(),
             service_name: service.name.as_str(),
             service_tags: texts(service),
-            service_address: place.ip.to_string(),
-            service_tagged_addresses: Nothing::new(),
+            service_address: host.ip.to_string(),
+            service_tagged_addresses: EmptyObject::new(),
             service_weights: WeightsJson::EQUAL,
             service_meta: &service.tags,
             service_port: service.port,
             service_enable_tag_override: false,
-            indexes: IndexesJson::new(place),
+            indexes: IndexesJson::new(host),
         }
     }
 }
 
 impl<'a> NodeEntryJson<'a> {
-    pub(super) fn new(catalog: Catalog<'a>, place: Place<'a>) -> Self {
+    pub(super) fn new(catalog: Catalog<'a>, host: Host<'a>) -> Self {
         let service = |one: Instance<'a>| (one.service.name.as_str(), ServiceJson::new(one));
         NodeEntryJson {
-            node: NodeJson::new(catalog, place),
-            services: place.instances().map(service).collect(),
+            node: NodeJson::new(catalog, host),
+            services: host.instances().map(service).collect(),
         }
     }
 }
 
-impl<'a> Health<'a> {
+impl<'a> HealthEntry<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
-        Health {
-            node: NodeJson::new(catalog, instance.place),
+        HealthEntry {
+            node: NodeJson::new(catalog, instance.host),
             service: ServiceJson::new(instance),
-            checks: CheckJson::of_place(instance.place),
+            checks: CheckJson::of_host(instance.host),
         }
     }
 }
 
 impl<'a> CheckJson<'a> {
-    /// The checks of a member: whether it is alive, and one that fails during a maintenance.
-    pub(super) fn of_place(place: Place<'a>) -> Vec<Self> {
-        let (status, output) = match place.member.status {
-            Status::Alive => (Fitness::Passing, "alive"),
-            Status::Suspect => (Fitness::Warning, "suspected of being dead"),
-            Status::Dead if place.member.isolated_verdict => {
-                (Fitness::Critical, "unreachable from this isolated node")
+    /// A member's membership check, and its maintenance check if any.
+    pub(super) fn of_host(host: Host<'a>) -> Vec<Self> {
+        let (status, output) = match host.member.status {
+            Status::Alive => (Health::Passing, "alive"),
+            Status::Suspect => (Health::Warning, "suspected of being dead"),
+            Status::Dead if host.member.isolated_verdict => {
+                (Health::Critical, "unreachable from this isolated node")
             }
-            Status::Dead => (Fitness::Critical, "dead"),
-            Status::Left => (Fitness::Critical, "has left"),
+            Status::Dead => (Health::Critical, "dead"),
+            Status::Left => (Health::Critical, "has left"),
         };
-        let membership = Self::new(place, MEMBERSHIP_CHECK, status, output);
-        let lease = place.metadata().and_then(|it| it.maintenance.as_ref());
-        let maintenance = place.is_in_maintenance().then(|| CheckJson {
+        let membership = Self::new(host, MEMBERSHIP_CHECK, status, output);
+        let lease = host.metadata().and_then(|it| it.maintenance.as_ref());
+        let maintenance = host.is_in_maintenance().then(|| CheckJson {
             notes: lease.map_or("", |lease| &lease.reason),
-            ..Self::new(
-                place,
-                MAINTENANCE_CHECK,
-                Fitness::Critical,
-                "in maintenance",
-            )
+            ..Self::new(host, MAINTENANCE_CHECK, Health::Critical, "in maintenance")
         });
         [membership].into_iter().chain(maintenance).collect()
     }
 
-    /// The same, of a service on it.
-    pub(super) fn of_instance(Instance { place, service }: Instance<'a>) -> Vec<Self> {
-        let mut checks = Self::of_place(place);
+    /// The member's checks, attributed to one of its services.
+    pub(super) fn of_instance(Instance { host, service }: Instance<'a>) -> Vec<Self> {
+        let mut checks = Self::of_host(host);
         for check in &mut checks {
             check.service_id = service.name.as_str();
             check.service_name = service.name.as_str();
@@ -349,13 +344,13 @@ impl<'a> CheckJson<'a> {
     }
 
     fn new(
-        place: Place<'a>,
+        host: Host<'a>,
         (check_id, name): (&'static str, &'static str),
-        status: Fitness,
+        status: Health,
         output: &'static str,
     ) -> Self {
         CheckJson {
-            node: place.member.name.as_str(),
+            node: host.member.name.as_str(),
             check_id,
             name,
             status: status.as_str(),
@@ -365,8 +360,8 @@ impl<'a> CheckJson<'a> {
             service_name: "",
             service_tags: Vec::new(),
             r#type: "",
-            definition: Nothing::new(),
-            indexes: IndexesJson::new(place),
+            definition: EmptyObject::new(),
+            indexes: IndexesJson::new(host),
         }
     }
 }
@@ -410,15 +405,15 @@ impl<'a> SelfJson<'a> {
                 server: false,
                 version: env!("CARGO_PKG_VERSION"),
             },
-            coord: Nothing::new(),
+            coord: EmptyObject::new(),
             member: own.map(MemberJson::new),
             meta: metadata.map_or(Tags::new(), |metadata| metadata.tags.clone()),
-            stats: Nothing::new(),
+            stats: EmptyObject::new(),
         }
     }
 }
 
-/// The addresses of a node by the networks they are of, which are one.
+/// The tagged addresses. A member has one address, used for both LAN and WAN.
 fn tagged(ip: IpAddr) -> Addresses {
     let names = match ip {
         IpAddr::V4(_) => ["lan", "lan_ipv4", "wan", "wan_ipv4"],
@@ -427,13 +422,13 @@ fn tagged(ip: IpAddr) -> Addresses {
     names.map(|name| (name, ip.to_string())).into()
 }
 
-/// The labels of a service as tags.
+/// A service's tags as Consul-style strings.
 fn texts(service: &Service) -> Vec<String> {
     let tags = service.tags.iter();
     tags.map(|(key, value)| tag(key, value, '=')).collect()
 }
 
-/// An id of 64 bits in the form that clients expect.
+/// Formats a 64-bit node id as a UUID.
 fn uuid(id: NodeId) -> String {
     let (high, low) = (id.0 >> 48, id.0 & 0xffff_ffff_ffff);
     format!("00000000-0000-0000-{high:04x}-{low:012x}")

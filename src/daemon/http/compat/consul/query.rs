@@ -1,26 +1,25 @@
-//! What a client of the Consul-compatible routes asks for.
+//! Query parameters of the Consul-compatible routes.
 
 use std::time::Duration;
 
 use axum::http::StatusCode;
 
-use crate::daemon::catalog::{Catalog, Place};
+use crate::daemon::catalog::{Catalog, Host};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values::split_tag;
 use crate::daemon::http::problem::Problem;
 use crate::member::{NodeName, Service};
 use crate::node::Snapshot;
 
-/// How long a blocking query waits when it does not say.
+/// The default `wait` of a blocking query.
 const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
-/// How long a blocking query may wait; longer wishes are cut to this.
+/// The upper limit for `wait`.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
-/// A wait is longer than asked for by at most one part in so many, so that those who began together
-/// do not all come back together.
+/// Waits are extended by up to 1/16, so that clients do not all return at once.
 const JITTER_SHARE: u32 = 16;
 /// Means this node in `near`.
 const NEAR_AGENT: &str = "_agent";
-/// What would change the answer and is not understood, each with the value that changes nothing.
+/// Unsupported parameters that would change the result, each with its accepted default.
 const UNSUPPORTED: [(&str, &str); 6] = [
     ("filter", ""),
     ("ns", "default"),
@@ -30,27 +29,23 @@ const UNSUPPORTED: [(&str, &str); 6] = [
     ("sameness-group", ""),
 ];
 
-/// A query, read.
 #[derive(Debug, Default)]
 pub(crate) struct ConsulQuery {
     /// The index that the client holds; 0 for none.
     pub(super) after: u64,
     wait: Duration,
-    /// Whether only instances are wanted whose checks all pass.
+    /// Whether to return only instances whose checks all pass.
     pub(super) passing: bool,
-    /// Every one must be among the tags of a service, ignoring case.
+    /// Required service tags, ignoring case.
     tags: Vec<String>,
-    /// Every one must be among the labels of a node.
+    /// Required member tags.
     meta: Vec<(String, String)>,
     near: Option<String>,
 }
 
 impl ConsulQuery {
-    /// Reads a query to the cluster of `snapshot`. Parameters that Consul has for other purposes,
-    /// such as `stale` or `cached`, and unknown ones are passed over, as there.
-    ///
-    /// # Errors
-    /// Names the parameter that cannot be used, or the datacenter that is not here.
+    /// Parses a query and checks its datacenter. Like Consul, ignores unknown parameters.
+    /// Consistency options such as `stale` are ignored too.
     pub(super) fn of(query: &Parameters, snapshot: &Snapshot) -> Result<Self, Problem> {
         let cluster = &snapshot.cluster;
         match query.one("dc")? {
@@ -63,7 +58,7 @@ impl ConsulQuery {
         }
     }
 
-    /// The same for any datacenter.
+    /// Parses a query without checking its datacenter.
     pub(crate) fn read(query: &Parameters) -> Result<Self, Problem> {
         for (name, harmless) in UNSUPPORTED {
             let given = query.one(name)?.unwrap_or_default();
@@ -84,19 +79,19 @@ impl ConsulQuery {
     }
 
     /// How long to wait for a change.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn timeout(&self) -> Duration {
         let share = getrandom::u32().map_or(0.0, |random| f64::from(random) / f64::from(u32::MAX));
         self.wait + (self.wait / JITTER_SHARE).mul_f64(share)
     }
 
-    /// Whether `place` has the labels asked for.
-    pub(super) fn keeps(&self, place: Place<'_>) -> bool {
-        let tags = place.tags();
+    /// Whether `host` has the required tags.
+    pub(super) fn keeps(&self, host: Host<'_>) -> bool {
+        let tags = host.tags();
         let held = |(key, value): &(String, String)| tags.get(key) == Some(value);
         self.meta.iter().all(held)
     }
 
-    /// Whether `service` has the tags asked for.
+    /// Whether `service` has the required tags.
     pub(super) fn keeps_service(&self, service: &Service) -> bool {
         let held = |wanted: &String| {
             let (key, value) = split_tag(wanted);
@@ -108,25 +103,24 @@ impl ConsulQuery {
         self.tags.iter().all(held)
     }
 
-    /// Puts what is near this node first, if that was asked for. How far others are from each other
-    /// is not known, so that near another node the order stays.
-    pub(super) fn arrange<T>(
+    /// Sorts by distance if `near` names this node. Distances between other nodes are unknown.
+    pub(super) fn sort_by_distance<T>(
         &self,
         catalog: Catalog<'_>,
         found: &mut [T],
-        place: impl Fn(&T) -> Place<'_>,
+        host: impl Fn(&T) -> Host<'_>,
     ) {
         let here = |near: &String| {
             near == NEAR_AGENT
                 || NodeName::shorten(near).is_ok_and(|name| name.hash() == catalog.local.hash())
         };
         if self.near.as_ref().is_some_and(here) {
-            found.sort_by(|one, other| place(one).compare_distance(&place(other)));
+            found.sort_by(|one, other| host(one).compare_distance(&host(other)));
         }
     }
 }
 
-/// A switch: on when it is named, unless it says otherwise.
+/// Parses a boolean as Consul does. A parameter without a value is true.
 fn flag(query: &Parameters, name: &'static str) -> Result<bool, Problem> {
     match query.one(name)? {
         None => Ok(false),
@@ -156,7 +150,7 @@ mod tests {
         ConsulQuery::read(&query)
     }
 
-    /// The wait is never shorter than asked for, and longer by a sixteenth at most.
+    /// Jitter adds at most a sixteenth.
     #[test]
     fn waits_are_bounded() {
         for (query, seconds) in [
@@ -168,15 +162,15 @@ mod tests {
         ] {
             let wait = Duration::from_secs(seconds);
             for _ in 0..100 {
-                let patience = read(query).expect(query).patience();
-                assert!(patience >= wait, "{query}: {patience:?}");
-                assert!(patience <= wait + wait / 16, "{query}: {patience:?}");
+                let timeout = read(query).expect(query).timeout();
+                assert!(timeout >= wait, "{query}: {timeout:?}");
+                assert!(timeout <= wait + wait / 16, "{query}: {timeout:?}");
             }
         }
     }
 
     #[test]
-    fn what_would_change_the_answer_is_refused_and_the_rest_is_passed_over() {
+    fn unsupported_filters_are_rejected_and_other_parameters_ignored() {
         for good in [
             "stale&consistent=&cached&token=x&pretty&ns=default&filter=&partition=",
             "passing=1&tag=a&tag=b&node-meta=zone:a&near=_agent&max-age=5",

@@ -21,7 +21,7 @@ use crate::daemon::store::{Answer, Keyed, Outcome, Post, Verdict};
 use crate::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventError, EventName};
 use crate::node::{Draft, Place, Readiness};
 
-/// When to ask again while too many events wait to be told, in seconds.
+/// `Retry-After` for a full backlog.
 const FULL_RETRY_SECONDS: u32 = 1;
 
 #[derive(Deserialize, ToSchema)]
@@ -57,7 +57,7 @@ struct Published<'a> {
     sequence: u64,
 }
 
-/// Stores the event and answers; it is told to the others then.
+/// Stores the event and responds. It is gossiped afterwards.
 pub(crate) async fn publish(
     State(app): State<App>,
     query: Result<Parameters, Problem>,
@@ -79,7 +79,7 @@ pub(crate) async fn publish(
         place: place.map_err(|problem| problem.into_answer()),
         render,
     };
-    // Without a key nothing of it is remembered.
+    // Without a key, there is nothing to store for an invalid request.
     if let (false, Err(answer)) = (is_keyed, &post.draft) {
         return respond(&app, Outcome::Done(answer.clone()));
     }
@@ -115,7 +115,7 @@ pub(crate) fn publish_doc() -> Operation {
         .error(503, "This node is not ready. Nothing was stored.")
 }
 
-/// What became of a request with a key: one that may succeed later was not remembered.
+/// The metric label for the outcome of a request with a key.
 fn word(answer: &Answer) -> &'static str {
     match StatusCode::from_u16(answer.status).is_ok_and(is_final) {
         true => "executed",
@@ -123,7 +123,7 @@ fn word(answer: &Answer) -> &'static str {
     }
 }
 
-/// What is wrong with a body is known before anything is asked of the store.
+/// Validates the body.
 fn draft(app: &App, body: EventBody, keyed: Option<&Keyed>) -> Result<Draft, Problem> {
     let wrong = |error: EventError| {
         let status = match error {
@@ -168,8 +168,7 @@ fn unknown_delivery(word: &str) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }
 
-/// A place among the events that wait to be told: where too many do, the client is to wait, before
-/// anything is stored.
+/// Reserves room in the backlog, so that backpressure applies before anything is stored.
 fn place(app: &App, bytes: usize) -> Result<Place, Problem> {
     if app.node.snapshot().node.readiness != Readiness::Ready {
         return Err(not_ready());
@@ -189,7 +188,7 @@ fn not_ready() -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
-/// The answer to a verdict, as it is sent and remembered.
+/// Builds the response that is sent and stored.
 fn render(verdict: &Verdict) -> Answer {
     let accepted = match verdict {
         Verdict::Accepted(accepted) => accepted,

@@ -1,4 +1,4 @@
-//! One or two sentences that say why a member has its status, for whoever reads nothing else.
+//! The plain-language summary of why a member has its status.
 
 use std::fmt::Write;
 use std::time::{Duration, SystemTime};
@@ -10,11 +10,11 @@ use crate::protocol::{
     CaseReport, Evidence, Explanation, PhiSample, ProbeOutcome, ProbeReport, ProbeWay, Refutation,
 };
 
-/// Own lateness is worth a word for so long.
-const SICK_WITHIN: Duration = Duration::from_secs(60);
-/// And from so much on.
-const SICK_FROM: Duration = Duration::from_millis(200);
-/// So is a refutation.
+/// The maximum age of a local stall that is mentioned.
+const STALL_AGE_MAX: Duration = Duration::from_secs(60);
+/// The minimum length of such a stall.
+const STALL_MIN: Duration = Duration::from_millis(200);
+/// The maximum age of a refutation that is mentioned.
 const REFUTED_WITHIN: Duration = Duration::from_secs(600);
 
 /// Why `member` has the status that `snapshot` shows.
@@ -38,7 +38,7 @@ pub(super) fn of(snapshot: &Snapshot, member: &MemberView, known: Option<&Explai
             let _ = write!(text, " Its {status} status was refuted at {at}: {how}.");
         }
     }
-    text.push_str(&own_fault(what, *at));
+    text.push_str(&local_stall(what, *at));
     text
 }
 
@@ -71,7 +71,7 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
         );
     };
     match (&*what.rule, what.verdict.as_ref()) {
-        ("isolated", _) => cut_off(name, what, *at),
+        ("isolated", _) => isolated(name, what, *at),
         ("told", _) => told(name, member, what, *at),
         ("answered", _) => answered(name, what, *at),
         (_, Some(verdict)) => {
@@ -85,8 +85,8 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
     }
 }
 
-/// "I am the sick one."
-fn cut_off(name: &str, what: &Explanation, at: SystemTime) -> String {
+/// Describes a member that appears dead because this node is isolated.
+fn isolated(name: &str, what: &Explanation, at: SystemTime) -> String {
     let contact = match what.own.contact {
         Some(ago) => timestamp(before(at, ago)),
         None => "it started".to_owned(),
@@ -105,10 +105,10 @@ fn told(name: &str, member: &MemberView, what: &Explanation, at: SystemTime) -> 
         None => timestamp(member.since),
     };
     let own = match (&what.case, member.status) {
-        (Some(case), _) => format!(" This node's probes are failing; {}.", weighed(case)),
+        (Some(case), _) => format!(" This node's probes are failing; {}.", confirmations(case)),
         (None, Status::Left) => String::new(),
         (None, _) if what.probes.is_empty() => " This node has not probed it.".to_owned(),
-        (None, Status::Dead) => found(what),
+        (None, Status::Dead) => local_evidence(what),
         (None, _) => String::new(),
     };
     match member.status {
@@ -120,8 +120,8 @@ fn told(name: &str, member: &MemberView, what: &Explanation, at: SystemTime) -> 
     }
 }
 
-/// What this node itself had found until it took over what it was told.
-fn found(what: &Explanation) -> String {
+/// Describes this node's own evidence at the time it accepted a peer's report.
+fn local_evidence(what: &Explanation) -> String {
     let told = what.rule_ago.unwrap_or_default();
     let recent = |sample: &&PhiSample| sample.ago <= told + what.thresholds.pause_tolerance;
     let Some(last) = what.phi.last().filter(recent) else {
@@ -151,14 +151,13 @@ fn answered(name: &str, what: &Explanation, at: SystemTime) -> String {
             " Since then only indirect probes have succeeded, most recently through {relay} at {}.",
             timestamp(before(at, ago))
         ),
-        (None, Some(case)) => format!(" Later probes have failed; {}.", weighed(case)),
+        (None, Some(case)) => format!(" Later probes have failed; {}.", confirmations(case)),
         (None, None) => String::new(),
     };
     format!("{name} is alive: it last answered this node at {time}{trip}.{since}")
 }
 
-/// The relay that last said whether the member answers, if it does and has done so after this node
-/// last had an answer itself; and how long ago.
+/// The peer and age of the latest indirect probe, if it succeeded after the last direct ack.
 fn reached_by(what: &Explanation) -> Option<(&str, Duration)> {
     let said = |probe: &&ProbeReport| {
         let known = matches!(probe.outcome, ProbeOutcome::Acked | ProbeOutcome::Nacked);
@@ -197,7 +196,7 @@ fn decided(
         let _ = write!(text, " (rule {:?})", evidence.rule);
     }
     if let Some(report) = &evidence.report {
-        let _ = write!(text, "; {}", weighed(report));
+        let _ = write!(text, "; {}", confirmations(report));
     }
     text.push('.');
     if status == Status::Suspect && member.maintenance_until.is_none() {
@@ -210,7 +209,7 @@ fn decided(
     text
 }
 
-fn weighed(report: &CaseReport) -> String {
+fn confirmations(report: &CaseReport) -> String {
     let witnesses = match report.witness_count {
         0 => "no peer has confirmed the failure".to_owned(),
         1 => "1 peer confirmed the failure".to_owned(),
@@ -236,10 +235,10 @@ fn refuted(how: Refutation, by: Option<&str>) -> String {
     }
 }
 
-/// This node may be the slow one.
-fn own_fault(what: &Explanation, at: SystemTime) -> String {
+/// Mentions the longest recent stall of this node.
+fn local_stall(what: &Explanation, at: SystemTime) -> String {
     let late = what.own.lateness.iter();
-    let late = late.filter(|&&(ago, by)| ago <= SICK_WITHIN && by >= SICK_FROM);
+    let late = late.filter(|&&(ago, by)| ago <= STALL_AGE_MAX && by >= STALL_MIN);
     let Some(&(ago, by)) = late.max_by_key(|(_, by)| *by) else {
         return String::new();
     };
@@ -257,7 +256,7 @@ mod tests {
     use crate::protocol::{OwnReport, Thresholds};
 
     #[test]
-    fn who_is_reached_only_through_others_is_said_to_be() {
+    fn the_summary_mentions_indirect_only_reachability() {
         let second = Duration::from_secs(1);
         let probe = |way, observer: &str, ago: u32, outcome, round_trip| ProbeReport {
             way,

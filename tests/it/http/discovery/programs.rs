@@ -1,4 +1,4 @@
-//! Programs of others: started, and ended by their process number.
+//! Runs third-party servers for the duration of a test.
 
 use std::fs::{self, File};
 use std::net::TcpListener;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::agent::own_address;
 
-/// A free port at an address that nobody else has.
+/// A free port on a unique loopback address.
 pub fn free() -> String {
     let listener = TcpListener::bind(own_address()).expect("a free port");
     listener.local_addr().expect("bound").to_string()
@@ -49,7 +49,7 @@ impl Drop for Dir {
     }
 }
 
-/// A running program. It is killed when dropped; what it said is shown where a test fails.
+/// A child process that is killed on drop. Its output is printed if the test fails.
 pub struct Program {
     child: Child,
     log: String,
@@ -72,7 +72,7 @@ impl Program {
         }
     }
 
-    /// Fails where it has ended.
+    /// Asserts that the process is still running.
     pub fn must_run(&mut self) {
         let ended = self.child.try_wait().expect("it is ours");
         assert!(ended.is_none(), "ended with {ended:?}");

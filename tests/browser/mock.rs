@@ -1,4 +1,4 @@
-//! A node whose answers a test writes, around the page of a real one.
+//! A mock API that serves a real agent's web page.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use crate::agent::Agent;
 
-/// The time at which everything on it has happened.
+/// The timestamp used in all mock data.
 pub const AT: &str = "2026-11-30T15:20:04.512Z";
 
-/// What it answers.
+/// The data that the mock serves.
 pub struct Answers {
     index: u64,
     /// The table's members.
@@ -22,7 +22,7 @@ pub struct Answers {
     pub node: Value,
     /// The pairs of `/v1/reachability`.
     pub pairs: Vec<Value>,
-    /// The explanation of every member, but for its name.
+    /// The explanation served for every member.
     pub explanation: Value,
     /// The log, with ids from 1.
     pub events: Vec<Value>,
@@ -30,11 +30,10 @@ pub struct Answers {
 }
 
 /// A server on a free port.
-pub struct StandIn {
-    /// Where it serves.
+pub struct MockApi {
     pub address: String,
     shared: Arc<Shared>,
-    /// Its page is passed on. No thread holds it: it is to end with this.
+    /// Serves the page's files. Owned here so that it stops with the mock.
     _agent: Agent,
 }
 
@@ -43,7 +42,7 @@ struct Shared {
     changed: Condvar,
 }
 
-impl StandIn {
+impl MockApi {
     /// Serves `members`.
     pub fn serve(members: Vec<Value>) -> Self {
         let agent = Agent::start("n1", &[]);
@@ -69,18 +68,18 @@ impl StandIn {
                 if shared.answers.lock().expect("unpoisoned").over {
                     return;
                 }
-                // A browser that hangs up is no failure of the test.
+                // The browser may disconnect at any time.
                 thread::spawn(move || serve(&shared, &page, stream).is_ok());
             }
         });
-        StandIn {
+        MockApi {
             address,
             shared,
             _agent: agent,
         }
     }
 
-    /// Changes what it answers from now on.
+    /// Updates the data and wakes blocked requests.
     pub fn change(&self, change: impl FnOnce(&mut Answers)) {
         let mut answers = self.shared.answers.lock().expect("unpoisoned");
         change(&mut answers);
@@ -89,10 +88,10 @@ impl StandIn {
     }
 }
 
-impl Drop for StandIn {
+impl Drop for MockApi {
     fn drop(&mut self) {
         self.change(|answers| answers.over = true);
-        // The listener's thread is to see that.
+        // Wake the listener thread.
         let _ = TcpStream::connect(&self.address);
     }
 }
@@ -147,14 +146,14 @@ fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<
                 &json!({"events": [], "next": head, "head": head}),
             )
         }
-        "/v1/events" => tell(shared, &mut stream, last),
+        "/v1/events" => stream_events(shared, &mut stream, last),
         path if path.ends_with("/explain") => {
             let name = path.split('/').nth(3).unwrap_or_default();
             let mut explanation = held().explanation.clone();
             explanation["name"] = name.into();
             send(&mut stream, &explanation)
         }
-        path => pass_on(page, &mut stream, path),
+        path => proxy(page, &mut stream, path),
     }
 }
 
@@ -211,8 +210,8 @@ fn send(stream: &mut TcpStream, body: &Value) -> std::io::Result<()> {
     )
 }
 
-/// Sends the events after the one with the id `last`, and those that come.
-fn tell(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> std::io::Result<()> {
+/// Streams the events after the id `last`.
+fn stream_events(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> std::io::Result<()> {
     write!(
         stream,
         "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n"
@@ -230,8 +229,8 @@ fn tell(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> std::io::Re
     Ok(())
 }
 
-/// Answers with a file of the page of the real node at `host`, and its policy.
-fn pass_on(host: &str, stream: &mut TcpStream, path: &str) -> std::io::Result<()> {
+/// Proxies a page file, with its headers, from the agent at `host`.
+fn proxy(host: &str, stream: &mut TcpStream, path: &str) -> std::io::Result<()> {
     let mut node = TcpStream::connect(host)?;
     write!(
         node,

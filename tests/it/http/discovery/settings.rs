@@ -1,4 +1,4 @@
-//! Settings of DNS that cannot be, and ports that are taken.
+//! Invalid DNS settings and ports in use.
 
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;

@@ -1,18 +1,18 @@
-//! Answers to whatever bytes, from a table that is always the same. For fuzzing.
+//! The fuzzing entry point: answers arbitrary bytes from a fixed catalog.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::super::catalog::Catalog;
-use super::answer::{Carrier, answer};
+use super::answer::{Transport, answer};
 use super::zone::Zone;
 use crate::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Service, Status, Tags, Version, WireRange,
 };
 use crate::node::MemberView;
 
-/// The members: name, address, and the service that each offers with one tag. Names of every kind.
+/// Name, address, service and tag of each member, including unusual names.
 const MEMBERS: [(&str, &str, &str, &str); 6] = [
     ("n1", "10.0.0.1:1", "web", "green"),
     ("n2", "10.0.0.2:1", "web", "v1.2"),
@@ -21,11 +21,10 @@ const MEMBERS: [(&str, &str, &str, &str); 6] = [
     ("-", "[2001:db8::5]:1", "_tcp", "_tcp"),
     ("a..b", "10.0.0.6:1", "db", "\u{fc}"),
 ];
-/// Copies of them all, so that not all answers fit.
+/// Copies of each member, enough to cause truncation.
 const COPIES: usize = 20;
 
-/// The answers to `bytes` as a datagram and over a stream, if there are any, and the largest that
-/// the first may be.
+/// Returns the UDP and TCP responses to `bytes`, if any.
 #[doc(hidden)]
 #[must_use]
 pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
@@ -34,8 +33,8 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
         return [None, None];
     };
     let catalog = Catalog::new(("default", &local.name), 7, &members);
-    [Carrier::Datagram, Carrier::Stream]
-        .map(|carrier| answer(bytes, carrier, &zone, Some(catalog), 1).bytes)
+    [Transport::Udp, Transport::Tcp]
+        .map(|transport| answer(bytes, transport, &zone, Some(catalog), 1).bytes)
 }
 
 fn members() -> Option<Vec<MemberView>> {
