@@ -118,7 +118,7 @@ impl Context {
             announced: Announcements::default(),
             timers: Timers::beginning_with(Timer::Period, now, first_period.since(now)),
             rngs,
-            wall: WallClock::new(now),
+            wall: WallClock::new(now, identity.generation),
             health: Health::new(config.late_threshold, config.probe_period),
             loss: LossEstimate::default(),
             stats: Stats::default(),

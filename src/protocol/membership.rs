@@ -69,6 +69,8 @@ pub struct Membership {
     /// Members whose death the current message dates later than this node does.
     misdated: Vec<NameHash>,
     tombstone_sent_at: Instant,
+    /// When conflicting metadata was last sent to its owner.
+    conflict_sent_at: Instant,
     ledgers: Ledgers,
 }
 
@@ -87,6 +89,7 @@ impl Membership {
             deferred: DeferredVerdicts::new(cx.local.hash, cx.config.heal_hold),
             misdated: Vec::new(),
             tombstone_sent_at: Instant::ORIGIN,
+            conflict_sent_at: Instant::ORIGIN,
             ledgers: Ledgers::default(),
         }
     }

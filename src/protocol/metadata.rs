@@ -7,6 +7,7 @@
 //! completes, the table and its fingerprint show the previous metadata, so anti-entropy repairs a
 //! failed fetch. The metadata itself and pending announcements are part of the shared member table.
 
+mod correction;
 mod fetch;
 mod local;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use super::outbox::StreamId;
 use super::stats::Queue;
 use crate::wire::{self, Message, Pull, Update, Values};
 
+pub use correction::{correct_announcement, correct_record};
 pub use fetch::{
     accept_announcement, finish_announcement, is_as_announced, on_fetch_ended, reset, sweep_fetches,
 };

@@ -145,7 +145,7 @@ impl Prober {
 
     /// Sets the wall clock and discards the skew samples.
     pub fn on_wall_clock(&mut self, cx: &mut Context, since_epoch: Duration) {
-        cx.wall.tell(cx.now, since_epoch);
+        cx.wall.set(cx.now, since_epoch);
         self.skew.forget();
     }
 

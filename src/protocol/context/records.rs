@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Context;
-use crate::member::{HeartbeatState, Incarnation, Metadata, NameHash, Record, Standing};
+use crate::member::{
+    Generation, HeartbeatState, Incarnation, Metadata, NameHash, Record, Standing,
+};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::stats::{Queue, Rejection};
 use crate::protocol::table::{Change, Entry};
@@ -128,18 +130,22 @@ impl Context {
         }
     }
 
-    /// Counts different metadata under one version of one process.
-    pub fn count_metadata_conflict(&mut self, member: NameHash, record: &Record) {
-        let held = self
-            .table
-            .get(member)
-            .and_then(|entry| entry.record.metadata.as_ref());
-        if let (Some(held), Some(told)) = (held, &record.metadata) {
-            let key =
-                |metadata: &Metadata| (metadata.generation, metadata.node_id, metadata.version);
-            if key(held) == key(told) && held != told {
-                self.stats.metadata_conflicts += 1;
-            }
+    /// Whether `record` and the table have different metadata under one version of one process.
+    pub fn conflicts_with_table(&self, record: &Record) -> bool {
+        let entry = self.table.get(record.name.hash());
+        let held = entry.and_then(|entry| entry.record.metadata.as_ref());
+        let key = |metadata: &Metadata| (metadata.generation, metadata.node_id, metadata.version);
+        held.zip(record.metadata.as_ref())
+            .is_some_and(|(held, received)| key(held) == key(received) && held != received)
+    }
+
+    /// Counts a generation in the current message as its sender's evidence of the cluster's time.
+    pub fn observe_generation(&mut self, generation: Generation) {
+        if let Some(sender) = self.current_sender
+            && self.table.get(sender).is_some()
+        {
+            self.wall
+                .vote(self.now, sender, generation, self.table.size());
         }
     }
 

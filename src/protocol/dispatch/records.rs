@@ -65,16 +65,33 @@ impl Subsystems {
     }
 
     fn merge_announcement(&mut self, cx: &mut Context, told: &Announcement) -> bool {
+        metadata::correct_announcement(cx, &mut self.piggyback.gossip, told);
         let Some((update, wanted)) = metadata::accept_announcement(cx, told) else {
             return false;
         };
-        let changed = self.merge_record(cx, &update, Source::Told);
+        let changed = self.validate_and_merge(cx, &update, Source::Told);
         metadata::finish_announcement(cx, &mut self.piggyback.gossip, told.name.hash(), wanted);
         changed || wanted
     }
 
-    /// Validates and merges a record. Returns whether it changed the table.
+    /// Merges a complete record. Returns whether it changed the table.
     pub(super) fn merge_record(
+        &mut self,
+        cx: &mut Context,
+        told: &RecordUpdate,
+        source: Source,
+    ) -> bool {
+        let generation = told.record.standing.generation;
+        if source == Source::JoinTable && cx.life == Life::Joining {
+            cx.wall.trust(cx.now, generation);
+        } else {
+            cx.observe_generation(generation);
+        }
+        metadata::correct_record(cx, &mut self.piggyback.gossip, &told.record);
+        self.validate_and_merge(cx, told, source)
+    }
+
+    fn validate_and_merge(
         &mut self,
         cx: &mut Context,
         told: &RecordUpdate,

@@ -1,14 +1,15 @@
-//! Address changes and state resets, on a few nodes joined by a lossless network.
+//! Behaviour that spans subsystems, on a few nodes joined by a lossless network.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{Generation, Key, Keyring, NodeName, Status};
+use crate::member::{Generation, Key, Keyring, NodeName, Status, Tags};
 use crate::protocol::context::testing::identity;
 use crate::protocol::*;
 use crate::time::Instant;
+use crate::wire::{self, Carrier, ClusterTag, Message, Update};
 
 fn address(host: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, host as u8 + 1], 7480))
@@ -309,4 +310,75 @@ fn a_forgotten_node_answers_its_pending_join() {
         outcome: JoinOutcome::Refused(RefusalReason::Forgotten),
     };
     assert!(cluster.hosts[1].events.contains(&refused));
+}
+
+#[test]
+fn a_member_corrects_corrupted_copies_of_its_metadata() {
+    // The corrupted value sorts before or after the true one, or has a higher version.
+    for (size, value, version) in [
+        (2, "c", 1),
+        (3, "a", 1),
+        (3, "c", 1),
+        (3, "c", 65),
+        (30, "a", 1),
+        (30, "c", 1),
+    ] {
+        let mut cluster = Cluster::joined(size);
+        let tags = Tags::from([("zone".into(), "b".into())]);
+        let change = &MetadataChange::Tags(tags.clone());
+        cluster.feed(1, Input::Describe { change });
+        cluster.now = cluster.now + Config::lan().push_delay;
+        cluster.feed(1, Input::Deadline);
+        let tag = ClusterTag::of("test");
+        let corrupted = cluster.in_flight.iter_mut().find_map(|(_, transmit)| {
+            let Transmit::Datagram { payload, .. } = transmit else {
+                return None;
+            };
+            let Ok(Message::News(mut news)) = wire::decode(tag, payload, Carrier::Datagram) else {
+                return None;
+            };
+            let Update::Record(mut update) = news.gossip.updates.first()?.clone() else {
+                return None;
+            };
+            let copy = Arc::make_mut(Arc::make_mut(&mut update.record).metadata.as_mut()?);
+            copy.tags.insert("zone".into(), value.into());
+            copy.version = version;
+            news.gossip.updates = vec![Update::Record(update)].into();
+            *payload = wire::encode(tag, &Message::News(news));
+            Some(())
+        });
+        assert!(corrupted.is_some());
+        cluster.run(20);
+        for Host { node, .. } in &cluster.hosts {
+            let held = node
+                .record_of(&name(1))
+                .unwrap()
+                .current_metadata()
+                .unwrap();
+            assert_eq!(
+                held.tags, tags,
+                "{size} members, {value}, version {version}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_node_with_a_slow_clock_learns_of_members_that_start_much_later() {
+    let mut cluster = Cluster::joined(4);
+    let generation = Generation(RELEASE_UNIX_SECONDS + 90 * 24 * 3600);
+    let restarted = Identity {
+        generation,
+        ..identity(3)
+    };
+    cluster.hosts[3].node =
+        Node::new(restarted, Config::lan(), Bootstrap::Join, 3, cluster.now).unwrap();
+    for index in [0, 2, 3] {
+        let since_epoch = Duration::from_secs(generation.0);
+        cluster.feed(index, Input::WallClock { since_epoch });
+    }
+    cluster.join(3);
+    cluster.run(2);
+    let held = cluster.hosts[1].node.record_of(&name(3)).unwrap().standing;
+    assert_eq!((held.generation, held.status), (generation, Status::Alive));
 }

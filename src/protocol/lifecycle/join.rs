@@ -253,8 +253,14 @@ impl Lifecycle {
         self.try_seeds(cx);
     }
 
-    fn may_raise_past(&self, cx: &Context, generation: Generation) -> bool {
-        !self.admitted && !self.raised && !cx.wall.is_ahead(cx.now, generation)
+    /// Whether this node may take the generation after one that its seed reports. The seed is
+    /// trusted over the local clock.
+    fn may_raise_past(&self, cx: &mut Context, generation: Generation) -> bool {
+        if self.admitted || self.raised {
+            return false;
+        }
+        cx.wall.trust(cx.now, generation);
+        !cx.wall.is_ahead(cx.now, generation)
     }
 
     /// Handles a tombstone for this name up to `fence`. A new node takes a later generation; for a

@@ -68,7 +68,9 @@ impl Membership {
         if self.defer_verdict(cx, member, told) {
             return false;
         }
-        cx.count_metadata_conflict(member, &told.record);
+        if cx.conflicts_with_table(&told.record) {
+            self.report_conflict(cx, member, told);
+        }
         let Some(change) = cx.merge(told) else {
             self.answer_with_tombstone(cx, member, told);
             self.check_age(cx, member, told);
@@ -82,6 +84,26 @@ impl Membership {
         let evidence = self.record_remote_verdict(cx, member, &change);
         self.apply_change(cx, gossip, prober, member, &change, source, Some(evidence));
         true
+    }
+
+    /// Sends both copies of conflicting metadata to their owner, which republishes the true one.
+    fn report_conflict(&mut self, cx: &mut Context, owner: NameHash, received: &RecordUpdate) {
+        cx.stats.metadata_conflicts += 1;
+        let is_due = cx.now.since(self.conflict_sent_at) >= cx.config.probe_period;
+        let Some(entry) = cx.table.get(owner).filter(|_| is_due) else {
+            return;
+        };
+        self.conflict_sent_at = cx.now;
+        let held = cx.datagram_update(owner, entry);
+        gossip::send_update(cx, owner, held);
+        if received
+            .record
+            .metadata
+            .as_ref()
+            .is_some_and(|metadata| !metadata.is_large())
+        {
+            gossip::send_update(cx, owner, Update::Record(received.clone()));
+        }
     }
 
     /// Sends the tombstone of a forgotten member to a sender that still lists it as active, and may
@@ -160,6 +182,10 @@ impl Membership {
         let told = restated(entry, entry.record.standing.forgotten());
         if let Some(change) = cx.merge(&told) {
             self.apply_change(cx, gossip, prober, member, &change, Source::Told, None);
+        }
+        // A node without peers is a cluster of one.
+        if cx.table.active().is_empty() {
+            self.end_isolation(cx);
         }
     }
 

@@ -1,0 +1,59 @@
+//! Repairs corrupted copies of a member's metadata.
+//!
+//! Table fingerprints cover the metadata version but not its content, so anti-entropy cannot
+//! find a copy that was damaged on a link without checksums. Only the owner knows the true content.
+//! It republishes that under a higher version whenever it sees a wrong copy, and a member that sees
+//! two different copies sends both to the owner.
+
+use crate::member::{Metadata, Record};
+use crate::protocol::context::{Context, Life};
+use crate::protocol::gossip::Disseminator;
+use crate::wire::{self, Announcement};
+
+use super::local::replace_local;
+
+/// Republishes the local metadata if `record` contains a wrong copy of it.
+pub fn correct_record(cx: &mut Context, gossip: &mut Disseminator, record: &Record) {
+    if record.name.hash() == cx.local.hash
+        && record.standing.instance() == cx.own_standing().instance()
+        && let (Some(own), Some(copy)) = (cx.own_metadata(), record.current_metadata())
+        // Compare encodings, because the wire rounds durations.
+&& wire::metadata_digest(copy) != cx.metadata_digest(cx.local.hash, own)
+        // A copy with another address is handled as a name conflict.
+        && copy.address == own.address
+    {
+        supersede(cx, gossip, copy.version);
+    }
+}
+
+/// Republishes the local metadata if `announcement` describes a wrong copy of it.
+pub fn correct_announcement(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    announcement: &Announcement,
+) {
+    if announcement.name.hash() == cx.local.hash
+        && announcement.standing.instance() == cx.own_standing().instance()
+        && let Some(own) = cx.own_metadata()
+        && announcement.digest != cx.metadata_digest(cx.local.hash, own)
+        && announcement.address == own.address
+    {
+        supersede(cx, gossip, announcement.digest.version);
+    }
+}
+
+/// Publishes the local metadata above `version`, unless that version is merely outdated.
+fn supersede(cx: &mut Context, gossip: &mut Disseminator, version: u32) {
+    if cx.life == Life::Ready
+        && let Some(own) = cx.own_metadata()
+        && (own.version..u32::MAX).contains(&version)
+    {
+        let metadata = Metadata {
+            version,
+            ..(**own).clone()
+        };
+        cx.stats.metadata_conflicts += 1;
+        let lease_left = cx.lease_left(cx.local.hash);
+        replace_local(cx, gossip, metadata, lease_left).expect("the local metadata is valid");
+    }
+}
