@@ -55,11 +55,11 @@ impl Api {
         adjust: impl FnOnce(Listener) -> Listener,
     ) -> Self {
         let credentials = Credentials::load(&HttpSecurity::default()).expect("no files");
-        Self::serve_proven(snapshot, (writes, credentials), adjust).await
+        Self::serve_authenticated(snapshot, (writes, credentials), adjust).await
     }
 
     /// Serves `snapshot` with authentication.
-    pub(super) async fn serve_proven(
+    pub(super) async fn serve_authenticated(
         snapshot: Snapshot,
         (writes, credentials): (Writes, Credentials),
         adjust: impl FnOnce(Listener) -> Listener,

@@ -52,7 +52,7 @@ fn both(test: &str) -> TokenFile {
 
 async fn guarded(file: &TokenFile) -> Api {
     let credentials = Credentials::load(&file.security()).expect("right");
-    Api::serve_proven(snapshot(), (Writes::On, credentials), |listener| listener).await
+    Api::serve_authenticated(snapshot(), (Writes::On, credentials), |listener| listener).await
 }
 
 /// On loopback too: another user of the host is not the operator.
