@@ -2,6 +2,7 @@
 
 mod agent;
 mod api;
+mod auth;
 mod bench;
 mod client;
 mod colours;
@@ -13,31 +14,34 @@ mod event;
 mod explain;
 mod forget;
 mod info;
+mod input;
 mod interrupts;
 mod join;
 mod keys;
-mod lasting;
 mod leave;
 mod maintenance;
 mod man;
 mod members;
+mod names;
 mod outbox;
 mod output;
 mod progress;
-mod proof;
 mod reachability;
+mod reconnect;
 mod ring;
 mod service;
 mod table;
 mod tags;
 mod top;
+mod url;
 mod wait;
 mod watch;
 
+use std::error::Error;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
-use clap::{Parser, Subcommand};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use self::output::print;
@@ -46,20 +50,29 @@ use crate::daemon::settings::SettingsError;
 
 /// The command failed or timed out.
 pub const EXIT_FAILED: u8 = 1;
-/// The command line is wrong.
+/// The command line is invalid.
 pub const EXIT_USAGE: u8 = 2;
-/// The daemon is not reachable.
+/// The agent is unreachable.
 pub const EXIT_UNREACHABLE: u8 = 69;
-/// The configuration is wrong.
+/// The configuration is invalid.
 pub const EXIT_CONFIG: u8 = 78;
 
-/// A gossip cluster-membership daemon and its client.
+const AFTER_HELP: &str = "\
+Examples:
+  rumord dev                      Start a five-node cluster on this machine
+  rumord agent --join 10.0.0.1    Run an agent and join a cluster
+  rumord members                  List the cluster's members
+
+Exit codes: 0 success, 1 failure or timeout, 2 invalid usage, 69 agent unreachable, 78 invalid \
+configuration.";
+
+/// Gossip-based cluster membership, failure detection and events
 #[derive(Parser, Debug)]
 #[command(
     name = "rumord",
     version,
     propagate_version = true,
-    disable_help_subcommand = true
+    max_term_width = 100, after_help = AFTER_HELP
 )]
 pub struct Cli {
     #[command(subcommand)]
@@ -68,74 +81,76 @@ pub struct Cli {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Run one node in the foreground
+    /// Run an agent in the foreground
     Agent(agent::Arguments),
-    /// Start a cluster of real nodes on this machine and watch it live
+    /// Start a local demo cluster
     Dev(dev::Arguments),
-    /// Show the member table
+    /// List cluster members
     Members(members::Arguments),
-    /// Say why a member has its status, with the evidence
+    /// Explain why a member is alive, suspect or dead
     Explain(explain::Arguments),
-    /// Show this node: identity, addresses, counters, health
+    /// Show the agent's identity, health and counters
     Info(info::Arguments),
-    /// Show who cannot see whom, by datagram and stream, and the likely cause
+    /// List members that cannot reach each other over UDP or TCP
     Reachability(reachability::Arguments),
-    /// Check this node and its paths to every peer; name the peer and the cause
+    /// Diagnose problems with the agent and its network connections
     Doctor(doctor::Arguments),
-    /// Show who owns a key, and which members hold its replicas
+    /// Look up the members that own a key on the hash ring
     Ring(ring::Arguments),
-    /// Join a cluster through the address of any of its members
+    /// Join a cluster through one or more of its members
     Join(join::Arguments),
-    /// Remove a member for good, cluster-wide; one that runs is asked first, and stays
+    /// Remove a failed or departed member from the cluster
     Forget(forget::Arguments),
-    /// Leave the cluster gracefully and stop the daemon
+    /// Leave the cluster gracefully and stop the agent
     Leave(leave::Arguments),
-    /// Set or remove tags of this node, until the daemon ends
-    #[command(subcommand)]
+    /// Set or remove the agent's tags
+    #[command(subcommand, alias = "tag")]
     Tags(tags::Command),
-    /// Offer a service on this node, or stop offering it
-    #[command(subcommand)]
+    /// Register or deregister a service
+    #[command(subcommand, alias = "services")]
     Service(service::Command),
-    /// Announce a planned absence of this node, which is no failure
-    #[command(subcommand)]
+    /// Turn maintenance mode on or off
+    #[command(subcommand, alias = "maint")]
     Maintenance(maintenance::Command),
-    /// Wait until enough members are alive, or all agree
+    /// Wait until enough members are alive or the cluster has converged
     Wait(wait::Arguments),
-    /// Send an event to all members
+    /// Broadcast a user event to all members
     Event(event::Arguments),
-    /// Follow membership changes and events
+    /// Stream membership changes and user events
     Watch(watch::Arguments),
-    /// Watch the cluster live, on the whole terminal
+    /// Monitor the cluster in an interactive terminal view
     Top(top::Arguments),
-    /// Show or change the keys that members seal their messages with, cluster-wide
-    #[command(subcommand)]
+    /// List and rotate gossip encryption keys
+    #[command(subcommand, alias = "keyring")]
     Keys(keys::Command),
-    /// Print a new key for --key-file
+    /// Generate a gossip encryption key
     Keygen,
-    /// Put a load on a daemon, and see what it does with it
+    /// Run a load test against an agent
     #[command(subcommand)]
     Bench(bench::Command),
-    /// List what handlers and webhooks could not be told; have it told again, or drop it
+    /// List, retry or discard failed handler and webhook deliveries
     #[command(subcommand)]
     Outbox(outbox::Command),
-    /// Check a settings file, or print the defaults
+    /// Validate configuration files or print the defaults
     #[command(subcommand)]
     Config(config::Command),
     /// Print shell completions
     Completions {
-        /// The shell that they are for
+        /// Shell to generate completions for
         shell: Shell,
     },
-    /// Print the manual, a page for every command
+    /// Generate man pages
     Man(man::Arguments),
+    /// Print the version
+    Version,
 }
 
-/// Why a command ended without having done its work: an exit code and one line for stderr.
+/// A failed command: its exit code and a one-line message for stderr.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     /// The process's exit code.
     pub code: u8,
-    /// What is wrong and what to do, in one line; nothing is printed when it is empty.
+    /// The cause and the remedy, on one line. An empty message is not printed.
     pub message: String,
 }
 
@@ -149,8 +164,8 @@ impl Failure {
         }
     }
 
-    /// The reader of stdout has gone: there is nothing left to do, and nothing wrong.
-    const fn reader_gone() -> Self {
+    /// Stdout was closed by its reader, so the command stops without an error.
+    const fn broken_pipe() -> Self {
         Failure {
             code: 0,
             message: String::new(),
@@ -170,11 +185,11 @@ impl From<RunError> for Failure {
     }
 }
 
-/// Parses the process's arguments, runs the command and gives the exit code; wrong usage ends the
-/// process with code 2.
+/// Parses the process arguments, runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    let outcome = match Cli::try_parse() {
+    let matches = ignore_keyword_case(Cli::command()).try_get_matches();
+    let outcome = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => dispatch(cli.command),
         Err(error) if is_help(&error) => error.exit(),
         Err(error) => Err(Failure::new(EXIT_USAGE, one_line(&error))),
@@ -183,14 +198,25 @@ pub fn run() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.message.is_empty() {
-                output::complain(&failure.message);
+                output::print_stderr(&failure.message);
             }
             ExitCode::from(failure.code)
         }
     }
 }
 
-/// Help or the version, whether asked for or for want of a command.
+/// Makes every argument with a fixed set of values case-insensitive.
+fn ignore_keyword_case(command: clap::Command) -> clap::Command {
+    command
+        .mut_subcommands(ignore_keyword_case)
+        .mut_args(|arg| {
+            let takes_keyword =
+                arg.get_action().takes_values() && !arg.get_possible_values().is_empty();
+            arg.ignore_case(takes_keyword)
+        })
+}
+
+/// Whether clap stopped in order to print help or the version.
 fn is_help(error: &clap::Error) -> bool {
     matches!(
         error.kind(),
@@ -200,20 +226,24 @@ fn is_help(error: &clap::Error) -> bool {
     )
 }
 
-/// What is wrong with the command line, as one line like every other error.
+/// Formats a usage error as one line, like all other errors.
 fn one_line(error: &clap::Error) -> String {
-    let text = error.to_string();
-    let said = text
+    let text = match (error.get(ContextKind::InvalidArg), error.source()) {
+        // Our own parsers already quote the value.
+        (Some(arg), Some(cause)) if cause.to_string().contains('"') => format!("{arg}: {cause}"),
+        _ => error.to_string(),
+    };
+    let lines = text
         .lines()
         .map(str::trim)
         .filter(|line| !line.is_empty())
         .filter(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"));
-    let words: Vec<&str> = said.chain(["see --help"]).collect();
+    let words: Vec<&str> = lines.chain(["see --help"]).collect();
     let line = words.join("; ").replace(":; ", ": ");
     printable(line.trim_start_matches("error: "))
 }
 
-/// `text` with everything escaped that a terminal would obey: an argument may hold anything.
+/// Escapes terminal control characters, which an argument may contain.
 fn printable(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {
@@ -252,17 +282,18 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Config(command) => config::run(&command),
         Command::Completions { shell } => completions::run(shell),
         Command::Man(arguments) => man::run(&arguments),
+        Command::Version => print(&Cli::command().render_version()),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
 
     use super::*;
 
-    /// Commands that ask no daemon.
-    const LOCAL: [&str; 7] = [
+    /// Commands that do not contact an agent.
+    const LOCAL: [&str; 8] = [
+        "version",
         "agent",
         "dev",
         "keygen",
@@ -271,8 +302,9 @@ mod tests {
         "completions",
         "man",
     ];
-    /// Commands that print no data of a daemon, but for people or for other programs.
-    const WITHOUT_DATA: [&str; 8] = [
+    /// Commands without a `--format` flag.
+    const WITHOUT_DATA: [&str; 9] = [
+        "version",
         "agent",
         "dev",
         "keygen",
@@ -283,23 +315,27 @@ mod tests {
         "man",
     ];
 
-    /// Every command that can be run, with its words.
+    /// Collects every runnable command with its full name.
     fn leaves(command: &clap::Command, words: &str, found: &mut Vec<(String, clap::Command)>) {
         if !command.has_subcommands() {
             found.push((words.trim().to_owned(), command.clone()));
         }
-        for below in command.get_subcommands() {
+        for subcommand in command.get_subcommands() {
             assert!(
-                below.get_about().is_some(),
+                subcommand.get_about().is_some(),
                 "{words} {} has no help",
-                below.get_name()
+                subcommand.get_name()
             );
-            leaves(below, &format!("{words} {}", below.get_name()), found);
+            leaves(
+                subcommand,
+                &format!("{words} {}", subcommand.get_name()),
+                found,
+            );
         }
     }
 
     fn all() -> Vec<(String, clap::Command)> {
-        let mut command = Cli::command();
+        let mut command = ignore_keyword_case(Cli::command()).disable_help_subcommand(true);
         command.build();
         command.clone().debug_assert();
         let mut found = Vec::new();
@@ -322,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_asks_a_daemon_says_which_and_what_prints_data_has_json() {
+    fn client_commands_have_connection_flags_and_json_output() {
         let known = |list: &[&str], words: &str| list.contains(&words);
         let all = all();
         for (words, command) in &all {

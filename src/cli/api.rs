@@ -1,4 +1,4 @@
-//! The daemon's JSON, as far as the commands read it.
+//! The parts of the HTTP API's responses that the commands use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::client::Client;
 use super::{EXIT_FAILED, Failure};
+use crate::member::Attribute;
 
 /// The member table.
 #[derive(Deserialize, Clone, Debug)]
@@ -17,7 +18,7 @@ pub(super) struct Table {
     pub(super) cluster: String,
     /// Grows with every change.
     pub(super) index: u64,
-    /// Of the whole table, whatever the filter.
+    /// Counts for the whole table, ignoring filters.
     pub(super) counts: Counts,
     /// Sorted by name.
     pub(super) members: Vec<Member>,
@@ -36,6 +37,8 @@ pub(super) struct Counts {
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Member {
     pub(super) name: String,
+    /// The original name, if `name` was shortened.
+    pub(super) full_name: Option<String>,
     pub(super) address: Option<String>,
     pub(super) status: String,
     pub(super) generation: u64,
@@ -44,18 +47,18 @@ pub(super) struct Member {
     pub(super) rtt_ms: Option<f64>,
     pub(super) since: String,
     pub(super) tags: BTreeMap<String, String>,
-    /// Whether it is the daemon's own node.
+    /// Whether it is the agent's own node.
     #[serde(default)]
     pub(super) local: bool,
     #[serde(default)]
     pub(super) services: Vec<Service>,
-    /// Whether only this node calls it dead, without contact to anybody.
+    /// Whether this node declared the member dead while isolated itself.
     #[serde(default)]
     pub(super) isolated_verdict: bool,
-    /// A planned absence that is not over.
+    /// The active maintenance window.
     #[serde(default)]
     pub(super) maintenance: Option<Maintenance>,
-    /// The newest version of messages that it reads.
+    /// The newest wire version that the member supports.
     #[serde(default)]
     pub(super) wire_version: Option<u8>,
 }
@@ -67,13 +70,13 @@ pub(super) struct Service {
     pub(super) port: u16,
 }
 
-/// A planned absence.
+/// A maintenance window.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Maintenance {
     pub(super) until: String,
 }
 
-/// The daemon's own node.
+/// The agent's own node.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Own {
     pub(super) name: String,
@@ -91,7 +94,7 @@ pub(super) struct Own {
     pub(super) counters: Counters,
 }
 
-/// What a node has counted since its start.
+/// Counters since the agent started.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Counters {
     /// Messages that were dropped, by reason.
@@ -105,27 +108,27 @@ pub(super) struct PairCounts {
     pub(super) stream: usize,
 }
 
-/// How a node seals what it sends.
+/// The state of gossip encryption.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Sealing {
     /// `off` without keys.
     pub(super) mode: String,
-    /// The id of the key that seals.
+    /// The ID of the primary key.
     pub(super) primary: Option<String>,
     pub(super) strangers: Vec<Stranger>,
 }
 
-/// An address whose messages are not taken.
+/// A source whose messages are rejected because of an encryption mismatch.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Stranger {
     pub(super) address: String,
-    /// Who is listed there.
+    /// The member at that address, if any.
     pub(super) member: Option<String>,
     /// `key`, `plain` or `no-key`.
     pub(super) reason: String,
 }
 
-/// Whether all members agree.
+/// Convergence of the members' tables.
 #[derive(Deserialize, Clone, Debug)]
 pub(super) struct Agreement {
     pub(super) alive: usize,
@@ -133,6 +136,14 @@ pub(super) struct Agreement {
     pub(super) laggards: Vec<String>,
     pub(super) converged: bool,
     pub(super) fingerprint: String,
+}
+
+impl Member {
+    /// The unshortened name. Older agents report it only as a reserved tag.
+    pub(super) fn display_name(&self) -> &str {
+        let tag = || self.tags.get(Attribute::FullName.key());
+        self.full_name.as_ref().or_else(tag).unwrap_or(&self.name)
+    }
 }
 
 impl Counts {
@@ -143,32 +154,31 @@ impl Counts {
 }
 
 impl Client {
-    /// The table as soon as its index is above `after`, or as it is when `wait` is over. With 0
-    /// it comes at once.
+    /// Waits up to `wait` for the table to change from index `after`. Index 0 returns immediately.
     ///
     /// # Errors
-    /// The daemon is not reachable, or answered with a problem.
+    /// The agent is unreachable or returned an error.
     pub(super) fn table(&self, after: u64, wait: Duration) -> Result<Table, Failure> {
         self.get_blocking("/v1/members", &blocking(after, wait), wait)
     }
 
-    /// Whether all members agree, as soon as they do or when `wait` is over.
+    /// Waits up to `wait` for the cluster to converge, and returns its state.
     ///
     /// # Errors
-    /// The daemon is not reachable, or answered with a problem.
+    /// The agent is unreachable or returned an error.
     pub(super) fn agreement(&self, wait: Duration) -> Result<Agreement, Failure> {
         let query = [("wait", format!("{}ms", wait.as_millis()))];
         self.get_blocking("/v1/agreement", &query, wait)
     }
 }
 
-/// What the daemon answered, as far as a command shows it as text.
+/// Deserialises a response body.
 ///
 /// # Errors
-/// It is something else.
+/// The body has an unexpected shape.
 pub(super) fn read<'a, T: Deserialize<'a>>(body: &'a Value) -> Result<T, Failure> {
     T::deserialize(body).map_err(|error| {
-        let message = format!("the daemon's answer cannot be read ({error}); check --http");
+        let message = format!("unexpected response ({error}); check --http");
         Failure::new(EXIT_FAILED, message)
     })
 }

@@ -1,4 +1,4 @@
-//! `rumord bench`: loads on a running daemon.
+//! `rumord bench`: load tests against a running agent.
 
 mod charge;
 mod connection;
@@ -8,14 +8,14 @@ use clap::Subcommand;
 
 use super::Failure;
 
-/// Commands below `rumord bench`.
+/// Subcommands of `rumord bench`.
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
-    /// Send events as fast as they are answered, with one idempotency key, one each, or none
+    /// Publish "charge" events as fast as possible and verify idempotency
     Charge(charge::Arguments),
 }
 
-/// Runs the load, and says how it went.
+/// Runs the load test and prints its results.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Charge(arguments) => charge::run(arguments),

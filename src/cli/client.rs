@@ -1,4 +1,4 @@
-//! A blocking client of the daemon's HTTP API.
+//! A blocking client of the agent's HTTP API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,40 +11,35 @@ use ureq::tls::TlsConfig;
 use ureq::{Agent, Body, RequestBuilder};
 use zeroize::Zeroizing;
 
-use super::proof::Proof;
+use super::auth::{Auth, HEADING};
+use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
 use crate::daemon::credentials::secret::Secret;
-use crate::daemon::settings::has_possible_port;
 
-/// Where the daemon serves HTTP unless told otherwise.
 const DEFAULT_URL: &str = "http://127.0.0.1:7481";
-/// The environment variable that says otherwise.
 const URL_VARIABLE: &str = "RUMORD_HTTP";
-/// What a URL begins with, in clear and encrypted.
 const HTTP: &str = "http://";
 const HTTPS: &str = "https://";
-/// How long a connection may take to establish.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an answer may take.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same where nothing has to be done for it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for plain reads, which the agent answers immediately.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an answer may take beyond the time a blocking read asks the daemon to wait.
+/// Added to the wait time of a blocking query to get its timeout.
 const BLOCKING_MARGIN: Duration = Duration::from_secs(5);
-/// Largest answer read, in bytes: a table of some hundred thousand members.
-const ANSWER_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Enough for a table of several hundred thousand members.
+const RESPONSE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// The flags that every client command takes.
 #[derive(Args, Debug)]
 pub(super) struct Target {
-    /// The daemon's HTTP address [default: http://127.0.0.1:7481] [env: RUMORD_HTTP]
-    #[arg(long, value_name = "URL")]
+    /// Agent to contact, as HOST:PORT or a URL [default: 127.0.0.1:7481] [env: RUMORD_HTTP]
+    #[arg(long, value_name = "URL", help_heading = HEADING)]
     http: Option<String>,
     #[command(flatten)]
-    proof: Proof,
+    auth: Auth,
 }
 
-/// Speaks to one daemon. Cheap to clone.
+/// A client for one agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     base: String,
@@ -52,76 +47,69 @@ pub(super) struct Client {
     token: Option<Arc<Secret>>,
 }
 
-/// An answer with the status it came with.
+/// An HTTP response.
 pub(super) struct Answer {
     /// The HTTP status code.
     pub(super) status: u16,
-    /// The JSON body; null when it is none.
+    /// The body, or null if it is not JSON.
     pub(super) body: Value,
-    /// The tag for `If-Match`, where the daemon gave one.
+    /// The `ETag` header, for use in `If-Match`.
     pub(super) etag: Option<String>,
+    /// A likely explanation, in case the response is not from an agent.
+    pub(super) hint: Option<String>,
 }
 
 impl Target {
-    /// The client for the flags, else the environment variables, else the default.
+    /// Builds a client from the flags, falling back to environment variables and defaults.
     ///
     /// # Errors
-    /// The address is no URL: usage, or configuration when it came from the environment; or a file
-    /// with a token, certificate or key cannot be used: configuration.
+    /// The address is invalid, or a token, certificate or key file is unusable.
     pub(super) fn client(&self) -> Result<Client, Failure> {
-        let base = self.base()?;
+        let base = select_base(self.url()?);
         let tls = match base.starts_with(HTTPS) {
-            true => Some(self.proof.tls()?),
+            true => Some(self.auth.tls()?),
             false => None,
         };
-        let token = self.proof.token()?.map(Arc::new);
+        let token = self.auth.token()?.map(Arc::new);
         Ok(Client {
             token,
             ..Client::with_tls(base, tls)
         })
     }
 
-    fn base(&self) -> Result<String, Failure> {
-        if let Some(url) = &self.http {
-            return base(url)
-                .map_err(|why| Failure::new(EXIT_USAGE, format!("--http {url:?} {why}")));
-        }
-        match std::env::var_os(URL_VARIABLE) {
-            Some(url) if !url.is_empty() => base(&url.to_string_lossy())
-                .map_err(|why| Failure::new(EXIT_CONFIG, format!("{URL_VARIABLE}={url:?} {why}"))),
-            _ => Ok(DEFAULT_URL.into()),
-        }
+    fn url(&self) -> Result<AgentUrl, Failure> {
+        let variable = std::env::var_os(URL_VARIABLE).filter(|url| !url.is_empty());
+        let (text, source, code) = match (&self.http, &variable) {
+            (None, Some(url)) => (url.to_string_lossy(), URL_VARIABLE, EXIT_CONFIG),
+            (flag, _) => (
+                flag.as_deref().unwrap_or(DEFAULT_URL).into(),
+                "--http",
+                EXIT_USAGE,
+            ),
+        };
+        url::parse(&text).map_err(|reason| {
+            Failure::new(
+                code,
+                format!("{source}: invalid address {text:?}: {reason}"),
+            )
+        })
     }
 }
 
-/// The URL without a trailing slash; `HOST:PORT` alone is taken as one: an agent takes the same
-/// variable, in either form.
-fn base(url: &str) -> Result<String, &'static str> {
-    if url == "off" {
-        return Err("is for an agent that serves no HTTP; give http://HOST:PORT of another");
-    }
-    let full = if url.contains("://") {
-        url.to_owned()
-    } else {
-        format!("{HTTP}{url}")
+/// Uses the fallback URL only if an agent answers there and none answers at the preferred one.
+/// No token is sent while probing.
+fn select_base(AgentUrl { base, fallback }: AgentUrl) -> String {
+    let is_agent = |url: &String| {
+        let body = Client::new(url.clone()).get::<Value>("/v1/self");
+        body.is_ok_and(|body| body["cluster"].is_string())
     };
-    let trimmed = full.trim_end_matches('/');
-    let rest = trimmed
-        .strip_prefix(HTTP)
-        .or_else(|| trimmed.strip_prefix(HTTPS))
-        .ok_or("is neither http:// nor https://; give http://HOST:PORT of the daemon")?;
-    let authority = rest.parse::<ureq::http::uri::Authority>();
-    match authority {
-        Ok(authority) if !authority.host().is_empty() && has_possible_port(&authority) => {
-            Ok(trimmed.to_owned())
-        }
-        _ => Err("is no address; give http://HOST:PORT of the daemon"),
-    }
+    fallback
+        .filter(|fallback| !is_agent(&base) && is_agent(fallback))
+        .unwrap_or(base)
 }
 
 impl Client {
-    /// A client of the daemon at `base`, an `http://` URL without a trailing slash, that proves
-    /// nothing.
+    /// An unauthenticated client for `base`, an `http://` URL without a trailing slash.
     pub(super) fn new(base: String) -> Self {
         Self::with_tls(base, None)
     }
@@ -135,11 +123,11 @@ impl Client {
         let config = config
             .http_status_as_error(false)
             .max_redirects(0)
-            // The daemon is asked directly, whatever the environment says about the web.
+            // Ignore proxy variables: they are meant for internet traffic.
             .proxy(None)
             .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_recv_response(Some(ANSWER_TIMEOUT))
-            .timeout_recv_body(Some(ANSWER_TIMEOUT))
+            .timeout_recv_response(Some(RESPONSE_TIMEOUT))
+            .timeout_recv_body(Some(RESPONSE_TIMEOUT))
             .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")))
             .build();
         Client {
@@ -149,13 +137,13 @@ impl Client {
         }
     }
 
-    /// The URL of `path` at this daemon.
+    /// The URL of `path` at this agent.
     pub(super) fn url(&self, path: &str) -> String {
         format!("{}{path}", self.base)
     }
 
-    /// The header line that proves who asks, with its end; empty without a token.
-    pub(super) fn proof_line(&self) -> Zeroizing<String> {
+    /// The `Authorization` header line including its CRLF, or an empty string without a token.
+    pub(super) fn authorization_line(&self) -> Zeroizing<String> {
         let line = self.token.as_ref().map(|token| {
             let token = token.reveal();
             format!("Authorization: Bearer {token}\r\n")
@@ -163,8 +151,8 @@ impl Client {
         Zeroizing::new(line.unwrap_or_default())
     }
 
-    /// The request with the token, where there is one.
-    fn proven<T>(&self, request: RequestBuilder<T>) -> RequestBuilder<T> {
+    /// Adds the bearer token, if there is one.
+    fn authorized<T>(&self, request: RequestBuilder<T>) -> RequestBuilder<T> {
         let Some(token) = &self.token else {
             return request;
         };
@@ -182,15 +170,15 @@ impl Client {
     /// Reads `path`.
     ///
     /// # Errors
-    /// The daemon is not reachable, or answered with a problem.
+    /// The agent is unreachable or returned an error.
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         self.get_within(path, &[], READ_TIMEOUT)
     }
 
-    /// Reads `path` with query parameters, of which one asks the daemon to wait up to `wait`.
+    /// Sends a blocking query, which the agent may hold for up to `wait`.
     ///
     /// # Errors
-    /// The daemon is not reachable, or answered with a problem.
+    /// The agent is unreachable or returned an error.
     pub(super) fn get_blocking<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -206,7 +194,7 @@ impl Client {
         query: &[(&str, String)],
         timeout: Duration,
     ) -> Result<T, Failure> {
-        let request = self.proven(self.agent.get(self.url(path)));
+        let request = self.authorized(self.agent.get(self.url(path)));
         let request = query
             .iter()
             .fold(request, |request, (name, value)| request.query(name, value));
@@ -215,36 +203,35 @@ impl Client {
             .timeout_recv_response(Some(timeout))
             .build();
         let answer = self.read(request.call())?.done()?;
-        serde_json::from_value(answer.body).map_err(|error| self.foreign(&error.to_string()))
+        serde_json::from_value(answer.body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
     /// Reads `path`, whatever the status.
     ///
     /// # Errors
-    /// The daemon is not reachable.
+    /// The agent is unreachable.
     pub(super) fn get_answer(&self, path: &str) -> Result<Answer, Failure> {
-        self.read(self.proven(self.agent.get(self.url(path))).call())
+        self.read(self.authorized(self.agent.get(self.url(path))).call())
     }
 
     /// Reads `path`, which answers with text, whatever the status.
     ///
     /// # Errors
-    /// The daemon is not reachable.
+    /// The agent is unreachable.
     pub(super) fn get_text(&self, path: &str) -> Result<String, Failure> {
         let mut response = self
-            .proven(self.agent.get(self.url(path)))
+            .authorized(self.agent.get(self.url(path)))
             .call()
             .map_err(|error| self.unreachable(&error))?;
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX);
+        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
         body.read_to_string()
             .map_err(|error| self.unreachable(&error))
     }
 
-    /// Puts a JSON body, only over the state that `if_match` names where one is given, and waits up
-    /// to `wait` for the answer, whatever its status.
+    /// Sends a PUT, conditional on `if_match` if given. Returns the response whatever its status.
     ///
     /// # Errors
-    /// The daemon is not reachable.
+    /// The agent is unreachable.
     pub(super) fn put(
         &self,
         path: &str,
@@ -253,7 +240,7 @@ impl Client {
         wait: Duration,
     ) -> Result<Answer, Failure> {
         let request = self
-            .proven(self.agent.put(self.url(path)))
+            .authorized(self.agent.put(self.url(path)))
             .content_type("application/json");
         let request = if_match
             .into_iter()
@@ -262,33 +249,32 @@ impl Client {
         self.read(request.send(body.to_string()))
     }
 
-    /// Deletes `path` and waits up to `wait` for the answer, whatever its status.
+    /// Sends a DELETE. Returns the response whatever its status.
     ///
     /// # Errors
-    /// The daemon is not reachable.
+    /// The agent is unreachable.
     pub(super) fn delete(&self, path: &str, wait: Duration) -> Result<Answer, Failure> {
-        let request = self.proven(self.agent.delete(self.url(path)));
+        let request = self.authorized(self.agent.delete(self.url(path)));
         let request = request.config().timeout_recv_response(Some(wait)).build();
         self.read(request.call())
     }
 
-    /// Posts a JSON body and waits up to `wait` for the answer, whatever its status.
+    /// Sends a POST. Returns the response whatever its status.
     ///
     /// # Errors
-    /// The daemon is not reachable.
+    /// The agent is unreachable.
     pub(super) fn post(&self, path: &str, body: &Value, wait: Duration) -> Result<Answer, Failure> {
         let request = self
-            .proven(self.agent.post(self.url(path)))
+            .authorized(self.agent.post(self.url(path)))
             .content_type("application/json");
         let request = request.config().timeout_recv_response(Some(wait)).build();
         self.read(request.send(body.to_string()))
     }
 
-    /// Posts a JSON body under an idempotency key, as the header spells it, and waits up to `wait`
-    /// for the answer, whatever its status.
+    /// Like [`Client::post`], with `key` as the raw `Idempotency-Key` header.
     ///
     /// # Errors
-    /// The daemon is not reachable, or did not answer.
+    /// The agent is unreachable, or did not answer.
     pub(super) fn post_once(
         &self,
         path: &str,
@@ -297,7 +283,7 @@ impl Client {
         wait: Duration,
     ) -> Result<Answer, Failure> {
         let request = self
-            .proven(self.agent.post(self.url(path)))
+            .authorized(self.agent.post(self.url(path)))
             .content_type("application/json")
             .header("Idempotency-Key", key);
         let request = request.config().timeout_recv_response(Some(wait)).build();
@@ -312,53 +298,58 @@ impl Client {
         let body = response
             .body_mut()
             .with_config()
-            .limit(ANSWER_BYTES_MAX)
+            .limit(RESPONSE_BYTES_MAX)
             .read_to_vec();
         let bytes = body.map_err(|error| self.unreachable(&error))?;
         Ok(Answer {
             status,
             body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
             etag,
+            hint: url::port_hint(&self.base),
         })
     }
 
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let base = &self.base;
-        if let Some(reason) = untrusted(error) {
+        if let Some(reason) = tls_error(error) {
             let message = format!(
-                "the TLS of {base} fails ({reason}); name the authority of its certificate with \
-                 --ca-file, and your own certificate with --client-cert if it wants one"
+                "TLS connection to {base} failed ({reason}); use --ca-file to trust the agent's \
+                 CA, and --client-cert if it requires a client certificate"
             );
             return Failure::new(EXIT_UNREACHABLE, message);
         }
         let reason = match error {
             ureq::Error::Io(error) => error.to_string(),
-            ureq::Error::Timeout(_) => "no answer in time".into(),
+            ureq::Error::Timeout(_) => "timed out".into(),
             error => error.to_string(),
         };
+        let hint = url::port_hint(base);
         let remedy = match error {
-            // What it said is no HTTP.
+            // The reply was not HTTP.
             ureq::Error::Protocol(_) if base.starts_with(HTTP) => {
-                "if it serves TLS, give --http https://HOST:PORT"
+                "if it uses TLS, pass --http https://HOST:PORT"
             }
-            _ => "start one with `rumord agent`, or name another with --http",
+            _ => hint
+                .as_deref()
+                .unwrap_or("start one with `rumord agent`, or check --http"),
         };
-        let message = format!("no daemon answers at {base} ({reason}); {remedy}");
+        let message = format!("cannot reach an agent at {base} ({reason}); {remedy}");
         Failure::new(EXIT_UNREACHABLE, message)
     }
 
-    fn foreign(&self, reason: &str) -> Failure {
+    fn unexpected(&self, reason: &str) -> Failure {
         let base = &self.base;
-        let message = format!("{base} does not answer as rumord does ({reason}); check --http");
+        let hint = url::port_hint(base).unwrap_or_else(|| "check --http".into());
+        let message = format!("unexpected response from {base} ({reason}); {hint}");
         Failure::new(EXIT_FAILED, message)
     }
 }
 
 impl Answer {
-    /// The answer if it is a success.
+    /// Turns a non-2xx response into an error.
     ///
     /// # Errors
-    /// What the daemon's problem document says.
+    /// The message of the agent's problem document.
     pub(super) fn done(self) -> Result<Self, Failure> {
         if (200..300).contains(&self.status) {
             return Ok(self);
@@ -366,24 +357,27 @@ impl Answer {
         Err(Failure::new(EXIT_FAILED, self.problem()))
     }
 
-    /// What a problem document says, in one line.
+    /// The message of a problem document, on one line.
     pub(super) fn problem(&self) -> String {
         let text = |field: &str| self.body.get(field).and_then(Value::as_str);
         let message = match (text("title"), text("detail")) {
             (_, Some(detail)) => detail.to_owned(),
             (Some(title), None) => title.to_owned(),
-            (None, None) => format!("the daemon answered with status {}", self.status),
+            (None, None) => {
+                let hint = self.hint.as_deref().unwrap_or("check --http");
+                format!("unexpected HTTP status {}; {hint}", self.status)
+            }
         };
         super::output::visible(&message)
     }
 }
 
-/// What is wrong with the certificates, or with TLS, if that is it.
-fn untrusted(error: &ureq::Error) -> Option<String> {
+/// The cause of `error`, if it is a TLS or certificate failure.
+fn tls_error(error: &ureq::Error) -> Option<String> {
     match error {
         ureq::Error::Rustls(error) => Some(error.to_string()),
         ureq::Error::Tls(reason) => Some((*reason).to_owned()),
-        // While a connection is read or written, TLS speaks through the errors of that.
+        // After the handshake, TLS errors are wrapped in I/O errors.
         ureq::Error::Io(error) => error
             .get_ref()
             .and_then(|inner| inner.downcast_ref::<rustls::Error>())
@@ -392,8 +386,8 @@ fn untrusted(error: &ureq::Error) -> Option<String> {
     }
 }
 
-/// A name as a segment of a path: whatever is no name stays one segment, which no member has.
-pub(super) fn in_path(name: &str) -> String {
+/// Percent-encodes `name` so that it is always exactly one path segment.
+pub(super) fn path_segment(name: &str) -> String {
     let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
     let dots = !name.is_empty() && name.bytes().all(|byte| byte == b'.');
     let encoded = name.bytes().map(|byte| match plain(&byte) && !dots {
@@ -407,30 +401,45 @@ pub(super) fn in_path(name: &str) -> String {
 mod tests {
     use super::*;
 
+    /// Serves `body` to one request, and returns the server's URL.
+    fn serve_once(body: &'static str) -> String {
+        use std::io::{BufRead, BufReader, Write};
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
+        let url = format!("http://{}", listener.local_addr().expect("bound"));
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a client");
+            BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .find(String::is_empty);
+            write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+        });
+        url
+    }
+
     #[test]
-    fn addresses_are_taken_with_and_without_scheme() {
-        assert_eq!(
-            base("http://127.0.0.1:7481/"),
-            Ok("http://127.0.0.1:7481".into())
-        );
-        assert_eq!(base("[::1]:7481"), Ok("http://[::1]:7481".into()));
-        assert_eq!(base("https://n1:7481/"), Ok("https://n1:7481".into()));
-        for wrong in [
-            "ftp://127.0.0.1",
-            "",
-            "http://",
-            "https://",
-            "http://a b",
-            "off",
-            "n1:74810",
-            "127.0.0.1:0",
+    fn the_fallback_is_used_only_if_it_is_the_only_agent() {
+        let agent = r#"{"cluster": "default"}"#;
+        for (first, second, falls_back) in [
+            (agent, agent, false),
+            ("<p>", agent, true),
+            ("<p>", "<p>", false),
         ] {
-            assert!(base(wrong).is_err(), "{wrong:?}");
+            let (base, fallback) = (serve_once(first), serve_once(second));
+            let selected = select_base(AgentUrl {
+                base,
+                fallback: Some(fallback.clone()),
+            });
+            assert_eq!(selected == fallback, falls_back);
         }
     }
 
     #[test]
-    fn a_daemon_that_is_not_there_is_named_with_the_remedy() {
+    fn an_unreachable_agent_is_reported_with_a_remedy() {
         let address = "127.0.0.1:1";
         let client = Client::new(format!("http://{address}"));
         let failure = client
@@ -447,9 +456,9 @@ mod tests {
 
     #[test]
     fn a_name_stays_one_segment_of_the_path() {
-        assert_eq!(in_path("n-1.a_B"), "n-1.a_B");
-        assert_eq!(in_path("../self"), "..%2Fself");
-        assert_eq!(in_path(".."), "%2E%2E");
-        assert_eq!(in_path("a?b"), "a%3Fb");
+        assert_eq!(path_segment("n-1.a_B"), "n-1.a_B");
+        assert_eq!(path_segment("../self"), "..%2Fself");
+        assert_eq!(path_segment(".."), "%2E%2E");
+        assert_eq!(path_segment("a?b"), "a%3Fb");
     }
 }

@@ -1,29 +1,28 @@
-//! Whether a command colours what it prints, and with which colours.
+//! Coloured terminal output.
 
 use std::io::IsTerminal;
 
-/// An escape sequence that colours what follows it.
+/// A text colour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Colour {
-    /// All is well.
+    /// Healthy.
     Green,
-    /// In doubt.
+    /// Warning.
     Yellow,
-    /// Wrong.
+    /// Failure.
     Red,
-    /// Of less interest.
+    /// Unimportant.
     Grey,
 }
 
-/// Whether what goes to `stream` is coloured: on a terminal, unless `NO_COLOR` is set; elsewhere
-/// only if `CLICOLOR_FORCE` is.
+/// Whether to colour `stream`: by default only on a terminal.
 pub(super) fn are_wanted(stream: &impl IsTerminal) -> bool {
     let variable = |name: &str| std::env::var(name).ok();
     decide(variable, stream.is_terminal())
 }
 
-/// `NO_COLOR` (no-color.org) goes before `CLICOLOR_FORCE` (bixense.com/clicolors): an empty one
-/// counts as unset, and so does 0 for the latter.
+/// `NO_COLOR` (no-color.org) overrides `CLICOLOR_FORCE` (bixense.com/clicolors). Empty values count
+/// as unset, as does `CLICOLOR_FORCE=0`.
 fn decide(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> bool {
     let set = |name: &str| variable(name).filter(|value| !value.is_empty());
     if set("NO_COLOR").is_some() {
@@ -47,7 +46,7 @@ impl Colour {
         }
     }
 
-    /// `text` in this colour, by the sequences of ECMA-48.
+    /// Wraps `text` in ANSI escape sequences.
     pub(super) fn paint(self, text: &str) -> String {
         let code = match self {
             Colour::Green => 32,
@@ -64,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn colours_are_for_terminals_and_never_against_no_color() {
+    fn colour_depends_on_the_terminal_and_the_environment() {
         let with = |set: &'static [(&str, &str)], is_terminal| {
             let variable = |name: &str| {
                 let found = set.iter().find(|(known, _)| *known == name);

@@ -1,4 +1,4 @@
-//! `rumord completions`: what a shell needs to complete commands and flags.
+//! `rumord completions`: generates shell completion scripts.
 
 use clap::CommandFactory;
 use clap_complete::Shell;
@@ -8,7 +8,7 @@ use super::{Cli, Failure, print};
 /// Prints the completion script of `shell`.
 ///
 /// # Errors
-/// 1 where standard output cannot be written.
+/// Stdout cannot be written.
 pub fn run(shell: Shell) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "rumord", &mut script);

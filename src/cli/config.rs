@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueHint};
 
 use crate::daemon::settings::{AgentConfig, default_file};
 
-use super::output::{complain, visible};
+use super::output::{print_stderr, visible};
 use super::{Failure, print};
 
 /// Subcommands of `rumord config`.
@@ -34,7 +34,7 @@ pub fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
             for warning in AgentConfig::check(paths)?.warnings {
-                complain(&format!("warning: {}", visible(&warning)));
+                print_stderr(&format!("warning: {}", visible(&warning)));
             }
             paths
                 .iter()

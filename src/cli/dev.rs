@@ -1,4 +1,4 @@
-//! `rumord dev`: a cluster of real nodes on this machine, one process each, to see it live.
+//! `rumord dev`: a local demo cluster with one process per node.
 
 mod browser;
 mod child;
@@ -19,93 +19,94 @@ use super::{EXIT_FAILED, Failure, colours, interrupts, print, table};
 /// Arguments of `rumord dev`.
 #[derive(Args, Debug)]
 pub(super) struct Arguments {
-    /// How many nodes, 1 to 100
+    /// Number of nodes, 1 to 100
     #[arg(long, value_name = "N", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
-    /// HTTP address of the first node; the others take free ports
-    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:7481")]
+    /// HTTP address of the first node; the others use free ports
+    #[arg(long, value_name = "ADDR[:PORT]", default_value = "127.0.0.1:7481")]
+    #[arg(value_parser = crate::daemon::settings::http_listen_address)]
     http: SocketAddr,
-    /// Open the page of the first node in the browser
+    /// Open the web UI in a browser
     #[arg(long)]
     open: bool,
 }
 
-/// What the loop below waits for.
-enum Happening {
-    /// A child said that it serves, or what it said instead.
-    Said { child: usize, line: String },
-    /// A child's stdout ended: it exits.
+/// Input to the main loop.
+enum Message {
+    /// A child printed a line, normally its ready line.
+    Printed { child: usize, line: String },
+    /// A child closed its stdout, so it is exiting.
     Ended { child: usize },
     /// The member table changed.
     Changed(Table),
-    /// The user has seen enough.
+    /// SIGINT or SIGTERM.
     Interrupted,
 }
 
 /// Runs the cluster until Ctrl-C, or until no child is left.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (happens, happenings) = channel();
-    let interrupted = happens.clone();
-    interrupts::watch(move || interrupted.send(Happening::Interrupted).is_ok())?;
+    let (sender, receiver) = channel();
+    let interrupted = sender.clone();
+    interrupts::watch(move || interrupted.send(Message::Interrupted).is_ok())?;
     let mut cluster = Cluster::default();
-    // Whatever goes wrong, the cluster's end takes every child with it.
-    let outcome = start_and_show(arguments, &mut cluster, &happens, &happenings);
+    // Stop the children even if there was an error.
+    let outcome = start_and_show(arguments, &mut cluster, &sender, &receiver);
     let ended = cluster.end();
     match outcome {
         Ok(End::Interrupted) => print(&ended),
-        Ok(End::NobodyLeft) => Err(Failure::new(EXIT_FAILED, "every node has exited")),
+        Ok(End::AllExited) => Err(Failure::new(EXIT_FAILED, "every node has exited")),
         Err(failure) => Err(failure),
     }
 }
 
 enum End {
     Interrupted,
-    NobodyLeft,
+    AllExited,
 }
 
 fn start_and_show(
     arguments: &Arguments,
     cluster: &mut Cluster,
-    happens: &Sender<Happening>,
-    happenings: &Receiver<Happening>,
+    sender: &Sender<Message>,
+    receiver: &Receiver<Message>,
 ) -> Result<End, Failure> {
-    if !cluster.start(arguments.nodes, arguments.http, happens, happenings)? {
+    if !cluster.start(arguments.nodes, arguments.http, sender, receiver)? {
         return Ok(End::Interrupted);
     }
     print(&cluster.introduction())?;
     if let (true, Some(page)) = (arguments.open, cluster.page()) {
         browser::open(&page);
     }
-    let follower = Follower::start(cluster.clients(), happens.clone())?;
-    let mut gathering = true;
-    for happening in happenings {
-        match happening {
-            Happening::Interrupted => return Ok(End::Interrupted),
+    let follower = Follower::start(cluster.clients(), sender.clone())?;
+    let mut forming = true;
+    for message in receiver {
+        match message {
+            Message::Interrupted => return Ok(End::Interrupted),
             // Nodes that do not know each other yet look as if some had failed.
-            Happening::Changed(table) if gathering && table.members.len() < cluster.len() => {}
-            Happening::Changed(table) => {
-                gathering = false;
+            Message::Changed(table) if forming && table.members.len() < cluster.len() => {}
+            Message::Changed(table) => {
+                forming = false;
                 print(&stamped(&members(&table)))?;
             }
-            Happening::Ended { child } => {
+            Message::Ended { child } => {
                 follower.forget(child);
                 print(&stamped(&cluster.reap(child)))?;
                 if cluster.is_empty() {
-                    return Ok(End::NobodyLeft);
+                    return Ok(End::AllExited);
                 }
             }
-            Happening::Said { .. } => {}
+            Message::Printed { .. } => {}
         }
     }
-    Ok(End::NobodyLeft)
+    Ok(End::AllExited)
 }
 
 fn members(table: &Table) -> String {
     table::members(table, colours::are_wanted(&std::io::stdout()))
 }
 
-/// `text` under the time.
+/// Prefixes `text` with a timestamp line.
 fn stamped(text: &str) -> String {
     let now = humantime::format_rfc3339_seconds(SystemTime::now());
     format!("{now}\n{text}\n")

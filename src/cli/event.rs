@@ -10,16 +10,16 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
 use super::client::{Answer, Client, Target};
-use super::output::visible;
+use super::output::{Format, visible};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, print};
 use crate::member::EVENT_PAYLOAD_BYTES_MAX;
 
 const PATH: &str = "/v1/events";
-/// How long the daemon may take.
+/// Request timeout.
 const WAIT: Duration = Duration::from_secs(10);
-/// How often it is tried: with a key, a repeat cannot be another event.
+/// Retries are safe because they share an idempotency key.
 const TRIES_MAX: u32 = 4;
-/// Pause before the second try; each later one is twice as long.
+/// Delay before the first retry. It doubles each time.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Arguments of `rumord event`.
@@ -28,39 +28,32 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// What the event is called, 1-128 bytes
+    /// Event name, 1-128 bytes
     name: String,
-    /// What it says, at most 64 KiB; `-` reads it from stdin
+    /// Event payload, up to 64 KiB; use - to read it from stdin
+    #[arg(allow_negative_numbers = true)]
     payload: Option<String>,
-    /// Whether every alive member is to acknowledge it
+    /// Delivery guarantee
     #[arg(long, value_enum, default_value_t = Delivery::AtLeastOnce)]
     delivery: Delivery,
-    /// Idempotency key: sent again with the same key, through any node, it is the same event
-    /// [default: a random one]
-    #[arg(long)]
+    /// Idempotency key. Repeating the command with the same key, on any node, does not create a
+    /// second event [default: random]
+    #[arg(long, value_parser = super::input::idempotency_key)]
     key: Option<String>,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 enum Delivery {
-    /// It is told a bounded number of times
+    /// Best effort: gossip the event a limited number of times
     AtMostOnce,
-    /// It is told until every alive member has it
+    /// Retry until every alive member has acknowledged the event
     AtLeastOnce,
 }
 
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-enum Format {
-    /// One line to read
-    Text,
-    /// The API's JSON
-    Json,
-}
-
-/// Sends the event, and says which one it is.
+/// Publishes the event and prints its identifiers.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let body = body(arguments)?;
@@ -94,7 +87,7 @@ fn body(arguments: &Arguments) -> Result<Value, Failure> {
     Ok(body)
 }
 
-/// One byte more than fits is enough for the daemon to refuse it.
+/// Reads one byte more than the limit, so that the agent rejects an oversized payload.
 fn from_stdin() -> Result<Vec<u8>, Failure> {
     let mut payload = Vec::new();
     let mut stdin = std::io::stdin().take(EVENT_PAYLOAD_BYTES_MAX as u64 + 1);
@@ -114,7 +107,7 @@ fn quoted(key: &str) -> String {
 
 fn random_key() -> Result<String, Failure> {
     let failed = |error: getrandom::Error| {
-        let message = format!("the system's random number generator failed ({error}); give --key");
+        let message = format!("the system's random number generator failed ({error}); pass --key");
         Failure::new(EXIT_FAILED, message)
     };
     let (high, low) = (getrandom::u64(), getrandom::u64());
@@ -122,7 +115,7 @@ fn random_key() -> Result<String, Failure> {
     Ok(format!("{high:016x}{low:016x}"))
 }
 
-/// Sends it until there is an answer that a repeat would not change.
+/// Retries after connection failures and retryable statuses.
 fn send(client: &Client, body: &Value, key: &str) -> Result<Answer, Failure> {
     let mut pause = PAUSE;
     for _ in 1..TRIES_MAX {
@@ -137,7 +130,7 @@ fn send(client: &Client, body: &Value, key: &str) -> Result<Answer, Failure> {
     client.post_once(PATH, body, key, WAIT)
 }
 
-/// `deploy is event 17 of this node's log, and 4 of n1 (uid n1/1764516000/4)`
+/// `published deploy: id 17, origin n1, sequence 4, uid n1/1764516000/4`
 fn line(name: &str, answer: &Answer) -> String {
     let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
     let text = |field: &str| {
@@ -145,15 +138,15 @@ fn line(name: &str, answer: &Answer) -> String {
         visible(text.unwrap_or_default())
     };
     let repeat = match answer.status {
-        200 => ", sent before",
+        200 => "already ",
         _ => "",
     };
     format!(
-        "{} is event {} of this node's log, and {} of {} (uid {}){repeat}",
+        "{repeat}published {}: id {}, origin {}, sequence {}, uid {}",
         visible(name),
         number("id"),
-        number("sequence"),
         text("origin"),
+        number("sequence"),
         text("uid"),
     )
 }
@@ -170,10 +163,11 @@ mod tests {
             status: 200,
             body: json!({"uid": "ab", "id": 17, "origin": "n\u{1b}1", "sequence": 4}),
             etag: None,
+            hint: None,
         };
         assert_eq!(
             line("deploy", &answer),
-            "deploy is event 17 of this node's log, and 4 of n\\u{1b}1 (uid ab), sent before"
+            "already published deploy: id 17, origin n\\u{1b}1, sequence 4, uid ab"
         );
     }
 }

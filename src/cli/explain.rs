@@ -1,13 +1,14 @@
 //! `rumord explain`: why a member has its status.
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::{Target, in_path};
-use super::output::visible;
+use super::api::{Member, read};
+use super::client::{Client, Target, path_segment};
+use super::output::{Format, local_health, visible};
 use super::table::align;
-use super::{EXIT_FAILED, Failure, print};
+use super::{Failure, print};
 
 /// Arguments of `rumord explain`.
 #[derive(Args, Debug)]
@@ -15,25 +16,17 @@ use super::{EXIT_FAILED, Failure, print};
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// The member's name
+    /// Member name
     #[arg(value_name = "NAME")]
     name: String,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-#[derive(ValueEnum, Clone, Copy, Debug)]
-enum Format {
-    /// One sentence, then what it rests on
-    Text,
-    /// The API's JSON
-    Json,
-}
-
-/// What the API answers, as far as it is shown as text.
+/// The fields of the response that the text output uses.
 #[derive(Deserialize)]
-struct Answer {
+struct Explanation {
     status: String,
     summary: String,
     rule: String,
@@ -49,7 +42,7 @@ struct Answer {
     accusers: Vec<Accuser>,
     refutations: Vec<Refutation>,
     heartbeats: Option<Heartbeats>,
-    own: Option<Own>,
+    own: Option<LocalState>,
 }
 
 #[derive(Deserialize)]
@@ -147,7 +140,7 @@ struct Heartbeats {
 }
 
 #[derive(Deserialize)]
-struct Own {
+struct LocalState {
     isolated: bool,
     local_health: u64,
     miss_rate: f64,
@@ -163,38 +156,48 @@ struct Lateness {
 
 /// Prints why the member has its status.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let path = format!("/v1/members/{}/explain", in_path(&arguments.name));
-    let body: Value = arguments.target.client()?.get(&path)?;
+    let client = arguments.target.client()?;
     match arguments.format {
-        Format::Json => print(&format!("{body:#}\n")),
-        Format::Text => print(&text(body)?),
+        Format::Json => print(&format!("{:#}\n", fetch(&client, &arguments.name)?)),
+        Format::Text => print(&fetch_text(&client, &arguments.name)?),
     }
 }
 
-/// An explanation to read: one sentence, then what it rests on.
-///
-/// # Errors
-/// `body` is no explanation.
-pub(super) fn text(body: Value) -> Result<String, Failure> {
-    let answer: Answer = serde_json::from_value(body).map_err(|error| {
-        let message = format!("this is no explanation ({error}); check --http");
-        Failure::new(EXIT_FAILED, message)
-    })?;
-    let mut text = format!("{}\n\n{}", visible(&answer.summary), facts(&answer));
-    let decided = answer.verdict.as_ref();
-    let report = answer.case.as_ref();
+fn fetch(client: &Client, name: &str) -> Result<Value, Failure> {
+    client.get(&format!("/v1/members/{}/explain", path_segment(name)))
+}
+
+/// Fetches an explanation and formats it as a summary followed by the evidence.
+pub(super) fn fetch_text(client: &Client, name: &str) -> Result<String, Failure> {
+    let body = fetch(client, name)?;
+    // A member that is no longer listed may still have an explanation.
+    let member = client
+        .get(&format!("/v1/members/{}", path_segment(name)))
+        .ok();
+    text(&body, member.as_ref())
+}
+
+fn text(body: &Value, member: Option<&Member>) -> Result<String, Failure> {
+    let explanation: Explanation = read(body)?;
+    let mut text = format!(
+        "{}\n\n{}",
+        visible(&explanation.summary),
+        facts(&explanation, member)
+    );
+    let decided = explanation.verdict.as_ref();
+    let report = explanation.case.as_ref();
     let report = report.or(decided.and_then(|verdict| verdict.evidence.report.as_ref()));
     if let Some(report) = report {
         section(&mut text, witnesses(report));
     }
-    section(&mut text, probes(&answer.probes));
-    section(&mut text, samples(&answer.phi_history));
-    section(&mut text, accusers(&answer.accusers));
-    section(&mut text, refutations(&answer.refutations));
+    section(&mut text, probes(&explanation.probes));
+    section(&mut text, samples(&explanation.phi_history));
+    section(&mut text, accusers(&explanation.accusers));
+    section(&mut text, refutations(&explanation.refutations));
     Ok(text)
 }
 
-/// A table below an empty line; nothing for a heading alone.
+/// Appends a table, unless it has only a heading.
 fn section<const N: usize>(text: &mut String, rows: Vec<[String; N]>) {
     if rows.len() > 1 {
         text.push('\n');
@@ -202,26 +205,38 @@ fn section<const N: usize>(text: &mut String, rows: Vec<[String; N]>) {
     }
 }
 
-fn facts(answer: &Answer) -> String {
+fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
     let mut rows = vec![
         fact(
             "status",
-            format!("{} since {}", answer.status, answer.since),
+            format!("{} since {}", explanation.status, explanation.since),
         ),
-        fact("rule", at(&answer.rule, answer.rule_time.as_deref())),
-        fact("phi", format!("{:.1} = {}", answer.phi, sum(&answer.parts))),
+        fact(
+            "rule",
+            at(&explanation.rule, explanation.rule_time.as_deref()),
+        ),
+        fact(
+            "phi",
+            format!("{:.1} = {}", explanation.phi, sum(&explanation.parts)),
+        ),
     ];
-    if let Some(needed) = &answer.thresholds {
-        rows.push(fact("needed", needs(needed)));
+    if let Some(member) = member.filter(|member| member.display_name() != member.name) {
+        rows.insert(0, fact("full name", member.display_name().into()));
     }
-    if let Some(case) = &answer.case {
+    if let Some(window) = member.and_then(|member| member.maintenance.as_ref()) {
+        rows.push(fact("maintenance", format!("until {}", window.until)));
+    }
+    if let Some(limits) = &explanation.thresholds {
+        rows.push(fact("thresholds", thresholds(limits)));
+    }
+    if let Some(case) = &explanation.case {
         let case = format!("{} since {}, {}", case.phase, case.began, lateness(case));
-        rows.push(fact("open case", case));
+        rows.push(fact("suspicion", case));
     }
-    if let Some(verdict) = &answer.verdict {
-        rows.push(fact("own verdict", decided(verdict)));
+    if let Some(verdict) = &explanation.verdict {
+        rows.push(fact("decision", decided(verdict)));
     }
-    if let Some(beats) = &answer.heartbeats {
+    if let Some(beats) = &explanation.heartbeats {
         let beats = format!(
             "last {}, every {:.1} s (deviation {:.1} s), phi {:.1}",
             beats.last,
@@ -231,7 +246,7 @@ fn facts(answer: &Answer) -> String {
         );
         rows.push(fact("heartbeats", beats));
     }
-    if let Some(own) = &answer.own {
+    if let Some(own) = &explanation.own {
         rows.push(fact("this node", condition(own)));
     }
     align(&rows)
@@ -254,25 +269,25 @@ fn seconds(ms: u64) -> f64 {
 
 fn sum(parts: &Parts) -> String {
     format!(
-        "own misses {:.1} + witnesses {:.1} + heartbeats {:.1}",
+        "missed probes {:.1} + confirmations {:.1} + heartbeats {:.1}",
         parts.own_misses, parts.witnesses, parts.heartbeats
     )
 }
 
-fn needs(needed: &Thresholds) -> String {
+fn thresholds(limits: &Thresholds) -> String {
     format!(
-        "suspect {:.1}; dead {:.1}, of which {:.1} after {:.1} s",
-        needed.phi_suspect,
-        needed.phi_dead,
-        needed.phi_late,
-        seconds(needed.pause_tolerance_ms)
+        "suspect {:.1}; dead {:.1}, including {:.1} after the {:.1} s pause tolerance",
+        limits.phi_suspect,
+        limits.phi_dead,
+        limits.phi_late,
+        seconds(limits.pause_tolerance_ms)
     )
 }
 
 fn lateness(case: &Report) -> String {
     match case.own_lateness_ms {
-        0 => "this node was never late meanwhile".to_owned(),
-        ms => format!("this node was late itself by {:.1} s", seconds(ms)),
+        0 => "no local stalls".to_owned(),
+        ms => format!("this node stalled for {:.1} s", seconds(ms)),
     }
 }
 
@@ -290,24 +305,27 @@ fn decided(verdict: &Verdict) -> String {
         let more = format!("; {}; {}", sum(&report.parts), lateness(report));
         text.push_str(&more);
         if report.phase == "final" {
-            text.push_str(&format!("; late phi {:.1}", report.late_phi));
+            text.push_str(&format!(
+                "; phi after the pause tolerance {:.1}",
+                report.late_phi
+            ));
         }
     }
     text
 }
 
-fn condition(own: &Own) -> String {
+fn condition(own: &LocalState) -> String {
     let contact = own.contact.as_deref().unwrap_or("never");
     let mut text = format!(
-        "health {} of 8, miss rate {:.1} %, last answered {contact}",
-        own.local_health,
+        "{}, probe loss {:.1} %, last ack {contact}",
+        local_health(own.local_health),
         100.0 * own.miss_rate
     );
     if own.isolated {
         text.push_str(", ISOLATED");
     }
     if let Some(late) = own.lateness.last() {
-        let late = format!(", late by {:.1} s at {}", seconds(late.ms), late.time);
+        let late = format!(", stalled for {:.1} s at {}", seconds(late.ms), late.time);
         text.push_str(&late);
     }
     text
@@ -322,12 +340,12 @@ fn heading<const N: usize>(words: [&str; N]) -> Vec<[String; N]> {
 }
 
 fn witnesses(report: &Report) -> Vec<[String; 5]> {
-    let mut rows = heading(["WITNESS", "DECADES", "NO ANSWER", "MISS RATE", "LAST"]);
+    let mut rows = heading(["CONFIRMED BY", "PHI", "NACKS", "PROBE LOSS", "LAST"]);
     rows.extend(report.witnessed_by.iter().map(|witness| {
         [
             named(witness.name.as_deref()),
             format!("{:.1}", witness.decades),
-            format!("{} x", witness.answers),
+            witness.answers.to_string(),
             format!("{:.1} %", 100.0 * witness.miss_rate),
             visible(&witness.time),
         ]
@@ -338,11 +356,13 @@ fn witnesses(report: &Report) -> Vec<[String; 5]> {
 fn probes(probes: &[Probe]) -> Vec<[String; 5]> {
     let mut rows = heading(["PROBE", "BY", "SENT", "OUTCOME", "RTT"]);
     rows.extend(probes.iter().map(|probe| {
-        let asker = probe.asked_by.as_deref();
-        let asker = asker.map_or_else(String::new, |asker| format!(" for {}", visible(asker)));
+        let requester = probe.asked_by.as_deref();
+        let requester = requester.map_or_else(String::new, |requester| {
+            format!(" for {}", visible(requester))
+        });
         [
             visible(&probe.kind),
-            format!("{}{asker}", named(probe.observer.as_deref())),
+            format!("{}{requester}", named(probe.observer.as_deref())),
             visible(&probe.sent),
             visible(&probe.outcome),
             probe
@@ -357,18 +377,18 @@ fn samples(samples: &[Sample]) -> Vec<[String; 7]> {
     let mut rows = heading([
         "PHI",
         "AT",
-        "OWN",
-        "WITNESSES",
+        "MISSED PROBES",
+        "CONFIRMATIONS",
         "HEARTBEATS",
-        "LATE",
-        "HEARTBEATS ALONE",
+        "AFTER TOLERANCE",
+        "RAW HEARTBEAT PHI",
     ]);
     rows.extend(samples.iter().map(|sample| {
         [
             format!("{:.1}", sample.phi),
             visible(&sample.time),
             format!("{:.1}", sample.parts.own_misses),
-            format!("{:.1} of {}", sample.parts.witnesses, sample.witnesses),
+            format!("{:.1} from {}", sample.parts.witnesses, sample.witnesses),
             format!("{:.1}", sample.parts.heartbeats),
             format!("{:.1}", sample.late_phi),
             format!("{:.1}", sample.heartbeat_phi),
@@ -378,7 +398,7 @@ fn samples(samples: &[Sample]) -> Vec<[String; 7]> {
 }
 
 fn accusers(accusers: &[Accuser]) -> Vec<[String; 4]> {
-    let mut rows = heading(["TOLD BY", "SAYS", "INCARNATION", "AT"]);
+    let mut rows = heading(["REPORTED BY", "STATUS", "INCARNATION", "AT"]);
     rows.extend(accusers.iter().map(|accuser| {
         [
             named(accuser.by.as_deref()),
@@ -391,7 +411,7 @@ fn accusers(accusers: &[Accuser]) -> Vec<[String; 4]> {
 }
 
 fn refutations(refutations: &[Refutation]) -> Vec<[String; 4]> {
-    let mut rows = heading(["REFUTED", "HOW", "THROUGH", "AT"]);
+    let mut rows = heading(["REFUTED", "EVIDENCE", "VIA", "AT"]);
     rows.extend(refutations.iter().map(|refutation| {
         [
             visible(&refutation.lifted),
@@ -411,7 +431,7 @@ mod tests {
 
     const AT: &str = "2026-11-30T15:20:04.512Z";
 
-    fn answer() -> Value {
+    fn explanation() -> Value {
         let parts = json!({"own_misses": 4.0, "witnesses": 10.0, "heartbeats": 0.0});
         let report = json!({
             "phase": "final", "began": AT, "parts": parts, "late_phi": 3.5,
@@ -441,24 +461,24 @@ mod tests {
     }
 
     #[test]
-    fn the_sentence_comes_first_and_the_evidence_below() {
-        let text = text(answer()).expect("an explanation");
+    fn the_summary_precedes_the_evidence() {
+        let text = text(&explanation(), None).expect("an explanation");
         let mut lines = text.lines();
         assert_eq!(lines.next(), Some("n3 is dead: it is silent."));
         for part in [
-            "status       dead since 2026-11-30T15:20:04.512Z",
-            "needed       suspect 4.0; dead 9.4, of which 3.0 after 5.0 s",
-            "rule own, phi 14.0, after 5.6 s of silence; own misses 4.0 + witnesses 10.0",
-            "this node was late itself by 1.2 s; late phi 3.5",
-            "health 1 of 8, miss rate 2.0 %",
+            "status      dead since 2026-11-30T15:20:04.512Z",
+            "suspect 4.0; dead 9.4, including 3.0 after the 5.0 s pause tolerance",
+            "rule own, phi 14.0, after 5.6 s of silence; missed probes 4.0 + confirmations 10.0",
+            "this node stalled for 1.2 s; phi after the pause tolerance 3.5",
+            "local health: degraded (1/8), probe loss 2.0 %",
             "ISOLATED",
-            "n\\u{1b}2  2.0      3 x        1.0 %",
+            "n\\u{1b}2      2.0  3      1.0 %",
             "asked-for  n1 for n2",
-            "10.0 of 3",
+            "10.0 from 3",
         ] {
             assert!(text.contains(part), "{part} in\n{text}");
         }
-        assert!(!text.contains("TOLD BY"), "no empty tables\n{text}");
-        assert!(super::text(json!({"status": "dead"})).is_err());
+        assert!(!text.contains("REPORTED BY"), "no empty tables\n{text}");
+        assert!(super::text(&json!({"status": "dead"}), None).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `rumord forget`: removes a member for good.
+//! `rumord forget`: removes a member from the cluster.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -6,60 +6,62 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::Value;
 
-use super::client::{Answer, Client, Target, in_path};
+use super::client::{Answer, Client, Target, path_segment};
 use super::output::{Format, show, visible};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
 
-/// How long the daemon may take to answer.
+/// Request timeout.
 const FORGET_WAIT: Duration = Duration::from_secs(30);
-/// Pause between two looks at the progress.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `rumord forget`.
 #[derive(Args, Debug)]
-#[command(after_help = "Example: rumord forget n3 --wait")]
+#[command(after_help = "\
+A member that may still be running is probed first, and is kept if it responds.
+
+Example: rumord forget n3 --wait")]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// The member's name
+    /// Member name
     #[arg(value_name = "NAME")]
     name: String,
-    /// Wait until all alive members have forgotten it, or it was refused
+    /// Wait until all alive members have removed it, or the removal is refused
     #[arg(long)]
     wait: bool,
-    /// How long to wait with --wait, like 500ms, 30s or 5m
+    /// Timeout for --wait, such as 30s or 5m
     #[arg(long, value_name = "DURATION", default_value = "30s")]
-    #[arg(value_parser = humantime::parse_duration)]
+    #[arg(value_parser = super::input::duration)]
     timeout: Duration,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// Forgets the member, and says how far that has come.
+/// Removes the member and reports the progress.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
-    let asked = Instant::now();
-    let progress = Progress::begin("asking the members");
+    let started = Instant::now();
+    let progress = Progress::begin("contacting members");
     loop {
-        let answer = ask(&client, &arguments.name)?;
+        let answer = request_removal(&client, &arguments.name)?;
         if !arguments.wait || is_complete(&answer) {
             drop(progress);
             return show(arguments.format, &answer.body, |_| describe(&answer) + "\n");
         }
         progress.say(describe(&answer));
-        if asked.elapsed() >= arguments.timeout {
+        if started.elapsed() >= arguments.timeout {
             let timeout = humantime::format_duration(arguments.timeout);
             let message = format!("timed out after {timeout}: {}", describe(&answer));
             return Err(Failure::new(EXIT_FAILED, message));
         }
-        thread::sleep(LOOK_PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn ask(client: &Client, name: &str) -> Result<Answer, Failure> {
-    let path = format!("/v1/members/{}", in_path(name));
+fn request_removal(client: &Client, name: &str) -> Result<Answer, Failure> {
+    let path = format!("/v1/members/{}", path_segment(name));
     client.delete(&path, FORGET_WAIT)?.done()
 }
 
@@ -73,12 +75,12 @@ fn describe(answer: &Answer) -> String {
     let name = visible(text("name").unwrap_or_default());
     match text("state") {
         Some("asking") => format!(
-            "{name} may be running and is asked; it stays if it answers within {:.1} s, repeat \
-             the command to see",
+            "probing {name}; it will be removed unless it responds within {:.1} s (use --wait to \
+             see the result)",
             number("answer_within_ms") as f64 / 1000.0
         ),
         _ => format!(
-            "{name} is forgotten; {} of {} alive members know",
+            "{name} is forgotten; confirmed by {} of {} alive members",
             number("known"),
             number("alive")
         ),

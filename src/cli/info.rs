@@ -1,32 +1,38 @@
-//! `rumord info`: this node.
+//! `rumord info`: the agent's identity, health and counters.
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use serde_json::Value;
 
 use super::client::Target;
-use super::output::visible;
+use super::output::{Format, visible};
 use super::table::align;
 use super::{Failure, print};
+
+/// Fields printed first. The others follow in alphabetical order, with the counters last.
+const LEADING: [&str; 10] = [
+    "name",
+    "full_name",
+    "cluster",
+    "version",
+    "readiness",
+    "advertised",
+    "bound",
+    "maintenance",
+    "tags",
+    "services",
+];
 
 /// Arguments of `rumord info`.
 #[derive(Args, Debug)]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-#[derive(ValueEnum, Clone, Copy, Debug)]
-enum Format {
-    /// One line for each fact
-    Text,
-    /// The API's JSON
-    Json,
-}
-
-/// Prints what the daemon says of itself.
+/// Prints the fields of `/v1/self`.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body: Value = arguments.target.client()?.get("/v1/self")?;
     match arguments.format {
@@ -38,6 +44,11 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn text(body: &Value) -> String {
     let mut rows = Vec::new();
     flatten("", body, &mut rows);
+    rows.sort_by_key(|[path, _]| {
+        let field = path.split('.').next().unwrap_or_default();
+        let rank = LEADING.iter().position(|leading| *leading == field);
+        (rank.unwrap_or(LEADING.len()), field == "counters")
+    });
     align(&rows)
 }
 
@@ -70,14 +81,14 @@ mod tests {
             "name": "n1", "advertised": null,
             "counters": {"bytes": {"sent": {"datagram": 9}}},
         });
-        let mut lines: Vec<String> = text(&body).lines().map(str::to_owned).collect();
-        lines.sort();
+        let lines: Vec<String> = text(&body).lines().map(str::to_owned).collect();
+
         assert_eq!(
             lines,
             [
+                "name                          n1",
                 "advertised                    -",
                 "counters.bytes.sent.datagram  9",
-                "name                          n1",
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! SIGINT and SIGTERM, for commands that put something in order before they end.
+//! SIGINT and SIGTERM, for commands that clean up before they exit.
 
 use std::thread;
 
@@ -6,11 +6,11 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{EXIT_FAILED, Failure};
 
-/// Calls `tell` on SIGINT and SIGTERM, from a thread of its own, until it returns false.
+/// Calls `notify` on SIGINT and SIGTERM, on a separate thread, until it returns false.
 ///
 /// # Errors
-/// The system does not let this process listen.
-pub(super) fn watch(mut tell: impl FnMut() -> bool + Send + 'static) -> Result<(), Failure> {
+/// The signal handlers cannot be installed.
+pub(super) fn watch(mut notify: impl FnMut() -> bool + Send + 'static) -> Result<(), Failure> {
     let refuse = |error| Failure::new(EXIT_FAILED, format!("cannot listen for Ctrl-C ({error})"));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
@@ -31,7 +31,7 @@ pub(super) fn watch(mut tell: impl FnMut() -> bool + Send + 'static) -> Result<(
                     _ = interrupt.recv() => {}
                     _ = terminate.recv() => {}
                 }
-                if !tell() {
+                if !notify() {
                     return;
                 }
             }

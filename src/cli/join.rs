@@ -1,4 +1,4 @@
-//! `rumord join`: joins through addresses.
+//! `rumord join`: makes a running agent join a cluster.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::table::align;
 use super::{EXIT_FAILED, Failure};
 use crate::daemon::settings::join_addresses;
 
-/// How long the daemon may take to hear from every address.
+/// Time allowed for the agent to try every address.
 const JOIN_WAIT: Duration = Duration::from_secs(90);
 
 /// The addresses in one argument.
@@ -25,10 +25,10 @@ type AddressList = Vec<String>;
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Members to join through, HOST[:PORT] or _SRV name; one that answers is enough
+    /// Addresses, host names or SRV names of members. The join succeeds if any of them responds
     #[arg(required = true, value_name = "ADDRESS", value_parser = join_addresses)]
     addresses: Vec<AddressList>,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -45,16 +45,16 @@ struct JoinResult {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = json!({ "addresses": arguments.addresses.concat() });
     let client = arguments.target.client()?;
-    let progress = Progress::begin("waiting for the members to answer");
+    let progress = Progress::begin("contacting members");
     let answer = client.post("/v1/join", &body, JOIN_WAIT)?;
     drop(progress);
     let results = answer.body.get("results").cloned().unwrap_or(Value::Null);
-    // Also a failed join says how each address answered.
+    // A failed join also has a result for each address.
     if let Ok(results) = serde_json::from_value::<Vec<JoinResult>>(results) {
         let text = |_: &Value| align(&results.iter().map(row).collect::<Vec<_>>());
         show(arguments.format, &answer.body, text)?;
         if answer.status >= 300 {
-            let message = "no address admitted this node; see the reasons above";
+            let message = "could not join through any address; see the reasons above";
             return Err(Failure::new(EXIT_FAILED, message));
         }
     }
@@ -63,7 +63,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 fn row(result: &JoinResult) -> [String; 3] {
     let detail = match (result.members, &result.detail) {
-        (Some(members), _) => format!("{members} members"),
+        (Some(members), _) => super::output::count(members, "member"),
         (None, Some(detail)) => visible(detail),
         (None, None) => String::new(),
     };

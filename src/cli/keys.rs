@@ -1,4 +1,4 @@
-//! `rumord keys` and `rumord keygen`: the keys that members seal their messages with.
+//! `rumord keys` and `rumord keygen`: gossip encryption keys.
 
 use std::io::Read;
 use std::time::Duration;
@@ -12,26 +12,28 @@ use super::api::read;
 use super::client::{Client, Target};
 use super::output::{ListFormat, print, show, visible};
 use super::table::align;
-use super::{EXIT_FAILED, EXIT_USAGE, Failure};
+use super::{EXIT_FAILED, EXIT_USAGE, Failure, names};
 use crate::daemon::keyring::{KeyTextError, key_name, key_text, new_key, read_key};
 
 const PATH: &str = "/v1/keys";
-/// How long the daemon may take: it asks every member, before and after a change.
+/// The agent polls every member before and after a change.
 const WAIT: Duration = Duration::from_secs(30);
 /// Longest key that is read from stdin.
 const STDIN_BYTES_MAX: u64 = 4096;
 
-/// Commands below `rumord keys`. To rotate: install a new key, use it, remove the old one; the
-/// daemon refuses a step that would leave a member unable to read another.
+/// Subcommands of `rumord keys`.
 #[derive(Subcommand, Debug)]
+#[command(after_help = "\
+Changes apply to the whole cluster. To rotate keys, install the new key, use it, then remove the \
+old one. The agent refuses any step that would leave a member unable to decrypt gossip.")]
 pub(super) enum Command {
-    /// Show the keys by id, and how many members hold and use each
+    /// List keys and the number of members that have and use each
     List(ListArguments),
-    /// Have all members open messages with a new key too
+    /// Install a key on all members, for decryption only
     Install(KeyArguments),
-    /// Have all members seal with an installed key
+    /// Make an installed key the primary key, which encrypts messages
     Use(NameArguments),
-    /// Have no member open messages with a key any more
+    /// Remove a key from all members
     Remove(NameArguments),
 }
 
@@ -40,7 +42,7 @@ pub(super) enum Command {
 pub(super) struct ListArguments {
     #[command(flatten)]
     target: Target,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
 }
@@ -51,10 +53,10 @@ pub(super) struct ListArguments {
 pub(super) struct KeyArguments {
     #[command(flatten)]
     target: Target,
-    /// The key, 32 bytes in base64; - reads it from stdin, where `ps` does not show it
+    /// Base64-encoded 32-byte key. Use - to read it from stdin, which keeps it out of `ps`
     #[arg(value_name = "KEY", allow_hyphen_values = true)]
     key: String,
-    /// How to print the keys
+    /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
 }
@@ -64,16 +66,16 @@ pub(super) struct KeyArguments {
 pub(super) struct NameArguments {
     #[command(flatten)]
     target: Target,
-    /// The key's id as `list` shows it, or the key; - reads it from stdin
+    /// Key ID from `rumord keys list`, or the key itself. Use - to read it from stdin
     #[arg(value_name = "KEY", allow_hyphen_values = true)]
     key: String,
-    /// How to print the keys
+    /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
 }
 
 #[derive(Deserialize)]
-struct Ring {
+struct Keyring {
     members: usize,
     silent: Vec<String>,
     keys: Vec<Key>,
@@ -88,7 +90,7 @@ struct Key {
     missing_at: Vec<String>,
 }
 
-/// Changes the keys, or not, and shows them.
+/// Applies the change, if any, and prints the keyring.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     let (ring, format) = match command {
         Command::List(ListArguments { target, format }) => {
@@ -96,7 +98,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             (client.get_blocking(PATH, &[], WAIT)?, *format)
         }
         Command::Install(arguments) => {
-            let key = given(&arguments.key)?;
+            let key = read_argument(&arguments.key)?;
             read_key(&key).map_err(usage)?;
             let client = arguments.target.client()?;
             (change(&client, "install", &key)?, arguments.format)
@@ -104,11 +106,11 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         Command::Use(arguments) => (change_named(arguments, "use")?, arguments.format),
         Command::Remove(arguments) => (change_named(arguments, "remove")?, arguments.format),
     };
-    let told: Ring = read(&ring)?;
-    show(format, &ring, |_| text(&told))
+    let keyring: Keyring = read(&ring)?;
+    show(format, &ring, |_| text(&keyring))
 }
 
-fn text(ring: &Ring) -> String {
+fn text(ring: &Keyring) -> String {
     let heading = ["KEY", "IN USE", "HELD BY", "USED BY", "MISSING AT"];
     let mut rows = vec![heading.map(str::to_owned)];
     rows.extend(ring.keys.iter().map(|key| {
@@ -118,12 +120,12 @@ fn text(ring: &Ring) -> String {
             in_use.to_owned(),
             format!("{} of {}", key.held_by, ring.members),
             format!("{} of {}", key.used_by, ring.members),
-            visible(&key.missing_at.join(", ")),
+            names::list(&key.missing_at, usize::MAX),
         ]
     }));
     let silent = match ring.silent.len() {
         0 => String::new(),
-        _ => format!("no answer from {}\n", visible(&ring.silent.join(", "))),
+        _ => format!("no answer from {}\n", names::list(&ring.silent, usize::MAX)),
     };
     align(&rows) + &silent
 }
@@ -138,8 +140,8 @@ pub(super) fn generate() -> Result<(), Failure> {
 }
 
 fn change_named(arguments: &NameArguments, op: &str) -> Result<Value, Failure> {
-    let key = given(&arguments.key)?;
-    // The id alone goes to the daemon.
+    let key = read_argument(&arguments.key)?;
+    // Send only the ID, never the secret.
     let id = key_name(&key).map_err(usage)?;
     change(&arguments.target.client()?, op, &id.to_string())
 }
@@ -150,7 +152,7 @@ fn change(client: &Client, op: &str, key: &str) -> Result<Value, Failure> {
 }
 
 /// The key as given, or from stdin.
-fn given(key: &str) -> Result<Zeroizing<String>, Failure> {
+fn read_argument(key: &str) -> Result<Zeroizing<String>, Failure> {
     if key != "-" {
         return Ok(Zeroizing::new(key.to_owned()));
     }
@@ -158,7 +160,7 @@ fn given(key: &str) -> Result<Zeroizing<String>, Failure> {
     let taken = std::io::stdin()
         .take(STDIN_BYTES_MAX)
         .read_to_string(&mut text);
-    taken.map_err(|error| Failure::new(EXIT_FAILED, format!("stdin cannot be read ({error})")))?;
+    taken.map_err(|error| Failure::new(EXIT_FAILED, format!("cannot read stdin ({error})")))?;
     Ok(text)
 }
 
@@ -171,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_shown_with_who_lacks_them() {
+    fn the_table_lists_members_that_lack_a_key() {
         let ring = json!({
             "sealing": "require", "primary": "0123456789abcdef", "members": 3,
             "silent": ["n9\u{7}"],

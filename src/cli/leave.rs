@@ -1,4 +1,4 @@
-//! `rumord leave`: leaves the cluster and stops the daemon.
+//! `rumord leave`: leaves the cluster and stops the agent.
 
 use std::time::Duration;
 
@@ -10,23 +10,21 @@ use super::output::{Format, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
 
-/// Longer than the longest leave timeout of a daemon, which is 10 minutes.
+/// Longer than the longest leave timeout of an agent, which is 10 minutes.
 const LEAVE_WAIT: Duration = Duration::from_secs(630);
 
 /// Arguments of `rumord leave`.
 #[derive(Args, Debug)]
-#[command(
-    after_help = "The agent at --http leaves. `rumord forget NAME` removes another for good."
-)]
+#[command(after_help = "To remove a different member that has failed, use `rumord forget NAME`.")]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// Leaves, and says how many members know.
+/// Leaves the cluster and reports how many members acknowledged.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let progress = Progress::begin("waiting for the members to acknowledge");
@@ -35,12 +33,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
     let (acknowledged, expected) = (number("acknowledged"), number("expected"));
     show(arguments.format, &answer.body, |_| {
-        format!("left; {acknowledged} of {expected} members know\n")
+        format!("left the cluster; acknowledged by {acknowledged} of {expected} members\n")
     })?;
     if acknowledged < expected {
         let message = format!(
-            "{} members have not acknowledged; they learn it from others, or take this node for \
-             dead",
+            "{} of {expected} members did not acknowledge; they will learn of the leave through \
+             gossip, or mark this node dead",
             expected - acknowledged
         );
         return Err(Failure::new(EXIT_FAILED, message));

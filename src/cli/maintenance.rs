@@ -1,4 +1,4 @@
-//! `rumord maintenance`: announces a planned absence.
+//! `rumord maintenance`: turns maintenance mode on or off.
 
 use std::time::Duration;
 
@@ -10,17 +10,19 @@ use super::client::Target;
 use super::output::{Format, show, visible};
 use super::progress::Progress;
 
-/// How long the daemon may take.
+/// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
-/// How long members may take to hear of it: milliseconds, unless one stands still.
-const SPREADING: Duration = Duration::from_secs(5);
+/// Convergence normally takes milliseconds, unless a member is stalled.
+const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
 
-/// Commands below `rumord maintenance`.
+/// Subcommands of `rumord maintenance`.
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
-    /// Announce an absence: until it is over, others do not take this node's silence for death
+    /// Start maintenance: the node is excluded from service discovery and is not declared dead
+    #[command(alias = "enable")]
     On(OnArguments),
-    /// End it before its time
+    /// End maintenance early
+    #[command(alias = "disable")]
     Off(OffArguments),
 }
 
@@ -30,13 +32,13 @@ pub(super) enum Command {
 pub(super) struct OnArguments {
     #[command(flatten)]
     target: Target,
-    /// How long, like 60s or 2h; at most 24h. A restart of the daemon ends it, too
-    #[arg(long = "for", value_name = "DURATION", value_parser = humantime::parse_duration)]
-    length: Duration,
-    /// Why, for readers of the table
-    #[arg(long, default_value = "")]
+    /// Duration, such as 60s or 2h, up to 24h. Restarting the agent also ends maintenance
+    #[arg(long = "for", value_name = "DURATION", value_parser = super::input::duration)]
+    duration: Duration,
+    /// Reason to show to other operators
+    #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -46,29 +48,29 @@ pub(super) struct OnArguments {
 pub(super) struct OffArguments {
     #[command(flatten)]
     target: Target,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// Begins or ends the maintenance and says so.
+/// Starts or ends maintenance.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     const PATH: &str = "/v1/maintenance";
     match command {
         Command::On(arguments) => {
-            let length = humantime::format_duration(arguments.length).to_string();
-            let body = json!({ "for": length, "reason": arguments.reason });
+            let duration = humantime::format_duration(arguments.duration).to_string();
+            let body = json!({ "for": duration, "reason": arguments.reason });
             let client = arguments.target.client()?;
             let answer = client.post(PATH, &body, WAIT)?.done()?;
-            // Who pulls the plug now must have been heard before.
-            let progress = Progress::begin("waiting until the members know");
-            let known = client.agreement(SPREADING).map_err(unheard)?;
+            // The operator may power off as soon as this returns, so wait for the update to spread.
+            let progress = Progress::begin("waiting for members to confirm");
+            let known = client.agreement(CONVERGENCE_WAIT).map_err(unconfirmed)?;
             drop(progress);
             show(arguments.format, &answer.body, |body| {
                 let until = body.get("until").and_then(Value::as_str);
-                let until = visible(until.unwrap_or("its end"));
+                let until = visible(until.unwrap_or("unknown"));
                 let (agree, alive) = (known.agree, known.alive);
-                format!("maintenance until {until}; {agree} of {alive} members know\n")
+                format!("maintenance until {until}; confirmed by {agree} of {alive} members\n")
             })
         }
         Command::Off(arguments) => {
@@ -80,10 +82,10 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
     }
 }
 
-/// The maintenance runs, and perhaps nobody knows of it.
-fn unheard(failure: Failure) -> Failure {
+/// Maintenance has started, but other members may not know yet.
+fn unconfirmed(failure: Failure) -> Failure {
     let message = format!(
-        "the maintenance has begun, but nobody can say who knows of it: {}; run the command again",
+        "maintenance started but could not be confirmed: {}; run the command again",
         failure.message
     );
     Failure::new(failure.code, message)

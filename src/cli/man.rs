@@ -1,4 +1,4 @@
-//! `rumord man`: the manual, made from the commands' own help.
+//! `rumord man`: generates man pages from the help text.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use clap_mangen::Man;
 
 use super::{Cli, Failure, print};
 
-/// What each page's footer says the page is from.
+/// The footer of each page.
 const SOURCE: &str = concat!("rumord ", env!("CARGO_PKG_VERSION"));
 
 /// Arguments of `rumord man`.
 #[derive(Args, Debug)]
 pub(super) struct Arguments {
-    /// Write a file for each page into this directory instead
+    /// Write one file per page to this directory instead of printing to stdout
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     dir: Option<PathBuf>,
 }
@@ -26,11 +26,10 @@ struct Page {
     text: Vec<u8>,
 }
 
-/// Prints the manual pages of `rumord` and of every command below it, one after another, or writes
-/// each to a file of its own.
+/// Prints the man pages of all commands, or writes them to files.
 ///
 /// # Errors
-/// 1 where standard output or a file cannot be written.
+/// Stdout or a file cannot be written.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
@@ -45,8 +44,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-fn render(command: &Command, above: &str, pages: &mut Vec<Page>) -> Result<(), Failure> {
-    let name = format!("{above}{}", command.get_name());
+fn render(command: &Command, prefix: &str, pages: &mut Vec<Page>) -> Result<(), Failure> {
+    let name = format!("{prefix}{}", command.get_name());
     let mut text = Vec::new();
     Man::new(command.clone())
         .title(&name)
@@ -55,14 +54,14 @@ fn render(command: &Command, above: &str, pages: &mut Vec<Page>) -> Result<(), F
         .render(&mut text)
         .map_err(|error| Failure {
             code: 1,
-            message: format!("cannot make the manual ({error}); try --help of the command instead"),
+            message: format!("cannot generate the man page ({error}); use --help instead"),
         })?;
-    let below = format!("{name}-");
+    let child_prefix = format!("{name}-");
     pages.push(Page { name, text });
     command
         .get_subcommands()
         .filter(|command| !command.is_hide_set())
-        .try_for_each(|command| render(command, &below, pages))
+        .try_for_each(|command| render(command, &child_prefix, pages))
 }
 
 fn write(dir: &Path, page: &Page) -> Result<(), Failure> {
@@ -70,7 +69,7 @@ fn write(dir: &Path, page: &Page) -> Result<(), Failure> {
     fs::write(&path, &page.text).map_err(|error| Failure {
         code: 1,
         message: format!(
-            "cannot write {} ({error}); name a directory that exists with --dir",
+            "cannot write {} ({error}); --dir must be an existing, writable directory",
             path.display()
         ),
     })

@@ -8,15 +8,16 @@ use serde_json::Value;
 
 use super::api::{self, blocking};
 use super::client::{Client, Target};
-use super::lasting::Lasting;
-use super::output::{ListFormat, print_anew};
-use super::{EXIT_USAGE, Failure, colours, print, table};
+use super::output::{ListFormat, refresh};
+use super::reconnect::Reconnect;
+use super::{Failure, colours, input, print, table};
 
-/// How long one blocking read of `--watch` waits before it is renewed.
+/// Wait time of each blocking query with `--watch`.
 const WATCH_WAIT: Duration = Duration::from_secs(60);
 const EXAMPLES: &str = "\
-The columns stay as they are and where they are; new ones come at the end. Statuses are coloured \
-on a terminal, unless NO_COLOR is set.
+PHI is the failure detector's suspicion level; 0 is healthy. GENERATION increases when a member \
+restarts, and INCARNATION when it refutes a suspicion. A MAINTENANCE column is added while any \
+listed member is in maintenance.
 
 Examples:
   rumord members --status suspect,dead
@@ -28,19 +29,19 @@ Examples:
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Only members of these statuses: alive, suspect, dead, left
+    /// Filter by status; separate several with commas
     #[arg(long, value_name = "STATUS", value_delimiter = ',')]
     status: Vec<Status>,
-    /// Only members with this tag; the key alone for any value; repeatable
-    #[arg(long, value_name = "K=V")]
+    /// Filter by tag. A bare key matches any value. May be repeated
+    #[arg(long, value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
-    /// Only members that offer this service
+    /// Filter by service
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
-    /// Show the table again whenever it changes; as JSON in one line each time
+    /// Print the list again on every change (one line per change with JSON)
     #[arg(long)]
     watch: bool,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
 }
@@ -48,7 +49,9 @@ pub(super) struct Arguments {
 #[derive(ValueEnum, Clone, Copy, Debug)]
 enum Status {
     Alive,
+    #[value(alias = "suspected")]
     Suspect,
+    #[value(alias = "failed")]
     Dead,
     Left,
 }
@@ -61,16 +64,16 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let body = read(&client, &filter, 0)?;
         return print(&render(&body, arguments.format)?);
     }
-    let (mut shown, mut lasting) = (0, Lasting::default());
+    let (mut shown, mut reconnect) = (0, Reconnect::default());
     loop {
-        let Some(body) = lasting.take(read(&client, &filter, shown))? else {
+        let Some(body) = reconnect.take(read(&client, &filter, shown))? else {
             continue;
         };
         let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
         if index != shown {
             redraw(&body, arguments.format)?;
         }
-        // A daemon that was restarted without its data may count from lower down again.
+        // The index can decrease if the agent restarts without its data.
         shown = index;
     }
 }
@@ -82,11 +85,7 @@ impl Arguments {
             filter.push(("status", status.get_name().to_owned()));
         }
         for tag in &self.tag {
-            if tag.is_empty() || tag.starts_with('=') {
-                let message = format!("--tag {tag:?} has no key; give K=V, or K for any value");
-                return Err(Failure::new(EXIT_USAGE, message));
-            }
-            filter.push(("tag", tag.replacen('=', ":", 1)));
+            filter.push(("tag", input::tag_filter(tag)?));
         }
         filter.extend(
             self.service
@@ -109,11 +108,11 @@ fn read(client: &Client, filter: &[(&str, String)], after: u64) -> Result<Value,
     client.get_blocking("/v1/members", &query, wait)
 }
 
-/// The table for one more change: in place on a terminal, else below the last one.
+/// Prints an updated table.
 fn redraw(body: &Value, format: ListFormat) -> Result<(), Failure> {
     match format {
         ListFormat::Json => print(&format!("{body}\n")),
-        ListFormat::Table => print_anew(&render(body, format)?),
+        ListFormat::Table => refresh(&render(body, format)?),
     }
 }
 
@@ -132,6 +131,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
+    use crate::cli::EXIT_USAGE;
 
     #[derive(Parser)]
     struct Line {

@@ -1,4 +1,4 @@
-//! `rumord outbox`: what handlers and webhooks could not be told.
+//! `rumord outbox`: pending and failed handler and webhook deliveries.
 
 use std::time::Duration;
 
@@ -9,57 +9,58 @@ use serde_json::{Value, json};
 use super::Failure;
 use super::api::read;
 use super::client::Target;
-use super::output::{Format, complain, show, visible};
+use super::output::{Format, print_stderr, show, visible};
 use super::table::align;
 
-/// How long the daemon may take to answer.
+/// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
 
-/// What to do with the outbox.
+/// Subcommands of `rumord outbox`.
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
-    /// List the calls that have not succeeded; those that are not tried again come first
+    /// List failed and pending deliveries, starting with those that have no retries left
     List {
         #[command(flatten)]
         target: Target,
-        /// How many at most, from 1 to 1000
+        /// Maximum number of deliveries to list, 1 to 1000
         #[arg(long, value_name = "N", default_value_t = 1000)]
         #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
         limit: u16,
-        /// Go on behind a list that ended before all were shown, which says where
+        /// Continue from the cursor printed by a previous, truncated list
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
-        /// How to print them
+        /// Output format
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Drop a call: its handler or webhook is not told of the event
-    Discard(One),
-    /// Have a call made again, with all its attempts
-    Redrive(One),
+    /// Discard a delivery without retrying it
+    Discard(Selection),
+    /// Retry a delivery, resetting its attempt count
+    #[command(visible_alias = "retry")]
+    Redrive(Selection),
 }
 
-/// One call.
+/// Arguments that select one delivery.
 #[derive(Args, Debug)]
-pub(super) struct One {
+pub(super) struct Selection {
     #[command(flatten)]
     target: Target,
-    /// The call's id, as listed
+    /// Delivery ID from `rumord outbox list`
     #[arg(value_name = "ID")]
     id: u64,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
 #[derive(Deserialize)]
-struct Calls {
-    calls: Vec<Call>,
+struct Page {
+    calls: Vec<Delivery>,
     next: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Call {
+struct Delivery {
     id: u64,
     target: String,
     event: u64,
@@ -69,7 +70,7 @@ struct Call {
     error: Option<String>,
 }
 
-/// Does it.
+/// Runs `rumord outbox`.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::List {
@@ -82,36 +83,36 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             query.extend(after.iter().map(|after| ("after", after.clone())));
             let client = target.client()?;
             let body: Value = client.get_blocking("/v1/outbox", &query, WAIT)?;
-            let Calls { calls, next } = read(&body)?;
-            show(*format, &body, |_| listed(&calls))?;
+            let Page { calls, next } = read(&body)?;
+            show(*format, &body, |_| table(&calls))?;
             if let Some(next) = next {
-                complain(&format!(
-                    "there are more; go on with --after {}",
+                print_stderr(&format!(
+                    "list truncated; continue with --after {}",
                     visible(&next)
                 ));
             }
             Ok(())
         }
-        Command::Discard(One { target, id, format }) => {
+        Command::Discard(Selection { target, id, format }) => {
             let path = format!("/v1/outbox/{id}");
             target.client()?.delete(&path, WAIT)?.done()?;
             let body = json!({ "call": id, "done": "discarded" });
-            show(*format, &body, |_| format!("call {id} is discarded\n"))
+            show(*format, &body, |_| format!("delivery {id} discarded\n"))
         }
-        Command::Redrive(One { target, id, format }) => {
+        Command::Redrive(Selection { target, id, format }) => {
             let path = format!("/v1/outbox/{id}/redrive");
             let answer = target.client()?.post(&path, &json!({}), WAIT)?;
             let answer = answer.done()?;
             show(*format, &answer.body, |body| {
                 let name = body.get("target").and_then(Value::as_str);
                 let name = visible(name.unwrap_or_default());
-                format!("call {id} of {name} is made again\n")
+                format!("delivery {id} to {name} queued for retry\n")
             })
         }
     }
 }
 
-fn listed(calls: &[Call]) -> String {
+fn table(calls: &[Delivery]) -> String {
     let heading = ["ID", "TARGET", "EVENT", "STATE", "ATTEMPTS", "DUE", "ERROR"];
     let mut rows = vec![heading.map(str::to_owned)];
     let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), visible);
@@ -134,8 +135,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_are_listed_with_what_went_wrong() {
-        let call = |id, due: Option<&str>| Call {
+    fn deliveries_are_listed_with_their_last_error() {
+        let call = |id, due: Option<&str>| Delivery {
             id,
             target: "pager".into(),
             event: 17,
@@ -144,7 +145,7 @@ mod tests {
             due: due.map(str::to_owned),
             error: Some("answered 503\u{1b}".into()),
         };
-        let text = listed(&[call(3, None), call(4, Some("2026-12-01T00:00:00.000Z"))]);
+        let text = table(&[call(3, None), call(4, Some("2026-12-01T00:00:00.000Z"))]);
         let expected = "\
 ID  TARGET  EVENT  STATE    ATTEMPTS  DUE                       ERROR
 3   pager   17     parked   8         -                         answered 503\\u{1b}

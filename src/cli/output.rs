@@ -1,4 +1,4 @@
-//! Writing to stdout, where the reader may go away.
+//! Output formats, and printing that tolerates a closed pipe.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::SystemTime;
@@ -11,21 +11,19 @@ use super::{EXIT_FAILED, Failure};
 /// Clears the screen and goes to its top left corner.
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 
-/// How a command prints what the daemon answered.
+/// Output format of a command.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Format {
-    /// Text to read
+    #[value(alias = "table")]
     Text,
-    /// The API's JSON
     Json,
 }
 
-/// How a command prints a list.
+/// Output format of a command that prints a list.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ListFormat {
-    /// Aligned columns
+    #[value(alias = "text")]
     Table,
-    /// The API's JSON
     Json,
 }
 
@@ -38,7 +36,7 @@ impl From<ListFormat> for Format {
     }
 }
 
-/// Prints `body` as JSON, or what `text` makes of it.
+/// Prints `body` as JSON, or formatted by `text`.
 ///
 /// # Errors
 /// As [`print`].
@@ -53,12 +51,11 @@ pub(super) fn show(
     }
 }
 
-/// Prints `text` in the place of what was printed before on a terminal, and else below it, under
-/// the time.
+/// Replaces the screen with `text` on a terminal. Otherwise appends it after a timestamp.
 ///
 /// # Errors
 /// As [`print`].
-pub(super) fn print_anew(text: &str) -> Result<(), Failure> {
+pub(super) fn refresh(text: &str) -> Result<(), Failure> {
     if io::stdout().is_terminal() {
         return print(&format!("{CLEAR}{text}"));
     }
@@ -66,16 +63,16 @@ pub(super) fn print_anew(text: &str) -> Result<(), Failure> {
     print(&format!("{now}\n{text}\n"))
 }
 
-/// Says something on stderr, whose reader may have gone, too.
-pub(super) fn complain(message: &str) {
-    // There is nowhere else to say it.
+/// Prints a message to stderr.
+pub(super) fn print_stderr(message: &str) {
+    // A failure to write to stderr cannot be reported.
     let _ = writeln!(io::stderr().lock(), "rumord: {message}");
 }
 
 /// Prints `text` as it is.
 ///
 /// # Errors
-/// A quiet one when the reader has gone, as in `rumord members | head -1`.
+/// The write failed. A closed pipe, as in `rumord members | head -1`, gives exit code 0.
 pub(super) fn print(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     match stdout
@@ -83,7 +80,7 @@ pub(super) fn print(text: &str) -> Result<(), Failure> {
         .and_then(|()| stdout.flush())
     {
         Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Failure::reader_gone()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Failure::broken_pipe()),
         Err(error) => Err(Failure::new(
             EXIT_FAILED,
             format!("cannot write to stdout ({error})"),
@@ -91,8 +88,20 @@ pub(super) fn print(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Text of others, safe to show: control characters, which could drive the terminal, and marks
-/// that reorder text are spelt out.
+/// A number with its noun: `1 tag`, `2 tags`.
+pub(super) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Describes the local health score, which runs from 0 (timers fire on time) to 8.
+pub(super) fn local_health(score: u64) -> String {
+    match score {
+        0 => "local health: good".into(),
+        _ => format!("local health: degraded ({score}/8)"),
+    }
+}
+
+/// Escapes control characters and bidirectional marks, so that untrusted text is safe to print.
 pub(super) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
@@ -117,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_others_cannot_drive_the_terminal() {
+    fn control_characters_are_escaped() {
         assert_eq!(visible("zone=a é"), "zone=a é");
         assert_eq!(visible("\u{1b}[2Jx\n"), "\\u{1b}[2Jx\\u{a}");
         assert_eq!(visible("\u{202e}x"), "\\u{202e}x");

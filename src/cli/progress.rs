@@ -1,5 +1,4 @@
-//! A line on stderr that says what a command is waiting for. Only on a terminal: logs and scripts
-//! are spared it.
+//! A progress line on stderr, shown only on a terminal.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -8,53 +7,53 @@ use std::time::{Duration, Instant};
 
 use super::output::visible;
 
-/// Time from one line to the next. Nothing is said of what takes less.
+/// Refresh interval. Operations that finish sooner show no progress.
 const PERIOD: Duration = Duration::from_secs(1);
 /// Goes to the beginning of the line and clears it.
 const CLEAR: &str = "\r\u{1b}[K";
 
-/// Says what is waited for until it is dropped.
+/// Shows a progress message until dropped.
 pub(super) struct Progress(Option<(Sender<String>, JoinHandle<()>)>);
 
 impl Progress {
-    /// Begins with `what`; silent where stderr is no terminal.
-    pub(super) fn begin(what: impl Into<String>) -> Self {
+    /// Starts with the message `message`.
+    pub(super) fn begin(message: impl Into<String>) -> Self {
         if !io::stderr().is_terminal() {
             return Progress(None);
         }
         let (sender, receiver) = channel();
-        let (begun, mut what) = (Instant::now(), what.into());
+        let (started, mut message) = (Instant::now(), message.into());
         let tick = move || {
-            let mut said = false;
+            let mut printed = false;
             loop {
                 match receiver.recv_timeout(PERIOD) {
-                    Ok(next) => what = next,
+                    Ok(next) => message = next,
                     Err(RecvTimeoutError::Timeout) => {
-                        said = true;
-                        write(&line(&what, begun.elapsed()));
+                        printed = true;
+                        write(&line(&message, started.elapsed()));
                     }
                     Err(RecvTimeoutError::Disconnected) => break,
                 }
             }
-            if said {
+            if printed {
                 write(CLEAR);
             }
         };
-        // Without a thread nothing is said.
+        // If the thread cannot start, no progress is shown.
         let ticker = thread::Builder::new().name("progress".into()).spawn(tick);
         Progress(ticker.ok().map(|ticker| (sender, ticker)))
     }
 
-    /// Whether anybody sees it.
+    /// Whether progress is being displayed.
     pub(super) fn is_shown(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Says `what` from now on.
-    pub(super) fn say(&self, what: impl Into<String>) {
+    /// Replaces the message.
+    pub(super) fn say(&self, message: impl Into<String>) {
         if let Some((sender, _)) = &self.0 {
-            // It is for the eye alone.
-            let _ = sender.send(what.into());
+            // Progress is cosmetic, so errors are ignored.
+            let _ = sender.send(message.into());
         }
     }
 }
@@ -63,19 +62,23 @@ impl Drop for Progress {
     fn drop(&mut self) {
         if let Some((sender, ticker)) = self.0.take() {
             drop(sender);
-            // The line is gone before anything else is printed.
+            // Clear the line before anything else is printed.
             let _ = ticker.join();
         }
     }
 }
 
-fn line(what: &str, elapsed: Duration) -> String {
-    format!("{CLEAR}rumord: {}, {} s", visible(what), elapsed.as_secs())
+fn line(message: &str, elapsed: Duration) -> String {
+    format!(
+        "{CLEAR}rumord: {}, {} s",
+        visible(message),
+        elapsed.as_secs()
+    )
 }
 
 fn write(text: &str) {
     let mut stderr = io::stderr().lock();
-    // It is for the eye alone.
+    // Progress is cosmetic, so errors are ignored.
     let _ = stderr
         .write_all(text.as_bytes())
         .and_then(|()| stderr.flush());
@@ -86,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_replaces_the_last_and_says_for_how_long() {
+    fn a_line_overwrites_the_last_and_shows_elapsed_time() {
         let text = line("n\u{1b}3 has not answered", Duration::from_millis(3900));
         assert_eq!(text, "\r\u{1b}[Krumord: n\\u{1b}3 has not answered, 3 s");
     }

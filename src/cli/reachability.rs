@@ -1,4 +1,4 @@
-//! `rumord reachability`: who cannot see whom, and the likely cause.
+//! `rumord reachability`: pairs of members that cannot reach each other.
 
 use std::thread;
 use std::time::Duration;
@@ -9,27 +9,27 @@ use serde_json::Value;
 
 use super::api::read;
 use super::client::Target;
-use super::lasting::Lasting;
-use super::output::{ListFormat, print_anew, show, visible};
+use super::names::natural_order;
+use super::output::{ListFormat, refresh, show, visible};
+use super::reconnect::Reconnect;
 use super::table::align;
 use super::{Failure, print};
 
-const NOTHING: &str =
-    "every member reaches every other that it has asked, by datagram and stream\n";
-const ISOLATED: &str = "this node reaches nobody, and hears of no others; check its network\n";
+const NO_PROBLEMS: &str = "no UDP or TCP connectivity problems detected\n";
+const ISOLATED: &str = "this node is isolated from all other members; check its network\n";
 
-/// Pause between two looks with `--watch`: the daemon renews it once a second.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// The agent refreshes the report once a second.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `rumord reachability`.
 #[derive(Args, Debug)]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Show it again whenever it changes; as JSON in one line each time
+    /// Print the list again on every change (one line per change with JSON)
     #[arg(long)]
     watch: bool,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
 }
@@ -52,47 +52,47 @@ struct Pair {
     detail: String,
 }
 
-/// Prints the pairs of which one does not reach the other, once or whenever they change. That there
-/// are some is no failure.
+/// Prints the unreachable pairs, once or on every change. Finding some is not an error.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
-    let ask = || client.get::<Value>("/v1/reachability");
+    let fetch = || client.get::<Value>("/v1/reachability");
     if !arguments.watch {
-        let body = ask()?;
-        let told = read(&body)?;
-        return show(arguments.format, &body, |_| text(&told));
+        let body = fetch()?;
+        let report = read(&body)?;
+        return show(arguments.format, &body, |_| text(&report));
     }
-    let (mut shown, mut lasting) = (Value::Null, Lasting::default());
+    let (mut shown, mut reconnect) = (Value::Null, Reconnect::default());
     loop {
-        let Some(body) = lasting.take(ask())? else {
+        let Some(body) = reconnect.take(fetch())? else {
             continue;
         };
         if body != shown {
             match arguments.format {
                 ListFormat::Json => print(&format!("{body}\n"))?,
-                ListFormat::Table => print_anew(&text(&read(&body)?))?,
+                ListFormat::Table => refresh(&text(&read(&body)?))?,
             }
             shown = body;
         }
-        thread::sleep(LOOK_PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn text(told: &Reachability) -> String {
-    if told.pairs.is_empty() {
-        let why = if told.isolated { ISOLATED } else { NOTHING };
-        return why.to_owned();
+fn text(report: &Reachability) -> String {
+    if report.pairs.is_empty() {
+        let message = if report.isolated {
+            ISOLATED
+        } else {
+            NO_PROBLEMS
+        };
+        return message.to_owned();
     }
-    let heading = [
-        "OBSERVER",
-        "SUBJECT",
-        "DATAGRAM",
-        "STREAM",
-        "SINCE",
-        "LIKELY CAUSE",
-    ];
+    let heading = ["OBSERVER", "SUBJECT", "UDP", "TCP", "SINCE", "LIKELY CAUSE"];
     let mut rows = vec![heading.map(str::to_owned)];
-    rows.extend(told.pairs.iter().map(|pair| {
+    let mut pairs: Vec<_> = report.pairs.iter().collect();
+    pairs.sort_by(|a, b| {
+        natural_order(&a.observer, &b.observer).then(natural_order(&a.subject, &b.subject))
+    });
+    rows.extend(pairs.iter().map(|pair| {
         [
             visible(&pair.observer),
             visible(&pair.subject),
@@ -116,14 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn pairs_are_named_with_their_cause_and_no_pair_is_said_so() {
+    fn pairs_are_listed_with_their_cause() {
         let none = shown(json!({"pairs": []}));
         assert!(
-            none.starts_with("every member reaches every other"),
+            none.starts_with("no UDP or TCP connectivity problems"),
             "{none}"
         );
         let alone = shown(json!({"pairs": [], "isolated": true}));
-        assert!(alone.starts_with("this node reaches nobody"), "{alone}");
+        assert!(alone.starts_with("this node is isolated"), "{alone}");
         let text = shown(json!({"pairs": [{
             "observer": "n1", "subject": "n2", "datagram": "unreachable", "stream": "reachable",
             "heard": false, "since": "2026-01-01T00:00:00.000Z", "cause": "udp-blocked",
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "OBSERVER  SUBJECT  DATAGRAM     STREAM     SINCE                     LIKELY CAUSE",
+                "OBSERVER  SUBJECT  UDP          TCP        SINCE                     LIKELY CAUSE",
                 "n1        n2       unreachable  reachable  2026-01-01T00:00:00.000Z  \
                  UDP blocked: look\\u{1b}",
             ]

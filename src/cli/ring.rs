@@ -1,4 +1,4 @@
-//! `rumord ring`: who owns a key.
+//! `rumord ring`: looks up the owners of a key.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::api::read;
-use super::client::{Target, in_path};
+use super::api::{Member, read};
+use super::client::{Target, path_segment};
 use super::output::{ListFormat, show, visible};
-use super::table::align;
+use super::table::{align, maintenance_column};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure};
 
 /// Arguments of `rumord ring`.
@@ -17,19 +17,19 @@ use super::{EXIT_FAILED, EXIT_USAGE, Failure};
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// The key
+    /// Key to look up
     key: String,
-    /// How many owners to name, the first one first
+    /// Number of owners to list, starting with the primary
     #[arg(short, long, value_name = "COUNT", default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     n: u32,
-    /// Only members that offer this service share the keys
+    /// Consider only members with this service
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
-    /// Only members with this tag share the keys; repeatable
-    #[arg(long, value_name = "K=V")]
+    /// Consider only members with this tag. A bare key matches any value. May be repeated
+    #[arg(long, value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
-    /// How to print it
+    /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
 }
@@ -48,21 +48,25 @@ struct Owner {
     service_address: Option<String>,
 }
 
-/// Prints the owners; that there are none is a failure.
+/// Prints the owners. Fails if there are none.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.key.is_empty() {
-        return Err(Failure::new(EXIT_USAGE, "the key is empty; give one"));
+        return Err(Failure::new(EXIT_USAGE, "the key must not be empty"));
     }
     let query = arguments.query()?;
-    let path = format!("/v1/ring/{}", in_path(&arguments.key));
+    let path = format!("/v1/ring/{}", path_segment(&arguments.key));
     let client = arguments.target.client()?;
     let body: Value = client.get_blocking(&path, &query, Duration::ZERO)?;
-    let told: Owners = read(&body)?;
-    if told.owners.is_empty() {
-        let message = "no member takes keys; look at --service, --tag and the tag weight";
+    let ring: Owners = read(&body)?;
+    if ring.owners.is_empty() {
+        let message = "no eligible members; check --service, --tag and the members' weight tags";
         return Err(Failure::new(EXIT_FAILED, message));
     }
-    show(arguments.format, &body, |_| text(&told))
+    let members = match arguments.format {
+        ListFormat::Table => client.table(0, Duration::ZERO)?.members,
+        ListFormat::Json => Vec::new(),
+    };
+    show(arguments.format, &body, |_| text(&ring, &members))
 }
 
 impl Arguments {
@@ -71,33 +75,28 @@ impl Arguments {
         let service = self.service.iter().cloned();
         query.extend(service.map(|service| ("service", service)));
         for tag in &self.tag {
-            match tag.split_once('=') {
-                Some((key, value)) if !key.is_empty() => {
-                    query.push(("tag", format!("{key}:{value}")));
-                }
-                _ => {
-                    let message = format!("--tag {tag:?} is no tag; give K=V");
-                    return Err(Failure::new(EXIT_USAGE, message));
-                }
-            }
+            query.push(("tag", super::input::tag_filter(tag)?));
         }
         Ok(query)
     }
 }
 
-fn text(told: &Owners) -> String {
-    let heading = ["OWNER", "ADDRESS", "SERVICE", "STATUS", "ZONE"];
+fn text(ring: &Owners, members: &[Member]) -> String {
+    let heading = ["OWNER", "ADDRESS", "SERVICE", "STATUS", "ZONE", ""];
     let mut rows = vec![heading.map(str::to_owned)];
     let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), visible);
-    rows.extend(told.owners.iter().map(|owner| {
+    rows.extend(ring.owners.iter().map(|owner| {
+        let member = members.iter().find(|member| member.name == owner.name);
         [
-            visible(&owner.name),
+            visible(member.map_or(&owner.name, Member::display_name)),
             shown(&owner.address),
             shown(&owner.service_address),
             visible(&owner.status),
             shown(&owner.zone),
+            member.map(super::table::maintenance).unwrap_or_default(),
         ]
     }));
+    maintenance_column(&mut rows);
     align(&rows)
 }
 
@@ -129,7 +128,7 @@ mod tests {
         let expected = expected.map(|(name, value)| (name, value.to_owned()));
         assert_eq!(query(&line), Ok(expected.to_vec()));
         assert_eq!(query(&[]), Ok(vec![("n", "3".to_owned())]));
-        for wrong in ["zone", "=a"] {
+        for wrong in ["", "=a"] {
             let refused = query(&["--tag", wrong]).expect_err("no tag");
             assert_eq!(refused.code, EXIT_USAGE);
         }
@@ -138,12 +137,12 @@ mod tests {
 
     #[test]
     fn owners_are_aligned_and_gaps_are_dashes() {
-        let told = serde_json::from_value(json!({"owners": [
+        let ring = serde_json::from_value(json!({"owners": [
             {"name": "n2", "address": "127.0.0.1:7482", "status": "alive", "zone": "a\u{1b}",
              "service_address": "127.0.0.1:80"},
             {"name": "node-1", "address": null, "status": "suspect", "zone": null},
         ]}));
-        let text = text(&told.expect("owners"));
+        let text = text(&ring.expect("owners"), &[]);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,

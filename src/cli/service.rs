@@ -7,19 +7,21 @@ use serde_json::json;
 
 use super::Failure;
 use super::client::Target;
+use super::input;
 use super::output::{Format, show};
-use super::tags::parse_tags;
 use crate::member::NodeName;
 
-/// How long the daemon may take.
+/// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
 
-/// Commands below `rumord service`.
+/// Subcommands of `rumord service`.
 #[derive(Subcommand, Debug)]
 pub(super) enum Command {
-    /// Offer a service, or replace it; it lasts until the daemon ends
+    /// Register or replace a service until the agent restarts
+    #[command(alias = "register")]
     Add(AddArguments),
-    /// Stop offering a service
+    /// Deregister a service
+    #[command(aliases = ["deregister", "rm", "delete"])]
     Remove(RemoveArguments),
 }
 
@@ -29,15 +31,15 @@ pub(super) enum Command {
 pub(super) struct AddArguments {
     #[command(flatten)]
     target: Target,
-    /// Its name, by the rules of member names
+    /// Service name: up to 63 letters, digits, dots, hyphens and underscores
     name: NodeName,
-    /// The port it listens on, on the address of this node
+    /// Port that the service listens on
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
-    /// A tag of the service; repeatable
-    #[arg(long, value_name = "K=V")]
+    /// Tag to attach to the service. May be repeated
+    #[arg(long, value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -47,14 +49,14 @@ pub(super) struct AddArguments {
 pub(super) struct RemoveArguments {
     #[command(flatten)]
     target: Target,
-    /// Its name
+    /// Service name
     name: NodeName,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// Changes the services and says what was done.
+/// Runs `rumord service`.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Add(arguments) => add(arguments),
@@ -64,7 +66,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
 
 fn add(arguments: &AddArguments) -> Result<(), Failure> {
     let (name, port) = (&arguments.name, arguments.port);
-    let tags = parse_tags(&arguments.tag)?;
+    let tags = input::tags(&arguments.tag)?;
     let body = json!({ "port": port, "tags": tags });
     let client = arguments.target.client()?;
     let answer = client.put(&path(name), &body, None, WAIT)?.done()?;
@@ -89,7 +91,7 @@ fn remove(arguments: &RemoveArguments) -> Result<(), Failure> {
     })
 }
 
-/// A name has no byte that a URL would spell otherwise.
+/// Valid names need no percent-encoding.
 fn path(name: &NodeName) -> String {
     format!("/v1/self/services/{name}")
 }

@@ -1,20 +1,24 @@
-//! Aligned columns, and the member table in them.
+//! Table layout and the member table.
 
 use std::collections::BTreeMap;
 
+use unicode_width::UnicodeWidthStr;
+
 use super::api::{Member, Table};
 use super::colours::Colour;
+use super::names::natural_order;
 use super::output::visible;
+use crate::member::Attribute;
 
-/// Characters of tags in one row; what is beyond is counted.
+/// Maximum width of the TAGS column. Tags that do not fit are counted.
 const TAGS_WIDTH_MAX: usize = 120;
 
-/// Lines of `rows`, each column as wide as its widest cell; the last one is left ragged.
+/// Formats `rows` with each column padded to its widest cell.
 pub(super) fn align<const N: usize>(rows: &[[String; N]]) -> String {
     let mut widths = [0; N];
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(cell.width());
         }
     }
     let mut text = String::new();
@@ -22,7 +26,7 @@ pub(super) fn align<const N: usize>(rows: &[[String; N]]) -> String {
         let cells: Vec<String> = row
             .iter()
             .zip(widths)
-            .map(|(cell, width)| format!("{cell:<width$}"))
+            .map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.width())))
             .collect();
         text.push_str(cells.join("  ").trim_end());
         text.push('\n');
@@ -30,8 +34,7 @@ pub(super) fn align<const N: usize>(rows: &[[String; N]]) -> String {
     text
 }
 
-/// The member table as text, with its heading. Its columns stay as they are and where they are: new
-/// ones come at the end. With `coloured` every status has its colour.
+/// Formats the member table. Scripts rely on the column order, so add new columns at the end.
 pub(super) fn members(table: &Table, coloured: bool) -> String {
     let heading = [
         "NAME",
@@ -43,9 +46,12 @@ pub(super) fn members(table: &Table, coloured: bool) -> String {
         "RTT",
         "SINCE",
         "TAGS",
+        "",
     ];
     let mut rows = vec![heading.map(str::to_owned)];
     rows.extend(table.members.iter().map(row));
+    rows[1..].sort_by(|a, b| natural_order(&a[0], &b[0]));
+    maintenance_column(&mut rows);
     let text = align(&rows);
     match coloured {
         true => with_coloured_statuses(&text),
@@ -53,11 +59,38 @@ pub(super) fn members(table: &Table, coloured: bool) -> String {
     }
 }
 
-/// The same text; the statuses are below their heading, at the same place in each line.
+/// The member's cell in the MAINTENANCE column, or an empty string.
+pub(super) fn maintenance(member: &Member) -> String {
+    let window = member.maintenance.as_ref();
+    window.map_or_else(String::new, |window| {
+        format!("until {}", visible(&window.until))
+    })
+}
+
+/// Completes the last column if any row is in maintenance. Otherwise it stays invisible.
+pub(super) fn maintenance_column<const N: usize>(rows: &mut [[String; N]]) {
+    if rows.iter().any(|row| !row[N - 1].is_empty()) {
+        rows[0][N - 1] = "MAINTENANCE".into();
+        for row in rows.iter_mut().filter(|row| row[N - 1].is_empty()) {
+            row[N - 1] = "-".into();
+        }
+    }
+}
+
+/// Formats all tags except reserved ones. A value that could be mistaken for several is quoted.
+pub(super) fn tag_labels(tags: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
+    let tags = tags.iter().filter(|(key, _)| !Attribute::is_reserved(key));
+    tags.map(|(key, value)| match value.contains([',', ' ', '"']) {
+        true => visible(&format!("{key}={value:?}")),
+        false => visible(&format!("{key}={value}")),
+    })
+}
+
+/// Colours the STATUS column of an aligned table.
 fn with_coloured_statuses(text: &str) -> String {
-    let place = text.find("STATUS").unwrap_or(0);
+    let offset = text.find("STATUS").unwrap_or(0);
     let painted = |line: &str| {
-        let (before, rest) = line.split_at_checked(place)?;
+        let (before, rest) = line.split_at_checked(offset)?;
         let status = rest.split(' ').next()?;
         let colour = Colour::of_status(status)?;
         Some(format!(
@@ -71,24 +104,24 @@ fn with_coloured_statuses(text: &str) -> String {
         .collect()
 }
 
-/// Tags as far as they fit a line of a table; the JSON has all.
+/// Formats as many tags as fit in the TAGS column.
 fn tags(tags: &BTreeMap<String, String>) -> String {
+    let tags: Vec<String> = tag_labels(tags).collect();
     let mut text = String::new();
-    for (number, (key, value)) in tags.iter().enumerate() {
-        let shown = visible(&format!("{key}={value}"));
+    for (number, shown) in tags.iter().enumerate() {
         let comma = if number > 0 { "," } else { "" };
         if text.chars().count() + shown.chars().count() > TAGS_WIDTH_MAX {
             return format!("{text}{comma}..{} more", tags.len() - number);
         }
         text.push_str(comma);
-        text.push_str(&shown);
+        text.push_str(shown);
     }
     if text.is_empty() { "-".into() } else { text }
 }
 
-fn row(member: &Member) -> [String; 9] {
+fn row(member: &Member) -> [String; 10] {
     [
-        visible(&member.name),
+        visible(member.display_name()),
         member.address.as_deref().map_or("-".into(), visible),
         visible(&member.status),
         member.generation.to_string(),
@@ -99,6 +132,7 @@ fn row(member: &Member) -> [String; 9] {
             .map_or("-".into(), |rtt| format!("{rtt:.1}ms")),
         visible(&member.since),
         tags(&member.tags),
+        maintenance(member),
     ]
 }
 
@@ -107,6 +141,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let rows = [["東京", "1"], ["paris", "2"]].map(|row| row.map(String::from));
+        assert_eq!(align(&rows), "東京   1\nparis  2\n");
+    }
+
+    #[test]
+    fn ambiguous_values_are_quoted_and_reserved_tags_hidden() {
+        let all = [
+            ("a", "1,b=2"),
+            ("c", "x y"),
+            (Attribute::FullName.key(), "long"),
+        ];
+        let all = all.map(|(key, value)| (key.into(), value.into()));
+        assert_eq!(tags(&all.into()), r#"a="1,b=2",c="x y""#);
+    }
 
     #[test]
     fn many_tags_are_cut_and_counted() {

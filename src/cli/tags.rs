@@ -7,24 +7,26 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::client::{Client, Target};
-use super::output::{Format, show};
-use super::{EXIT_FAILED, EXIT_USAGE, Failure};
+use super::output::{Format, count, print_stderr, show};
+use super::{EXIT_FAILED, EXIT_USAGE, Failure, input};
 
 const PATH: &str = "/v1/self/tags";
-/// How long the daemon may take.
+/// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
-/// How often a change is tried anew when others came first.
+/// Maximum attempts when concurrent writers conflict.
 const TRIES_MAX: usize = 64;
 
 type Tags = BTreeMap<String, String>;
 
-/// Commands below `rumord tags`. The tags last until the daemon ends: its next start begins with
-/// those of its flags and its settings file.
+/// Subcommands of `rumord tags`.
 #[derive(Subcommand, Debug)]
+#[command(after_help = "Changes last until the agent restarts with its configured tags.")]
 pub(super) enum Command {
-    /// Set tags of this node, keeping its others; they last until the daemon ends
+    /// Add or update tags, keeping the others
+    #[command(alias = "add")]
     Set(SetArguments),
-    /// Remove tags of this node
+    /// Remove tags
+    #[command(aliases = ["remove", "rm", "delete"])]
     Unset(UnsetArguments),
 }
 
@@ -34,10 +36,10 @@ pub(super) enum Command {
 pub(super) struct SetArguments {
     #[command(flatten)]
     target: Target,
-    /// Tags as KEY=VALUE; the value may be empty
-    #[arg(required = true, value_name = "K=V")]
+    /// Tags to set. A bare key has an empty value
+    #[arg(required = true, value_name = "KEY[=VALUE]")]
     tags: Vec<String>,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -47,24 +49,42 @@ pub(super) struct SetArguments {
 pub(super) struct UnsetArguments {
     #[command(flatten)]
     target: Target,
-    /// Keys of the tags
-    #[arg(required = true, value_name = "K")]
+    /// Keys of the tags to remove
+    #[arg(required = true, value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// Changes the tags and says how many there are now.
+/// Changes the tags and prints the result.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     let (tags, format) = match command {
         Command::Set(arguments) => {
-            let given = parse_tags(&arguments.tags)?;
-            let add = |tags: &mut Tags| tags.extend(given.clone());
+            let given = input::tags(&arguments.tags)?;
+            if let [key, value] = &arguments.tags[..]
+                && !key.contains('=')
+                && !value.contains('=')
+            {
+                print_stderr(&format!(
+                    "warning: these are two tags; did you mean {key}={value}?"
+                ));
+            }
+            let add = |tags: &mut Tags| {
+                check_bare_keys(&arguments.tags, tags)?;
+                tags.extend(given.clone());
+                Ok(())
+            };
             (change(&arguments.target.client()?, add)?, arguments.format)
         }
         Command::Unset(arguments) => {
-            let remove = |tags: &mut Tags| tags.retain(|key, _| !arguments.keys.contains(key));
+            for tag in arguments.keys.iter().filter(|key| key.contains('=')) {
+                print_stderr(&format!("warning: ignoring {tag:?}; specify only the key"));
+            }
+            let remove = |tags: &mut Tags| {
+                tags.retain(|key, _| !arguments.keys.contains(key));
+                Ok(())
+            };
             (
                 change(&arguments.target.client()?, remove)?,
                 arguments.format,
@@ -72,45 +92,29 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         }
     };
     show(format, &json!(tags), |_| {
-        format!("this node has {}\n", counted(tags.len()))
+        format!("this node has {}\n", count(tags.len(), "tag"))
     })
 }
 
-fn counted(count: usize) -> String {
-    match count {
-        1 => "1 tag".to_owned(),
-        count => format!("{count} tags"),
-    }
+/// Keeps `tags set zone b`, a likely typo for `zone=b`, from erasing the value of `zone`.
+fn check_bare_keys(arguments: &[String], current: &Tags) -> Result<(), Failure> {
+    let has_value = |key: &&String| current.get(*key).is_some_and(|value| !value.is_empty());
+    arguments.iter().find(has_value).map_or(Ok(()), |key| {
+        let message = format!("tag {key} has a value; use {key}=VALUE, or {key}= to clear it");
+        Err(Failure::new(EXIT_USAGE, message))
+    })
 }
 
-/// The tags of `K=V` words.
-///
-/// # Errors
-/// A word without a key, or one key given twice: usage.
-pub(super) fn parse_tags(words: &[String]) -> Result<Tags, Failure> {
-    let mut tags = Tags::new();
-    for word in words {
-        let usage = |why: &str| Failure::new(EXIT_USAGE, format!("{word:?} {why}"));
-        let (key, value) = word
-            .split_once('=')
-            .filter(|(key, _)| !key.is_empty())
-            .ok_or_else(|| usage("is not KEY=VALUE; write it as zone=a"))?;
-        if tags.insert(key.to_owned(), value.to_owned()).is_some() {
-            return Err(usage("names a key that was given before; keep one"));
-        }
-    }
-    Ok(tags)
-}
-
-/// Reads the tags, changes them, and writes them if nobody else has changed them meanwhile; else
-/// tries again. Those that there are then.
-fn change(client: &Client, edit: impl Fn(&mut Tags)) -> Result<Tags, Failure> {
+/// Applies `edit` with compare-and-swap, retrying on conflict. Returns the resulting tags.
+fn change(
+    client: &Client,
+    edit: impl Fn(&mut Tags) -> Result<(), Failure>,
+) -> Result<Tags, Failure> {
     for _ in 0..TRIES_MAX {
         let answer = client.get_answer(PATH)?.done()?;
-        let mut tags: Tags = serde_json::from_value(answer.body)
-            .map_err(|error| Failure::new(EXIT_FAILED, format!("these are no tags ({error})")))?;
+        let mut tags: Tags = super::api::read(&answer.body)?;
         let before = tags.clone();
-        edit(&mut tags);
+        edit(&mut tags)?;
         if tags == before {
             return Ok(tags);
         }
@@ -120,26 +124,6 @@ fn change(client: &Client, edit: impl Fn(&mut Tags)) -> Result<Tags, Failure> {
             return answer.done().map(|_| tags);
         }
     }
-    let message = "others keep changing the tags of this node; try again";
+    let message = "too many concurrent tag updates; try again";
     Err(Failure::new(EXIT_FAILED, message))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn words(words: &[&str]) -> Vec<String> {
-        words.iter().map(|word| word.to_string()).collect()
-    }
-
-    #[test]
-    fn tags_are_read_from_words() {
-        let tags = parse_tags(&words(&["zone=a=b", "canary="])).expect("fine");
-        assert_eq!(tags["zone"], "a=b");
-        assert_eq!(tags["canary"], "");
-        for wrong in [&["zone"][..], &["=a"], &["a=1", "a=2"]] {
-            let failure = parse_tags(&words(wrong)).expect_err("wrong");
-            assert_eq!(failure.code, EXIT_USAGE, "{wrong:?}");
-        }
-    }
 }

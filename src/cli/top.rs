@@ -1,7 +1,7 @@
 //! `rumord top`: a live view of the cluster that fills the terminal.
 //!
-//! [`feed`] reads what the daemon knows, [`model`] holds what is shown and what the keys have
-//! chosen, [`view`] draws it: the model has no input or output, and drawing changes nothing.
+//! [`feed`] polls the agent, [`model`] holds the state without doing any I/O, and [`view`] draws
+//! it.
 
 mod actions;
 mod columns;
@@ -28,67 +28,72 @@ use self::style::Palette;
 use super::client::Target;
 use super::{EXIT_FAILED, Failure, colours, interrupts};
 
-/// What is shown is drawn again after so long, though nothing has come: the ages grow.
+/// Redraw interval while idle, which keeps the displayed ages current.
 const REDRAW_PERIOD: Duration = Duration::from_secs(1);
-/// What has come meanwhile is shown in one go, up to so much of it.
+/// Maximum number of messages handled between two frames.
 const BATCH_MAX: usize = 256;
 
 /// Arguments of `rumord top`.
 #[derive(Args, Debug)]
-#[command(after_help = panels::ORDER_OF_LOSS)]
+#[command(after_help = panels::LAYOUT_HELP)]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// The order of the members at the start
+    /// Initial sort order
     #[arg(long, value_enum, default_value_t = Order::Status)]
     sort: Order,
-    /// Only members of which this is part of the name, the address, the status, a tag or a service
-    #[arg(long, value_name = "TEXT", default_value = "")]
+    /// Show only members whose name, address, status, tags or services contain this text
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
     filter: String,
 }
 
-/// What the loop below waits for.
+/// Input to the main loop.
 #[derive(Debug)]
-enum Happening {
-    /// Something for the model.
-    News(model::News),
+enum Message {
+    /// An update for the model.
+    Update(model::Update),
     /// SIGINT or SIGTERM.
     Interrupted,
-    /// A thread has ended, which none does before the program.
+    /// A background thread exited unexpectedly.
     Ended(&'static str),
 }
 
-/// Shows the view until the user has seen enough.
+/// Shows the view until the user quits.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !io::stdout().is_terminal() || !io::stdin().is_terminal() {
         let message = "stdin and stdout must be a terminal; use `rumord members --watch`, or \
-                       `rumord watch --format json` for programs";
+                       `rumord watch --format json` in scripts";
         return Err(Failure::new(EXIT_FAILED, message));
     }
     let client = arguments.target.client()?;
-    // A daemon that does not answer now is named on the terminal as it is.
+    // Report an unreachable agent before switching to the alternate screen.
     let table = client.table(0, Duration::ZERO)?;
     let mut model = Model::new(client.url(""), arguments.sort, arguments.filter.clone());
-    let begun = Instant::now();
-    model.update(model::News::Table(table), now(begun));
-    let (happens, happenings) = channel();
-    let interrupted = happens.clone();
-    interrupts::watch(move || interrupted.send(Happening::Interrupted).is_ok())?;
+    let started = Instant::now();
+    model.update(model::Update::Table(table), now(started));
+    let (sender, receiver) = channel();
+    let interrupted = sender.clone();
+    interrupts::watch(move || interrupted.send(Message::Interrupted).is_ok())?;
     let mut screen = Screen::enter()?;
-    screen::read_keys(&happens)?;
-    let feed = Feed::start(&client, &happens)?;
+    screen::read_keys(&sender)?;
+    let feed = Feed::start(&client, &sender)?;
     let palette = Palette::new(colours::are_wanted(&io::stdout()));
     show(
         &mut screen,
         &mut model,
-        (&feed, &happenings),
-        (palette, begun),
+        (&feed, &receiver),
+        (palette, started),
     )
 }
 
-fn now(begun: Instant) -> Now {
+fn now(started: Instant) -> Now {
     Now {
-        elapsed: begun.elapsed(),
+        elapsed: started.elapsed(),
         wall: SystemTime::now(),
     }
 }
@@ -96,22 +101,22 @@ fn now(begun: Instant) -> Now {
 fn show(
     screen: &mut Screen,
     model: &mut Model,
-    (feed, happenings): (&Feed, &Receiver<Happening>),
-    (palette, begun): (Palette, Instant),
+    (feed, receiver): (&Feed, &Receiver<Message>),
+    (palette, started): (Palette, Instant),
 ) -> Result<(), Failure> {
     loop {
-        model.update(model::News::Tick, now(begun));
+        model.update(model::Update::Tick, now(started));
         screen.draw(|frame| view::draw(frame, model, palette))?;
-        for happening in batch(happenings) {
-            match happening {
-                Happening::News(news) => {
-                    if model.update(news, now(begun)) == Step::Quit {
+        for message in batch(receiver) {
+            match message {
+                Message::Update(update) => {
+                    if model.update(update, now(started)) == Step::Quit {
                         return Ok(());
                     }
                 }
-                Happening::Interrupted => return Ok(()),
-                Happening::Ended(what) => {
-                    let message = format!("the part that reads {what} has ended; start top again");
+                Message::Interrupted => return Ok(()),
+                Message::Ended(what) => {
+                    let message = format!("stopped reading {what} unexpectedly; restart top");
                     return Err(Failure::new(EXIT_FAILED, message));
                 }
             }
@@ -120,13 +125,13 @@ fn show(
     }
 }
 
-/// What has happened since the last time; waits for something, but not for long.
-fn batch(happenings: &Receiver<Happening>) -> Vec<Happening> {
-    let first = match happenings.recv_timeout(REDRAW_PERIOD) {
-        Ok(happening) => happening,
+/// Returns the pending messages, waiting up to one redraw interval for the first.
+fn batch(receiver: &Receiver<Message>) -> Vec<Message> {
+    let first = match receiver.recv_timeout(REDRAW_PERIOD) {
+        Ok(message) => message,
         Err(RecvTimeoutError::Timeout) => return Vec::new(),
-        Err(RecvTimeoutError::Disconnected) => return vec![Happening::Ended("everything")],
+        Err(RecvTimeoutError::Disconnected) => return vec![Message::Ended("everything")],
     };
-    let rest = happenings.try_iter().take(BATCH_MAX);
+    let rest = receiver.try_iter().take(BATCH_MAX);
     std::iter::once(first).chain(rest).collect()
 }

@@ -1,4 +1,4 @@
-//! `rumord wait`: blocks until enough members are alive, or all agree, or both.
+//! `rumord wait`: blocks until enough members are alive, the cluster has converged, or both.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,21 +12,21 @@ use super::output::{Format, show, visible};
 use super::progress::Progress;
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
 
-/// Pause before a daemon that was not reachable is asked again.
+/// Delay before retrying an unreachable agent.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long one blocking read waits before it is renewed.
+/// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(60);
 /// Longest timeout; longer ones are cut to this.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Members named when the time is over; the rest are counted.
+/// Maximum number of lagging members listed in a message.
 const LAGGARDS_NAMED: usize = 20;
 
-/// How long it waits between two looks at how far it is: short, for whoever looks on.
-const LOOK_WAIT: Duration = Duration::from_secs(2);
+/// A shorter wait time, which keeps the progress line current.
+const PROGRESS_WAIT: Duration = Duration::from_secs(2);
 
 const EXAMPLE: &str = "\
-Exits with 1 when the time is over, and says what is missing.
+Also waits for the agent to start. On timeout, prints the unmet condition and exits with code 1.
 
 Example: rumord wait --alive 5 --converged --timeout 2m";
 
@@ -37,99 +37,94 @@ Example: rumord wait --alive 5 --converged --timeout 2m";
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// How many members must be alive, at least
+    /// Wait until at least N members are alive
     #[arg(long, value_name = "N")]
     alive: Option<usize>,
-    /// Wait until every member that this node calls alive is known to hold the same table
+    /// Wait until all alive members have the same member table
     #[arg(long)]
     converged: bool,
-    /// How long to wait, like 500ms, 30s or 5m
+    /// Maximum time to wait, such as 30s or 5m
     #[arg(long, value_name = "DURATION", default_value = "30s")]
-    #[arg(value_parser = humantime::parse_duration)]
+    #[arg(value_parser = super::input::duration)]
     timeout: Duration,
-    /// How to print the answer
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// What a daemon shows of what is waited for.
+/// The cluster state last reported by the agent.
 #[derive(Default)]
-struct Seen {
+struct State {
     index: u64,
     counts: Option<Counts>,
     agreement: Option<Agreement>,
 }
 
-/// Waits, also for a daemon that does not run yet.
+/// Waits for the conditions, even if the agent has not started yet.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let deadline = Instant::now() + arguments.timeout.min(TIMEOUT_MAX);
-    let mut seen = Seen::default();
-    let progress = Progress::begin("asking the daemon");
+    let mut state = State::default();
+    let progress = Progress::begin("contacting the agent");
     let read_wait = if progress.is_shown() {
-        LOOK_WAIT
+        PROGRESS_WAIT
     } else {
         READ_WAIT
     };
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let looked = seen.look(&client, arguments, left.min(read_wait));
-        match &looked {
-            Ok(()) if seen.holds(arguments) => {
+        let result = state.poll(&client, arguments, left.min(read_wait));
+        match &result {
+            Ok(()) if state.satisfies(arguments) => {
                 drop(progress);
-                let text = |_: &Value| seen.done(arguments);
-                return show(arguments.format, &seen.json(), text);
+                let text = |_: &Value| state.done(arguments);
+                return show(arguments.format, &state.json(), text);
             }
-            Ok(()) => progress.say(seen.missing(arguments)),
+            Ok(()) => progress.say(state.missing(arguments)),
             Err(failure) if failure.code == EXIT_UNREACHABLE => {
                 progress.say(failure.message.as_str());
-                seen = Seen::default();
+                state = State::default();
                 thread::sleep(RETRY_PAUSE.min(left));
             }
             Err(failure) => return Err(failure.clone()),
         }
         if deadline <= Instant::now() {
-            return Err(timed_out(arguments, looked.map(|()| seen)));
+            return Err(timed_out(arguments, result.map(|()| state)));
         }
     }
 }
 
-impl Seen {
-    /// Asks for what does not hold yet, and waits for it up to `wait`.
-    fn look(&mut self, client: &Client, wanted: &Arguments, wait: Duration) -> Result<(), Failure> {
-        let few = |seen: &Seen| seen.counts.is_none_or(|counts| !enough(wanted, counts));
+impl State {
+    /// Blocks for up to `wait` on the first unmet condition.
+    fn poll(&mut self, client: &Client, wanted: &Arguments, wait: Duration) -> Result<(), Failure> {
+        let few = |state: &State| state.counts.is_none_or(|counts| !enough(wanted, counts));
         if wanted.alive.is_some() && few(self) {
-            self.look_at_table(client, self.index, wait)?;
+            self.poll_table(client, self.index, wait)?;
             if wanted.converged && !few(self) {
                 self.agreement = Some(client.agreement(Duration::ZERO)?);
             }
         } else if wanted.converged {
             self.agreement = Some(client.agreement(wait)?);
-            // What was enough before may have died meanwhile.
-            self.look_at_table(client, 0, Duration::ZERO)?;
+            // Members may have died during the wait.
+            self.poll_table(client, 0, Duration::ZERO)?;
         }
         Ok(())
     }
 
-    fn look_at_table(
-        &mut self,
-        client: &Client,
-        after: u64,
-        wait: Duration,
-    ) -> Result<(), Failure> {
+    fn poll_table(&mut self, client: &Client, after: u64, wait: Duration) -> Result<(), Failure> {
         let table = client.table(after, wait)?;
         self.index = table.index;
         self.counts = Some(table.counts);
         Ok(())
     }
 
-    fn holds(&self, wanted: &Arguments) -> bool {
+    fn satisfies(&self, wanted: &Arguments) -> bool {
         let agreed = |agreement: &Agreement| agreement.converged;
         self.counts.is_some_and(|counts| enough(wanted, counts))
             && (!wanted.converged || self.agreement.as_ref().is_some_and(agreed))
     }
 
-    /// `{"alive":5,"agree":5,"fingerprint":".."}`; null is what was not asked.
+    /// `{"alive":5,"agree":5,"fingerprint":".."}`; fields that were not queried are null.
     fn json(&self) -> Value {
         let agreement = self.agreement.as_ref();
         json!({
@@ -145,7 +140,7 @@ impl Seen {
             Some(agreement) if wanted.converged => {
                 let (agree, table) = (agreement.agree, visible(&agreement.fingerprint));
                 match agree {
-                    1 => format!("1 member holds table {table}: there is no other\n"),
+                    1 => format!("this node is the only alive member (table {table})\n"),
                     _ => format!("{agree} members agree on table {table}\n"),
                 }
             }
@@ -159,30 +154,30 @@ fn enough(wanted: &Arguments, counts: Counts) -> bool {
     wanted.alive.is_none_or(|alive| counts.alive >= alive)
 }
 
-fn timed_out(arguments: &Arguments, last: Result<Seen, Failure>) -> Failure {
+fn timed_out(arguments: &Arguments, last: Result<State, Failure>) -> Failure {
     let timeout = humantime::format_duration(arguments.timeout);
     let reason = match last {
-        Ok(seen) => seen.missing(arguments),
+        Ok(state) => state.missing(arguments),
         Err(failure) => failure.message,
     };
     Failure::new(EXIT_FAILED, format!("timed out after {timeout}: {reason}"))
 }
 
-impl Seen {
-    /// What does not hold, in words.
+impl State {
+    /// Describes the unmet conditions.
     fn missing(&self, wanted: &Arguments) -> String {
         let mut reasons = Vec::new();
         if let (Some(counts), Some(alive)) = (self.counts, wanted.alive)
             && !enough(wanted, counts)
         {
             let total = counts.total();
-            let held = counts.alive;
+            let actual = counts.alive;
             reasons.push(format!(
-                "{held} of the {alive} wanted members are alive ({total} listed); `rumord members` \
-                 shows them"
+                "{actual} of {alive} required members are alive ({total} known); see `rumord \
+                 members`"
             ));
         }
-        if let Some(agreement) = self.agreement.as_ref().filter(|seen| !seen.converged) {
+        if let Some(agreement) = self.agreement.as_ref().filter(|state| !state.converged) {
             reasons.push(lagging(agreement));
         }
         reasons.join("; ")
@@ -193,18 +188,12 @@ fn lagging(agreement: &Agreement) -> String {
     let (agree, alive) = (agreement.agree, agreement.alive);
     if agreement.laggards.is_empty() {
         return format!(
-            "{agree} of {alive} members agree, but this node is not ready, or looks for the \
-             members that it knew before its restart"
+            "{agree} of {alive} members agree, but this node is not ready or is still rejoining \
+             after a restart"
         );
     }
-    let named = agreement.laggards.iter().take(LAGGARDS_NAMED);
-    let names: Vec<String> = named.map(|name| visible(name)).collect();
-    let more = match agreement.laggards.len().saturating_sub(LAGGARDS_NAMED) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    let names = names.join(", ");
-    format!("{agree} of {alive} members agree, not known to: {names}{more}")
+    let names = super::names::list(&agreement.laggards, LAGGARDS_NAMED);
+    format!("{agree} of {alive} members agree; waiting for {names}")
 }
 
 #[cfg(test)]
@@ -220,12 +209,12 @@ mod tests {
             converged: false,
             fingerprint: "9f86d081884c7d65".into(),
         };
-        let expected = "87 of 90 members agree, not known to: n00, n01, n02";
+        let expected = "87 of 90 members agree; waiting for n00, n01, n02";
         assert_eq!(lagging(&agreement(3)), expected);
         let many = lagging(&agreement(50));
         assert!(many.ends_with("n18, n19 and 30 more"), "{many}");
-        let expected = "90 of 90 members agree, but this node is not ready, or looks for the \
-                        members that it knew before its restart";
+        let expected = "90 of 90 members agree, but this node is not ready or is still rejoining \
+               after a restart";
         assert_eq!(lagging(&agreement(0)), expected);
     }
 }

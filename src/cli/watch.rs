@@ -2,80 +2,109 @@
 
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::client::{Client, Target};
-use super::lasting::Lasting;
-use super::output::visible;
+use super::output::{Format, visible};
+use super::reconnect::Reconnect;
 use super::{EXIT_FAILED, Failure, print};
+use crate::protocol::EventKind;
 
-/// How long one read waits for something new before it is renewed.
+/// Wait time of each blocking query.
 const READ_WAIT: Duration = Duration::from_secs(30);
-/// Events of one read.
+/// Maximum events per request.
 const PAGE: u64 = 1000;
 /// Characters of a payload that are shown on a line.
 const PAYLOAD_SHOWN: usize = 80;
 
 /// Arguments of `rumord watch`.
 #[derive(Args, Debug)]
-#[command(after_help = "Example: rumord watch --after 0 --format json | grep member-dead")]
+#[command(after_help = "Example: rumord watch --after 0 --kind member-dead --format json")]
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Begin after this event; 0 for all that the agent still holds; without it only what is new
+    /// Start after this event ID; 0 replays all retained events. By default only new events are
+    /// shown
     #[arg(long, value_name = "ID")]
     after: Option<u64>,
-    /// How to print an event
+    /// Filter by event kind; separate several with commas
+    #[arg(long, value_delimiter = ',', value_parser = kind_parser())]
+    kind: Vec<String>,
+    /// Show only user events with this name
+    #[arg(long)]
+    name: Option<String>,
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-enum Format {
-    /// One line to read
-    Text,
-    /// The API's JSON, one line for each event
-    Json,
+/// The event kinds. Aliases cover Serf's names and omitting the `member-` prefix.
+fn kinds() -> impl Iterator<Item = PossibleValue> {
+    let names = EventKind::ALL.iter().map(|kind| kind.as_str());
+    names.chain(["user", "gap"]).map(|name| {
+        let serf = match name {
+            "member-up" => "member-join",
+            "member-dead" => "member-failed",
+            "member-left" => "member-leave",
+            "member-updated" => "member-update",
+            "member-forgotten" => "member-reap",
+            _ => name,
+        };
+        let short = [name, serf].map(|name| name.trim_start_matches("member-"));
+        PossibleValue::new(name).alias(serf).aliases(short)
+    })
 }
 
-/// One page of the log, as the API answers.
+fn kind_parser() -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(kinds()).map(|text| {
+        let kind = kinds().find(|kind| kind.matches(&text, true));
+        kind.map_or(text, |kind| kind.get_name().into())
+    })
+}
+
+/// One page of the event log.
 #[derive(Deserialize)]
 pub(super) struct Page {
     pub(super) events: Vec<Value>,
-    /// After which event to go on.
+    /// The cursor for the next page.
     pub(super) next: u64,
     /// The newest event.
     pub(super) head: u64,
-    /// Why events are missing before these.
+    /// The reason, if events were lost before this page.
     pub(super) reset: Option<String>,
 }
 
-/// Prints what happens until it is ended; an agent that restarts is found again.
+/// Prints events until interrupted, reconnecting if the agent restarts.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let mut after = match arguments.after {
         Some(after) => after,
-        None => read(&client, 0, 0, Duration::ZERO)?.head,
+        None => read(&client, &[], 0, 0, Duration::ZERO)?.head,
     };
-    let mut lasting = Lasting::default();
+    let kinds = arguments.kind.iter().map(|kind| ("kind", kind.clone()));
+    let name = arguments.name.clone().map(|name| ("name", name));
+    let filter: Vec<_> = kinds.chain(name).collect();
+    let mut reconnect = Reconnect::default();
     let mut wait = Duration::ZERO;
     loop {
-        if let Some(page) = lasting.take(read(&client, after, PAGE, wait))? {
-            print(&shown(&page, arguments.format)?)?;
+        if let Some(page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
+            print(&format_page(&page, arguments.format)?)?;
             after = page.next;
             wait = READ_WAIT;
         }
     }
 }
 
-/// Events after `after`, as soon as there are some or when `wait` is over.
+/// Fetches events after the cursor `after`, waiting up to `wait` for the first.
 ///
 /// # Errors
-/// The daemon is not reachable, or answered with a problem.
+/// The agent is unreachable or returned an error.
 pub(super) fn read(
     client: &Client,
+    filter: &[(&str, String)],
     after: u64,
     limit: u64,
     wait: Duration,
@@ -85,10 +114,10 @@ pub(super) fn read(
         ("limit", limit.to_string()),
         ("wait", format!("{}ms", wait.as_millis())),
     ];
-    client.get_blocking("/v1/events", &query, wait)
+    client.get_blocking("/v1/events", &[filter, &query].concat(), wait)
 }
 
-fn shown(page: &Page, format: Format) -> Result<String, Failure> {
+fn format_page(page: &Page, format: Format) -> Result<String, Failure> {
     let mut text = String::new();
     if let Some(reason) = &page.reset {
         text.push_str(&reset_line(reason, page.next, format));
@@ -111,7 +140,8 @@ fn reset_line(reason: &str, next: u64, format: Format) -> String {
             json!({"kind": "reset", "reason": reason, "next": next})
         ),
         Format::Text => format!(
-            "-- reset ({reason}): events are missing here; `rumord members` shows what is\n"
+            "-- reset ({reason}): some events were missed; see `rumord members` for the current \
+             state\n"
         ),
     }
 }
@@ -119,12 +149,12 @@ fn reset_line(reason: &str, next: u64, format: Format) -> String {
 /// `2026-11-30T15:20:04.512Z 17 member-dead n3 127.0.0.1:7493 suspect -> dead phi=9.8 rule=own`
 ///
 /// # Errors
-/// It is no event.
+/// Required fields are missing.
 pub(super) fn line(event: &Value) -> Result<String, Failure> {
     let text = |field: &str| event.get(field).and_then(Value::as_str);
     let (Some(id), Some(time), Some(kind)) = (event["id"].as_u64(), text("time"), text("kind"))
     else {
-        let message = "this is no event; check --http";
+        let message = "unexpected event format; check --http";
         return Err(Failure::new(EXIT_FAILED, message));
     };
     let mut line = format!("{} {id} {:<16}", visible(time), visible(kind));
@@ -140,7 +170,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         };
         line.push_str(&visible(&change));
     }
-    line.push_str(&sent(event));
+    line.push_str(&user_details(event));
     if let ("gap", Some(origin)) = (kind, text("origin")) {
         let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
         let generation = &event["origin_generation"];
@@ -150,8 +180,8 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
     if let Some(evidence) = event.get("evidence") {
         let rule = evidence["rule"].as_str().unwrap_or("unknown");
         line.push_str(&format!(" phi={} rule={}", evidence["phi"], visible(rule)));
-        if let Some(teller) = evidence["told_by"].as_str() {
-            line.push_str(&format!(" told-by={}", visible(teller)));
+        if let Some(reporter) = evidence["told_by"].as_str() {
+            line.push_str(&format!(" told-by={}", visible(reporter)));
         }
         if evidence["phase"].is_string() {
             let (witnesses, silence) = (&evidence["witnesses"], &evidence["silence_ms"]);
@@ -161,33 +191,33 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
     Ok(line)
 }
 
-/// ` deploy from n1 #4 at-least-once: v1`, for an event of a client.
-fn sent(event: &Value) -> String {
+/// ` deploy from n1 #4 at-least-once: v1`, for a user event.
+fn user_details(event: &Value) -> String {
     let text = |field: &str| event.get(field).and_then(Value::as_str);
     let (Some(name), Some(origin)) = (text("name"), text("origin")) else {
         return String::new();
     };
     let number = event["sequence"].as_u64().unwrap_or(0);
     let delivery = text("delivery").unwrap_or("unknown");
-    let mut sent = format!(" {name} from {origin} #{number} {delivery}");
+    let mut user_details = format!(" {name} from {origin} #{number} {delivery}");
     if let Some(id) = event["overruled"]["id"].as_u64() {
-        sent.push_str(&format!(" overrules event {id}"));
+        user_details.push_str(&format!(" overrules event {id}"));
     }
     match (text("payload"), text("payload_base64")) {
         (Some(""), _) | (None, None) => {}
         (Some(payload), _) => {
-            sent.push_str(": ");
-            sent.extend(payload.chars().take(PAYLOAD_SHOWN));
+            user_details.push_str(": ");
+            user_details.extend(payload.chars().take(PAYLOAD_SHOWN));
             if payload.chars().count() > PAYLOAD_SHOWN {
-                sent.push_str("...");
+                user_details.push_str("...");
             }
         }
         (None, Some(bytes)) => {
             let padding = bytes.bytes().rev().take_while(|byte| *byte == b'=').count();
-            sent.push_str(&format!(": {} bytes", bytes.len() / 4 * 3 - padding));
+            user_details.push_str(&format!(": {} bytes", bytes.len() / 4 * 3 - padding));
         }
     }
-    visible(&sent)
+    visible(&user_details)
 }
 
 #[cfg(test)]
@@ -209,8 +239,8 @@ mod tests {
     }
 
     #[test]
-    fn events_are_lines_and_cannot_drive_the_terminal() {
-        let text = shown(&page(), Format::Text).expect("events");
+    fn each_event_is_one_escaped_line() {
+        let text = format_page(&page(), Format::Text).expect("events");
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].starts_with("-- reset (gap)"), "{text}");
         assert_eq!(
@@ -237,7 +267,7 @@ mod tests {
 
     #[test]
     fn json_is_one_object_for_each_line() {
-        let text = shown(&page(), Format::Json).expect("events");
+        let text = format_page(&page(), Format::Json).expect("events");
         let lines: Vec<Value> = text
             .lines()
             .map(|line| serde_json::from_str(line).expect("JSON"))
@@ -250,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn events_of_clients_show_what_they_say() {
+    fn user_events_show_their_payload() {
         let event = |more: Value| {
             let mut event = json!({
                 "id": 18, "time": "T", "kind": "user", "uid": "n1/7/4", "name": "deploy",

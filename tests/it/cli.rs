@@ -4,6 +4,7 @@ mod config_files;
 mod dev;
 mod doctor;
 mod explain;
+mod input;
 mod output;
 mod ring;
 mod top;

@@ -85,7 +85,7 @@ pub fn blocked_datagrams_are_named_and_mended() {
     poll("no pair is named", || {
         let output = lab.hosts[0].client(&["reachability"]);
         let text = String::from_utf8_lossy(&output.stdout);
-        let none = text.starts_with("every member reaches every other");
+        let none = text.starts_with("no UDP or TCP connectivity problems");
         none.then_some(())
     });
     nobody_dies(&lab);

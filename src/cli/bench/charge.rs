@@ -1,4 +1,4 @@
-//! `rumord bench charge`: many connections send the same charge, or one each.
+//! `rumord bench charge`: publishes events over many connections and verifies idempotency.
 
 use std::fmt::Write as _;
 use std::io;
@@ -13,10 +13,10 @@ use super::super::client::Target;
 use super::super::output::{Format, show};
 use super::super::progress::Progress;
 use super::super::{EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
-use super::connection::Connection;
+use super::connection::{Connection, Endpoint};
 use super::tally::Tally;
 
-/// Pause of a connection that was told that too much waits, or that was lost.
+/// Backoff after a 429 response or a failed connection attempt.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Arguments of `rumord bench charge`.
@@ -25,81 +25,82 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub(in crate::cli) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// The idempotency key of every request; without it they have none
+    /// Send this idempotency key with every request. By default no key is sent
     #[arg(long, conflicts_with = "distinct_keys")]
+    #[arg(value_parser = crate::cli::input::idempotency_key)]
     key: Option<String>,
-    /// Give every request a key of its own
+    /// Send a different idempotency key with each request
     #[arg(long)]
     distinct_keys: bool,
-    /// How long to send
+    /// Duration of the test in seconds
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
-    /// Connections at a time
+    /// Number of concurrent connections
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=512))]
     connections: u64,
-    /// How to print the figures
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
 
-/// How requests are told apart.
+/// The idempotency keys to send.
 enum Keys {
     None,
     One(String),
-    /// A key begins with this, which no other run has.
+    /// A key prefix unique to this run.
     Distinct(String),
 }
 
-/// What the daemon's metrics say.
+/// A sample of the agent's metrics.
 #[derive(Clone, Copy, Default)]
-struct Metered {
+struct Metrics {
     events: f64,
     commits: f64,
     commit_seconds: f64,
 }
 
-/// Sends the load and prints how it went.
+/// Runs the load test and prints its results.
 ///
 /// # Errors
-/// The daemon is not reachable, an answer did not come, or one key was more than one event.
+/// The agent is unreachable, a request failed, or one key produced several events.
 pub(in crate::cli) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let base = client.url("");
-    let Some(authority) = base.strip_prefix("http://") else {
-        let message = "this load is sent in clear; give --http http://HOST:PORT";
+    let Some(endpoint) = Endpoint::parse(&base) else {
+        let message = "the load test does not support TLS; use --http http://HOST:PORT";
         return Err(Failure::new(EXIT_USAGE, message));
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::new(EXIT_FAILED, format!("cannot start ({error})")))?;
-    let proof = Arc::new(client.proof_line());
-    runtime.block_on(load(arguments, authority, &proof))
+    let authorization = Arc::new(client.authorization_line());
+    runtime.block_on(load(arguments, &endpoint, &authorization))
 }
 
 async fn load(
     arguments: &Arguments,
-    authority: &str,
-    proof: &Arc<Zeroizing<String>>,
+    endpoint: &Endpoint,
+    authorization: &Arc<Zeroizing<String>>,
 ) -> Result<(), Failure> {
     let unreachable = |error: io::Error| {
         let message = format!(
-            "no daemon answers at {authority} ({error}); start one with `rumord agent`, or name \
-             another with --http"
+            "cannot reach an agent at {} ({error}); start one with `rumord agent`, or check --http",
+            endpoint.address
         );
         Failure::new(EXIT_UNREACHABLE, message)
     };
     let keys = Arc::new(Keys::new(arguments)?);
-    let before = metered(authority).await.map_err(unreachable)?;
+    let before = scrape(endpoint).await.map_err(unreachable)?;
     let seconds = arguments.seconds;
     let progress = Progress::begin(format!("sending for {seconds} s"));
     let began = Instant::now();
     let end = began + Duration::from_secs(arguments.seconds);
     let tasks: Vec<_> = (0..arguments.connections)
         .map(|number| {
-            let (authority, keys) = (authority.to_owned(), Arc::clone(&keys));
-            let proof = Arc::clone(proof);
-            tokio::spawn(async move { send(&authority, (&keys, &proof), number, end).await })
+            let (endpoint, keys) = (endpoint.clone(), Arc::clone(&keys));
+            let authorization = Arc::clone(authorization);
+            tokio::spawn(async move { send(&endpoint, (&keys, &authorization), number, end).await })
         })
         .collect();
     let mut tally = Tally::default();
@@ -111,12 +112,12 @@ async fn load(
     }
     let took = began.elapsed();
     drop(progress);
-    let after = metered(authority).await.map_err(unreachable)?;
+    let after = scrape(endpoint).await.map_err(unreachable)?;
     let figures = figures(&mut tally, took, (before, after));
     show(arguments.format, &figures, |_| {
         report(arguments, &mut tally, took, (before, after))
     })?;
-    verdict(&keys, &tally, after.events - before.events)
+    verify(&keys, &tally, after.events - before.events)
 }
 
 impl Keys {
@@ -145,8 +146,13 @@ impl Keys {
     }
 }
 
-/// One connection's work.
-async fn send(authority: &str, (keys, proof): (&Keys, &str), number: u64, end: Instant) -> Tally {
+/// Sends requests over one connection until `end`.
+async fn send(
+    endpoint: &Endpoint,
+    (keys, authorization): (&Keys, &str),
+    number: u64,
+    end: Instant,
+) -> Tally {
     let mut tally = Tally::default();
     let body = json!({"name": "charge", "payload": "{\"account\":1,\"amount\":5}"}).to_string();
     let mut connection = None;
@@ -154,7 +160,7 @@ async fn send(authority: &str, (keys, proof): (&Keys, &str), number: u64, end: I
     while Instant::now() < end {
         let open = match connection.take() {
             Some(open) => Ok(open),
-            None => Connection::open(authority).await,
+            None => Connection::open(endpoint).await,
         };
         let mut open: Connection = match open {
             Ok(open) => open,
@@ -166,15 +172,16 @@ async fn send(authority: &str, (keys, proof): (&Keys, &str), number: u64, end: I
         };
         count += 1;
         let request = format!(
-            "POST /v1/events HTTP/1.1\r\nHost: {authority}\r\nContent-Type: application/json\r\n\
-             {}{proof}Content-Length: {}\r\n\r\n{body}",
+            "{}Content-Type: application/json\r\n\
+             {}{authorization}Content-Length: {}\r\n\r\n{body}",
+            endpoint.request_head("POST", "/v1/events"),
             keys.header(number, count),
             body.len()
         );
-        let asked = Instant::now();
-        match open.ask(request.as_bytes()).await {
+        let sent = Instant::now();
+        match open.send(request.as_bytes()).await {
             Ok(answer) => {
-                tally.note(&answer, asked.elapsed());
+                tally.record(&answer, sent.elapsed());
                 connection = Some(open);
                 if answer.status == 429 {
                     tokio::time::sleep(PAUSE).await;
@@ -186,25 +193,25 @@ async fn send(authority: &str, (keys, proof): (&Keys, &str), number: u64, end: I
     tally
 }
 
-async fn metered(authority: &str) -> io::Result<Metered> {
-    let mut connection = Connection::open(authority).await?;
-    let request = format!("GET /metrics HTTP/1.1\r\nHost: {authority}\r\n\r\n");
-    let answer = connection.ask(request.as_bytes()).await?;
+async fn scrape(endpoint: &Endpoint) -> io::Result<Metrics> {
+    let mut connection = Connection::open(endpoint).await?;
+    let request = endpoint.request_head("GET", "/metrics") + "\r\n";
+    let answer = connection.send(request.as_bytes()).await?;
     let text = String::from_utf8_lossy(&answer.body);
     let value = |name: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(name));
         line.and_then(|rest| rest.trim().parse().ok())
             .unwrap_or(0.0)
     };
-    Ok(Metered {
+    Ok(Metrics {
         events: value("rumord_events_total{kind=\"user\"} "),
         commits: value("rumord_store_commit_seconds_count "),
         commit_seconds: value("rumord_store_commit_seconds_sum "),
     })
 }
 
-/// The same figures as [`report`] has.
-fn figures(tally: &mut Tally, took: Duration, (before, after): (Metered, Metered)) -> Value {
+/// The JSON form of [`report`].
+fn figures(tally: &mut Tally, took: Duration, (before, after): (Metrics, Metrics)) -> Value {
     let (median, p99) = (tally.percentile(0.5), tally.percentile(0.99));
     json!({
         "seconds": took.as_secs_f64(), "answers": tally.answers(), "statuses": tally.statuses,
@@ -219,20 +226,20 @@ fn report(
     arguments: &Arguments,
     tally: &mut Tally,
     took: Duration,
-    (before, after): (Metered, Metered),
+    (before, after): (Metrics, Metrics),
 ) -> String {
     let seconds = took.as_secs_f64();
     let answers = tally.answers();
     let mut text = String::new();
     let keys = match (&arguments.key, arguments.distinct_keys) {
         (Some(_), _) => "one key",
-        (None, true) => "a key each",
+        (None, true) => "distinct keys",
         (None, false) => "no key",
     };
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
-        "{} connections, {seconds:.1} s, {keys}\nanswers          {answers}, {:.0} a second",
+        "{} connections, {seconds:.1} s, {keys}\nresponses        {answers}, {:.0}/s",
         arguments.connections,
         answers as f64 / seconds
     );
@@ -246,7 +253,7 @@ fn report(
         text,
         "errors           {}\nlatency          p50 {median:.2} ms, p99 {p99:.2} ms\n\
          distinct bodies  {}\nevents logged    {:.0}\n\
-         commits          {commits:.0}, {:.1} % of the time in them",
+         commits          {commits:.0}, taking {:.1} % of the time",
         tally.errors,
         tally.distinct_bodies(),
         after.events - before.events,
@@ -255,8 +262,8 @@ fn report(
     text
 }
 
-/// Whether what was promised was kept.
-fn verdict(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
+/// Checks that every request succeeded and that idempotency held.
+fn verify(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
     let failed = |message: String| Err(Failure::new(EXIT_FAILED, message));
     let created = tally.count(201);
     if tally.errors > 0 {
@@ -271,14 +278,14 @@ fn verdict(keys: &Keys, tally: &Tally, events: f64) -> Result<(), Failure> {
         return failed(format!("{wrong} requests failed; see the statuses"));
     }
     match keys {
-        Keys::One(_) if created > 1 => failed(format!("one key, {created} times 201")),
+        Keys::One(_) if created > 1 => failed(format!("one key created {created} events")),
         Keys::One(_) if tally.count(429) == 0 && tally.distinct_bodies() > 1 => {
             let bodies = tally.distinct_bodies();
-            failed(format!("one key, {bodies} different answers"))
+            failed(format!("one key produced {bodies} different responses"))
         }
-        Keys::None | Keys::Distinct(_) if (created as f64) > events => {
-            failed(format!("{created} times 201, {events} events"))
-        }
+        Keys::None | Keys::Distinct(_) if (created as f64) > events => failed(format!(
+            "{created} events were accepted but only {events} logged"
+        )),
         _ => Ok(()),
     }
 }
@@ -292,7 +299,7 @@ mod tests {
         let mut tally = Tally::default();
         for &status in statuses {
             let body = b"a".to_vec();
-            tally.note(&Answer { status, body }, PAUSE);
+            tally.record(&Answer { status, body }, PAUSE);
         }
         tally
     }
@@ -300,19 +307,19 @@ mod tests {
     #[test]
     fn more_than_one_creation_under_a_key_is_a_failure() {
         let one = Keys::One("k".into());
-        assert_eq!(verdict(&one, &tally(&[201, 200, 200]), 1.0), Ok(()));
-        assert_eq!(verdict(&one, &tally(&[200, 200]), 0.0), Ok(()));
-        assert!(verdict(&one, &tally(&[201, 201]), 2.0).is_err());
-        assert!(verdict(&one, &tally(&[201, 503]), 1.0).is_err());
+        assert_eq!(verify(&one, &tally(&[201, 200, 200]), 1.0), Ok(()));
+        assert_eq!(verify(&one, &tally(&[200, 200]), 0.0), Ok(()));
+        assert!(verify(&one, &tally(&[201, 201]), 2.0).is_err());
+        assert!(verify(&one, &tally(&[201, 503]), 1.0).is_err());
         let each = Keys::Distinct("r".into());
-        assert_eq!(verdict(&each, &tally(&[201, 201, 429]), 2.0), Ok(()));
+        assert_eq!(verify(&each, &tally(&[201, 201, 429]), 2.0), Ok(()));
         assert!(
-            verdict(&each, &tally(&[201, 201]), 1.0).is_err(),
+            verify(&each, &tally(&[201, 201]), 1.0).is_err(),
             "one is lost"
         );
         let mut lost = tally(&[201]);
         lost.fail("reset");
-        assert!(verdict(&Keys::None, &lost, 1.0).is_err());
+        assert!(verify(&Keys::None, &lost, 1.0).is_err());
         assert_ne!(each.header(1, 2), each.header(2, 1));
     }
 }

@@ -1,17 +1,43 @@
-//! The smallest HTTP/1.1 client that keeps its connection and costs the machine little.
+//! A minimal keep-alive HTTP/1.1 client, so that the load generator uses little CPU.
 
 use std::io;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-/// Longest line of an answer's head, in bytes, and most lines.
+/// Limits on the length and number of response header lines.
 const LINE_BYTES_MAX: u64 = 8 * 1024;
 const LINES_MAX: usize = 100;
 /// Largest body, in bytes.
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// One connection to a daemon.
+/// The parts of an `http://` base URL.
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    pub(super) address: String,
+    prefix: String,
+}
+
+impl Endpoint {
+    pub(super) fn parse(base: &str) -> Option<Self> {
+        let uri = base
+            .parse::<ureq::http::Uri>()
+            .ok()
+            .filter(|uri| uri.scheme_str() == Some("http"))?;
+        Some(Endpoint {
+            address: format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(80)),
+            prefix: uri.path().trim_end_matches('/').into(),
+        })
+    }
+
+    /// The request line and the `Host` header.
+    pub(super) fn request_head(&self, method: &str, path: &str) -> String {
+        let Endpoint { address, prefix } = self;
+        format!("{method} {prefix}{path} HTTP/1.1\r\nHost: {address}\r\n")
+    }
+}
+
+/// One connection to an agent.
 pub(super) struct Connection {
     stream: BufReader<TcpStream>,
     line: String,
@@ -24,9 +50,8 @@ pub(super) struct Answer {
 }
 
 impl Connection {
-    /// Connects to `authority`, a host with a port.
-    pub(super) async fn open(authority: &str) -> io::Result<Self> {
-        let stream = TcpStream::connect(authority).await?;
+    pub(super) async fn open(endpoint: &Endpoint) -> io::Result<Self> {
+        let stream = TcpStream::connect(&endpoint.address).await?;
         stream.set_nodelay(true)?;
         Ok(Connection {
             stream: BufReader::new(stream),
@@ -35,11 +60,11 @@ impl Connection {
     }
 
     /// Sends a request, and reads its answer.
-    pub(super) async fn ask(&mut self, request: &[u8]) -> io::Result<Answer> {
+    pub(super) async fn send(&mut self, request: &[u8]) -> io::Result<Answer> {
         self.stream.get_mut().write_all(request).await?;
         let status = self.next_line().await?;
         let status = status.split(' ').nth(1).and_then(|word| word.parse().ok());
-        let status = status.ok_or_else(|| foreign("no status"))?;
+        let status = status.ok_or_else(|| invalid("no status"))?;
         let mut length = 0;
         for _ in 0..LINES_MAX {
             let line = self.next_line().await?;
@@ -51,10 +76,13 @@ impl Connection {
             }
             let (name, value) = line.split_once(':').unwrap_or((line, ""));
             if name.eq_ignore_ascii_case("content-length") {
-                length = value.trim().parse().map_err(|_| foreign("a bad length"))?;
+                length = value
+                    .trim()
+                    .parse()
+                    .map_err(|_| invalid("invalid Content-Length"))?;
             }
         }
-        Err(foreign("too many headers"))
+        Err(invalid("too many headers"))
     }
 
     async fn next_line(&mut self) -> io::Result<&str> {
@@ -69,7 +97,7 @@ impl Connection {
 
     async fn body(&mut self, length: usize) -> io::Result<Vec<u8>> {
         if length > BODY_BYTES_MAX {
-            return Err(foreign("too large a body"));
+            return Err(invalid("response body too large"));
         }
         let mut body = vec![0; length];
         self.stream.read_exact(&mut body).await?;
@@ -77,6 +105,6 @@ impl Connection {
     }
 }
 
-fn foreign(what: &str) -> io::Error {
+fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }

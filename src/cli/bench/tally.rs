@@ -1,4 +1,4 @@
-//! What a load has seen.
+//! Results of a load test.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use super::connection::Answer;
 
-/// Statuses, lengths and bodies of the answers of one or all connections.
+/// Statuses, latencies and body hashes of the responses.
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) statuses: BTreeMap<u16, u64>,
-    /// Answers that did not come.
+    /// Requests without a response.
     pub(super) errors: u64,
-    /// The first reason.
+    /// The cause of the first error.
     pub(super) reason: Option<String>,
     micros: Vec<u32>,
     bodies: HashSet<u64>,
 }
 
 impl Tally {
-    /// Counts an answer that took so long.
-    pub(super) fn note(&mut self, answer: &Answer, took: Duration) {
+    /// Records a response and its latency.
+    pub(super) fn record(&mut self, answer: &Answer, took: Duration) {
         *self.statuses.entry(answer.status).or_default() += 1;
         self.micros
             .push(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
@@ -29,13 +29,13 @@ impl Tally {
         self.bodies.insert(hasher.finish());
     }
 
-    /// Counts an answer that did not come.
+    /// Records a request without a response.
     pub(super) fn fail(&mut self, reason: &str) {
         self.errors += 1;
         self.reason.get_or_insert_with(|| reason.to_owned());
     }
 
-    /// Takes in what another connection has seen.
+    /// Merges the results of another connection.
     pub(super) fn add(&mut self, other: Tally) {
         for (status, count) in other.statuses {
             *self.statuses.entry(status).or_default() += count;
@@ -46,22 +46,22 @@ impl Tally {
         self.bodies.extend(other.bodies);
     }
 
-    /// Answers of this status.
+    /// The number of responses with `status`.
     pub(super) fn count(&self, status: u16) -> u64 {
         self.statuses.get(&status).copied().unwrap_or(0)
     }
 
-    /// All answers.
+    /// The total number of responses.
     pub(super) fn answers(&self) -> u64 {
         self.statuses.values().sum()
     }
 
-    /// Bodies that differ.
+    /// The number of distinct response bodies.
     pub(super) fn distinct_bodies(&self) -> usize {
         self.bodies.len()
     }
 
-    /// The length that a share of the answers, from 0 to 1, did not exceed, in milliseconds.
+    /// The latency in milliseconds at quantile `share`, from 0 to 1.
     pub(super) fn percentile(&mut self, share: f64) -> f64 {
         self.micros.sort_unstable();
         let last = self.micros.len().saturating_sub(1);
@@ -83,9 +83,9 @@ mod tests {
             body: body.into(),
         };
         let (mut one, mut other) = (Tally::default(), Tally::default());
-        one.note(&answer(201, "a"), Duration::from_millis(1));
-        one.note(&answer(200, "a"), Duration::from_millis(2));
-        other.note(&answer(200, "b"), Duration::from_millis(9));
+        one.record(&answer(201, "a"), Duration::from_millis(1));
+        one.record(&answer(200, "a"), Duration::from_millis(2));
+        other.record(&answer(200, "b"), Duration::from_millis(9));
         other.fail("reset");
         one.add(other);
         assert_eq!((one.answers(), one.count(200), one.count(201)), (3, 2, 1));

@@ -1,4 +1,4 @@
-//! The page of the cluster, opened in the user's browser.
+//! Opens the web UI in the user's browser.
 
 use std::process::{Command, ExitStatus, Stdio};
 use std::{io, thread};
@@ -6,8 +6,7 @@ use std::{io, thread};
 /// Opens addresses in the browser that the user prefers (Debian package xdg-utils).
 const OPENER: &str = "xdg-open";
 
-/// Opens `page`, beside everything else; says so on stderr when that is not possible, which is no
-/// reason to end.
+/// Opens `page` in the background. A failure is only reported on stderr.
 pub(super) fn open(page: &str) {
     let page = page.to_owned();
     let watch = move || {
@@ -15,7 +14,7 @@ pub(super) fn open(page: &str) {
             eprintln!("rumord: cannot open the browser ({reason}); open {page} yourself");
         }
     };
-    // Without a thread there is still the address, which has been printed.
+    // If this fails, the user can still open the printed URL.
     let _ = thread::Builder::new().name("browser".into()).spawn(watch);
 }
 
@@ -23,20 +22,20 @@ fn run(page: &str) -> Result<(), String> {
     let mut command = Command::new(OPENER);
     command.arg(page).stdin(Stdio::null());
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    let status = command.status().map_err(|error| why(&error))?;
+    let status = command.status().map_err(|error| describe(&error))?;
     match status.success() {
         true => Ok(()),
         false => Err(failed(status)),
     }
 }
 
-fn why(error: &io::Error) -> String {
+fn describe(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::NotFound => format!("there is no {OPENER}: apt-get install xdg-utils"),
+        io::ErrorKind::NotFound => format!("{OPENER} not found; it is part of xdg-utils"),
         _ => format!("{OPENER}: {error}"),
     }
 }
 
 fn failed(status: ExitStatus) -> String {
-    format!("{OPENER} found none: {status}")
+    format!("{OPENER} failed: {status}")
 }

@@ -9,48 +9,48 @@ use std::sync::mpsc::Sender;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::Happening;
+use super::Message;
 use crate::daemon::ready::Ready;
 
-/// Pause between two looks at whether a child has exited.
-const LOOK_PAUSE: Duration = Duration::from_millis(10);
+/// Interval between checks for a child's exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running node.
 pub(super) struct Node {
     /// Its number in the cluster, from 0.
     pub(super) number: usize,
-    /// What it said when it served; `None` before.
+    /// The node's ready line, once it has been printed.
     pub(super) ready: Option<Ready>,
     process: Child,
-    /// Its leash: the node leaves when this is closed, also by the end of this process.
+    /// The node leaves when this pipe closes, which also happens if the parent dies.
     stdin: Option<ChildStdin>,
 }
 
-/// What the node is started with.
+/// Startup parameters of a node.
 pub(super) struct Plan<'a> {
     /// Its number in the cluster, from 0.
     pub(super) number: usize,
-    /// Where it serves HTTP.
+    /// HTTP listen address.
     pub(super) http: SocketAddr,
     /// The gossip address it joins through.
     pub(super) join: Option<&'a Ready>,
 }
 
 impl Node {
-    /// Starts the node; what it prints, and its end, are told through `happens`.
+    /// Starts the node. Its output and its exit are reported through `sender`.
     ///
     /// # Errors
-    /// The program cannot be started again.
-    pub(super) fn start(plan: &Plan<'_>, happens: Sender<Happening>) -> io::Result<Self> {
+    /// The process cannot be spawned.
+    pub(super) fn start(plan: &Plan<'_>, sender: Sender<Message>) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(arguments(plan));
-        // Settings of the surrounding shell, such as a data directory, are not for all of them.
+        // The children must not share inherited settings such as a data directory.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("RUMORD_") {
                 command.env_remove(name);
             }
         }
-        // Its own group: Ctrl-C is for this process, which then ends the children in order.
+        // A separate process group keeps Ctrl-C from the children; the parent stops them.
         command
             .process_group(0)
             .stdin(Stdio::piped())
@@ -63,17 +63,17 @@ impl Node {
             process,
             stdin,
         };
-        node.listen(happens)
+        node.listen(sender)
     }
 
-    fn listen(mut self, happens: Sender<Happening>) -> io::Result<Self> {
+    fn listen(mut self, sender: Sender<Message>) -> io::Result<Self> {
         let child = self.number;
         if let Some(stdout) = self.process.stdout.take() {
             let read = move || {
                 for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                    let _ = happens.send(Happening::Said { child, line });
+                    let _ = sender.send(Message::Printed { child, line });
                 }
-                let _ = happens.send(Happening::Ended { child });
+                let _ = sender.send(Message::Ended { child });
             };
             thread::Builder::new()
                 .name(format!("n{}", child + 1))
@@ -92,7 +92,7 @@ impl Node {
         self.stdin = None;
     }
 
-    /// Its exit status once it has exited; `None` when it has not until `deadline`.
+    /// Waits until `deadline` for the process to exit.
     pub(super) fn exited(&mut self, deadline: Instant) -> Option<ExitStatus> {
         loop {
             if let Ok(Some(status)) = self.process.try_wait() {
@@ -101,11 +101,11 @@ impl Node {
             if Instant::now() >= deadline {
                 return None;
             }
-            thread::sleep(LOOK_PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Ends it at once.
+    /// Kills and reaps the process.
     pub(super) fn kill(&mut self) {
         // Fails only when it has exited already.
         let _ = self.process.kill();

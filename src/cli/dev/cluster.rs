@@ -1,20 +1,20 @@
-//! The children as a whole: started in order, introduced, ended together.
+//! Starts and stops the demo cluster's processes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::{Duration, Instant};
 
-use super::Happening;
+use super::Message;
 use super::child::{Node, Plan};
 use crate::cli::client::Client;
 use crate::cli::table::align;
 use crate::cli::{EXIT_FAILED, Failure};
 use crate::daemon::ready::Ready;
 
-/// How long a node may take to serve.
+/// Maximum time for all nodes to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long leaving may take; nodes give themselves five seconds.
+/// Longer than the nodes' leave timeout of five seconds.
 const END_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a process may take to exit after it closed its stdout.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,13 +30,13 @@ impl Cluster {
     /// interrupted it.
     ///
     /// # Errors
-    /// A node cannot be started, or does not serve.
+    /// A node cannot be started, or does not become ready.
     pub(super) fn start(
         &mut self,
         count: u16,
         http: SocketAddr,
-        happens: &Sender<Happening>,
-        happenings: &Receiver<Happening>,
+        sender: &Sender<Message>,
+        receiver: &Receiver<Message>,
     ) -> Result<bool, Failure> {
         let deadline = Instant::now() + START_TIMEOUT;
         self.add(
@@ -45,9 +45,9 @@ impl Cluster {
                 http,
                 join: None,
             },
-            happens,
+            sender,
         )?;
-        if !self.await_ready(happenings, deadline)? {
+        if !self.await_ready(receiver, deadline)? {
             return Ok(false);
         }
         let first = self.nodes.get(&0).and_then(|node| node.ready.clone());
@@ -59,14 +59,14 @@ impl Cluster {
                     http: any_port,
                     join: first.as_ref(),
                 },
-                happens,
+                sender,
             )?;
         }
-        self.await_ready(happenings, deadline)
+        self.await_ready(receiver, deadline)
     }
 
-    fn add(&mut self, plan: &Plan<'_>, happens: &Sender<Happening>) -> Result<(), Failure> {
-        let node = Node::start(plan, happens.clone()).map_err(|error| {
+    fn add(&mut self, plan: &Plan<'_>, sender: &Sender<Message>) -> Result<(), Failure> {
+        let node = Node::start(plan, sender.clone()).map_err(|error| {
             Failure::new(
                 EXIT_FAILED,
                 format!("cannot start n{} ({error})", plan.number + 1),
@@ -76,24 +76,24 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node serves. False when the user interrupted it.
+    /// Waits until every node is ready. False when the user interrupted it.
     fn await_ready(
         &mut self,
-        happenings: &Receiver<Happening>,
+        receiver: &Receiver<Message>,
         deadline: Instant,
     ) -> Result<bool, Failure> {
         while self.nodes.values().any(|node| node.ready.is_none()) {
             let left = deadline.saturating_duration_since(Instant::now());
-            match happenings.recv_timeout(left) {
-                Ok(Happening::Said { child, line }) => self.note(child, &line),
-                Ok(Happening::Ended { child }) => {
-                    let message = format!("{}; its message is above", self.reap(child).trim_end());
+            match receiver.recv_timeout(left) {
+                Ok(Message::Printed { child, line }) => self.record_ready(child, &line),
+                Ok(Message::Ended { child }) => {
+                    let message = format!("{}; see its error above", self.reap(child).trim_end());
                     return Err(Failure::new(EXIT_FAILED, message));
                 }
-                Ok(Happening::Interrupted) => return Ok(false),
-                Ok(Happening::Changed(_)) => {}
+                Ok(Message::Interrupted) => return Ok(false),
+                Ok(Message::Changed(_)) => {}
                 Err(_) => {
-                    let message = "a node did not serve within 20 s; the machine may be too busy";
+                    let message = "a node did not start within 20 s; the machine may be too busy";
                     return Err(Failure::new(EXIT_FAILED, message));
                 }
             }
@@ -101,7 +101,7 @@ impl Cluster {
         Ok(true)
     }
 
-    fn note(&mut self, child: usize, line: &str) {
+    fn record_ready(&mut self, child: usize, line: &str) {
         if let (Some(node), Ok(ready)) = (self.nodes.get_mut(&child), line.parse()) {
             node.ready = Some(ready);
         }
@@ -129,7 +129,7 @@ impl Cluster {
         Some(client.url("/"))
     }
 
-    /// Who runs where, and what to try.
+    /// The list of nodes and the hints printed at startup.
     pub(super) fn introduction(&self) -> String {
         let mut rows = vec![["NAME", "PID", "GOSSIP", "HTTP"].map(str::to_owned)];
         for node in self.nodes.values() {
@@ -151,7 +151,7 @@ impl Cluster {
         text
     }
 
-    /// Takes note of a node's end and says how it ended.
+    /// Reaps an exited node and describes its exit status.
     pub(super) fn reap(&mut self, child: usize) -> String {
         let Some(mut node) = self.nodes.remove(&child) else {
             return String::new();
@@ -159,12 +159,12 @@ impl Cluster {
         let pid = node.pid();
         let how = match node.exited(Instant::now() + EXIT_TIMEOUT) {
             Some(status) => status.to_string(),
-            None => "its stdout closed, but it runs; it is killed".into(),
+            None => "killed after it closed stdout".into(),
         };
-        format!("n{} (pid {pid}) has ended: {how}\n", child + 1)
+        format!("n{} (pid {pid}) exited: {how}\n", child + 1)
     }
 
-    /// Asks every node to leave, waits, kills those that have not by then, and says how many.
+    /// Asks every node to leave, kills those that time out, and returns a summary.
     pub(super) fn end(&mut self) -> String {
         let deadline = Instant::now() + END_TIMEOUT;
         self.nodes.values_mut().for_each(Node::release);

@@ -1,4 +1,4 @@
-//! Follows the member table as the first living node sees it.
+//! Watches the member table of the first running node.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use super::Happening;
+use super::Message;
 use crate::cli::client::Client;
 use crate::cli::{EXIT_FAILED, Failure};
 
-/// How long one blocking read waits; also how long a stopped node holds the view up.
+/// Wait time of a blocking query. A suspended node freezes the display for this long.
 const READ_WAIT: Duration = Duration::from_secs(5);
 /// Pause after a failed read.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Names the nodes that may be asked. The thread ends when none is left.
+/// Handle to the polling thread, which exits when no node is left.
 pub(super) struct Follower {
     clients: Arc<Mutex<BTreeMap<usize, Client>>>,
 }
@@ -24,15 +24,15 @@ impl Follower {
     /// Starts following.
     ///
     /// # Errors
-    /// The system gave no thread.
+    /// A thread cannot be spawned.
     pub(super) fn start(
         clients: BTreeMap<usize, Client>,
-        happens: Sender<Happening>,
+        sender: Sender<Message>,
     ) -> Result<Self, Failure> {
         let clients = Arc::new(Mutex::new(clients));
         let shared = clients.clone();
         let spawned = thread::Builder::new().name("follow".into()).spawn(move || {
-            follow(&shared, &happens);
+            follow(&shared, &sender);
         });
         spawned
             .map(|_| Follower { clients })
@@ -55,15 +55,15 @@ fn first(clients: &Mutex<BTreeMap<usize, Client>>) -> Option<(usize, Client)> {
         .map(|(number, client)| (*number, client.clone()))
 }
 
-fn follow(clients: &Mutex<BTreeMap<usize, Client>>, happens: &Sender<Happening>) {
-    // Each node counts changes for itself, so another node is asked from the start.
+fn follow(clients: &Mutex<BTreeMap<usize, Client>>, sender: &Sender<Message>) {
+    // Indexes are local to a node, so start from 0 after switching nodes.
     let mut seen = (0, 0);
     while let Some((number, client)) = first(clients) {
         let after = if seen.0 == number { seen.1 } else { 0 };
         match client.table(after, READ_WAIT) {
             Ok(table) => {
                 let index = table.index;
-                if index != after && happens.send(Happening::Changed(table)).is_err() {
+                if index != after && sender.send(Message::Changed(table)).is_err() {
                     return;
                 }
                 seen = (number, index);

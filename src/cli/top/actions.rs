@@ -1,31 +1,31 @@
-//! What the keys mean.
+//! Key bindings.
 
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::rows::Order;
 
-/// What a key asks for.
+/// The effect of a key press.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
     /// End the program.
     Quit,
-    /// Close what is open: the help, the explanation, then the filter; then end the program.
+    /// Close the help, the explanation or the filter, in that order, or else quit.
     Close,
     /// Select another member.
     Select(Move),
-    /// Sort by this; once more turns the order round.
+    /// Sort by this order, or reverse it if it is already active.
     Sort(Order),
     /// Show or hide why the selected member has its status.
     Explain,
-    /// Move the explanation by so many lines.
+    /// Scroll the explanation by this many lines.
     Scroll(i16),
     /// Show or hide the help.
     Help,
     /// Begin to type a filter.
     BeginFilter,
-    /// Put this at the end of the filter.
+    /// Append a character to the filter.
     Type(char),
-    /// Take the last character of the filter away.
+    /// Delete the last character of the filter.
     Erase,
     /// Keep the filter as it is.
     KeepFilter,
@@ -36,7 +36,7 @@ pub(super) enum Action {
 /// Which member to select.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Move {
-    /// So many further down.
+    /// This many rows down.
     By(i32),
     /// The first.
     First,
@@ -44,25 +44,28 @@ pub(super) enum Move {
     Last,
 }
 
-/// Members that a page up or down moves by.
+/// Rows moved by Page Up and Page Down.
 const PAGE: i32 = 10;
-/// Lines that the explanation moves by.
+/// Lines per scroll step in the explanation.
 const LINES: i16 = 5;
 
-/// The meanings of the keys, as the help lists them.
+/// The key bindings shown in the help.
 pub(super) const HELP: [(&str, &str); 9] = [
     ("q, Ctrl-C", "quit"),
     ("Esc", "close help, explanation or filter; then quit"),
     ("up, down, k, j", "select a member"),
-    ("PgUp, PgDn, Home, End", "further"),
-    ("Enter, e", "why the selected member has its status"),
-    ("[ and ]", "move the explanation"),
-    ("s n p t c", "sort by status, name, phi, round trip, change"),
-    ("", "the same key again turns the order round"),
+    (
+        "PgUp, PgDn, Home, End",
+        "move by a page, or to the first or last member",
+    ),
+    ("Enter, e", "explain the selected member's status"),
+    ("[ and ]", "scroll the explanation"),
+    ("s n p t c", "sort by status, name, phi, RTT, last change"),
+    ("", "press again to reverse the order"),
     ("/", "filter by name, address, status, tag, service"),
 ];
 
-/// What `key` asks for; `editing` while a filter is being typed.
+/// The action bound to `key`. `editing` is true while the user types a filter.
 pub(super) fn of(key: KeyEvent, editing: bool) -> Option<Action> {
     if key.kind == KeyEventKind::Release {
         return None;
@@ -72,7 +75,7 @@ pub(super) fn of(key: KeyEvent, editing: bool) -> Option<Action> {
     }
     match editing {
         true => while_editing(key.code),
-        false => otherwise(key.code),
+        false => while_browsing(key.code),
     }
 }
 
@@ -88,7 +91,7 @@ fn while_editing(code: KeyCode) -> Option<Action> {
     }
 }
 
-fn otherwise(code: KeyCode) -> Option<Action> {
+fn while_browsing(code: KeyCode) -> Option<Action> {
     let action = match code {
         KeyCode::Char('q') => Action::Quit,
         KeyCode::Esc => Action::Close,

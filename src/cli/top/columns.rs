@@ -1,8 +1,7 @@
-//! The columns of the member table: which fit, and what is in them.
+//! Layout and contents of the member table's columns.
 
 use std::time::{Duration, SystemTime};
 
-use ratatui::layout::Constraint;
 use ratatui::text::{Line, Span};
 
 use super::history::SAMPLES_MAX;
@@ -11,16 +10,17 @@ use super::rows::Order;
 use super::style::Palette;
 use crate::cli::api::Member;
 use crate::cli::output::visible;
+use crate::cli::table::tag_labels;
 
-/// Columns between two columns.
+/// Space between columns.
 pub(super) const GAP: u16 = 2;
-/// Longest name and address that have a column wide enough for them.
-const NAME_MAX: usize = 32;
+/// Names may use this many characters or half of the terminal, whichever is more.
+const NAME_WIDTH: u16 = 32;
 const ADDRESS_MAX: usize = 47;
-/// Tags are shown if there is at least so much room.
+/// Minimum width of the tags column.
 const TAGS_MIN: u16 = 17;
 
-/// What a column shows.
+/// A column of the member table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Column {
     Name,
@@ -34,8 +34,8 @@ pub(super) enum Column {
     Tags,
 }
 
-/// From left to right.
-const PLACES: [Column; 9] = [
+/// Display order, from left to right.
+const DISPLAY_ORDER: [Column; 9] = [
     Column::Name,
     Column::Address,
     Column::Status,
@@ -47,8 +47,8 @@ const PLACES: [Column; 9] = [
     Column::Tags,
 ];
 
-/// The first three are always there; the others as far as they fit, the last one going first.
-const BY_WEIGHT: [Column; 9] = [
+/// Columns are dropped from the end of this list until the rest fit. The first three always stay.
+const BY_PRIORITY: [Column; 9] = [
     Column::Name,
     Column::Status,
     Column::Phi,
@@ -70,8 +70,8 @@ impl Column {
             Column::Rtt => "RTT",
             Column::Since => "SINCE",
             Column::Address => "ADDRESS",
-            Column::PhiBars => "PHI LATELY",
-            Column::RttBars => "RTT LATELY",
+            Column::PhiBars => "PHI HISTORY",
+            Column::RttBars => "RTT HISTORY",
             Column::Tags => "SERVICES AND TAGS",
         }
     }
@@ -98,18 +98,25 @@ impl Column {
         format!("{}{mark}", self.title())
     }
 
-    fn width(self, members: &[Member]) -> u16 {
+    fn width(self, members: &[Member], terminal: u16) -> u16 {
         let longest = |length: &dyn Fn(&Member) -> usize, title: usize, most: usize| {
             let longest = members.iter().map(length).max().unwrap_or(0);
-            u16::try_from(longest.clamp(title + 1, most)).unwrap_or(u16::MAX)
+            u16::try_from(longest.min(most).max(title + 1)).unwrap_or(u16::MAX)
         };
         match self {
-            Column::Name => longest(&|member| member.name.len(), 4, NAME_MAX),
+            Column::Name => {
+                let required = [Column::Status, Column::Phi]
+                    .map(|column| GAP + column.width(members, terminal));
+                let room = terminal.saturating_sub(required.iter().sum());
+                let limit = NAME_WIDTH.max(terminal / 2).min(room);
+                longest(&|member| member.display_name().len(), 4, limit.into())
+            }
             Column::Address => {
                 let length = |member: &Member| member.address.as_ref().map_or(1, String::len);
                 longest(&length, 7, ADDRESS_MAX)
             }
-            Column::Status | Column::Since => 7,
+            Column::Status => longest(&|member| status(member).len(), 6, "suspect (maint)".len()),
+            Column::Since => 7,
             Column::Phi => 6,
             Column::Rtt => 8,
             Column::PhiBars | Column::RttBars => SAMPLES_MAX as u16,
@@ -119,46 +126,47 @@ impl Column {
 }
 
 /// The columns that fit `width`, from left to right, with their widths.
-pub(super) fn fitting(width: u16, members: &[Member]) -> Vec<(Column, Constraint)> {
+pub(super) fn fitting(width: u16, members: &[Member]) -> Vec<(Column, u16)> {
     let mut used = 0;
     let mut kept = Vec::new();
-    for (number, column) in BY_WEIGHT.into_iter().enumerate() {
+    for (number, column) in BY_PRIORITY.into_iter().enumerate() {
         let gap = if number > 0 { GAP } else { 0 };
-        let needed = used + gap + column.width(members);
+        let needed = used + gap + column.width(members, width);
         if number >= ALWAYS && needed > width {
             break;
         }
         used = needed;
         kept.push(column);
     }
-    let constraint = |column: Column| match column {
-        Column::Tags => Constraint::Fill(1),
-        _ => Constraint::Length(column.width(members)),
+    let column_width = |column: Column| match column {
+        Column::Tags => TAGS_MIN + width.saturating_sub(used),
+        _ => column.width(members, width),
     };
-    PLACES
+    DISPLAY_ORDER
         .into_iter()
         .filter(|column| kept.contains(column))
-        .map(|column| (column, constraint(column)))
+        .map(|column| (column, column_width(column)))
         .collect()
 }
 
-/// What `column` shows of `member`.
+/// The cell of `member` in `column`. `name` is its name, abbreviated to fit.
 pub(super) fn cell(
     column: Column,
     member: &Member,
+    name: &str,
     model: &Model,
     palette: Palette,
 ) -> Line<'static> {
     let text = match column {
-        // The one that is asked.
+        // Highlight the agent that top is connected to.
         Column::Name if member.local => {
-            return Span::styled(visible(&member.name), palette.title()).into();
+            return Span::styled(visible(name), palette.title()).into();
         }
-        Column::Name => visible(&member.name),
+        Column::Name => visible(name),
         Column::Address => member.address.as_deref().map_or("-".into(), visible),
         Column::Status => {
             let style = palette.status(&member.status);
-            return Span::styled(visible(&member.status), style).into();
+            return Span::styled(status(member), style).into();
         }
         Column::Phi => format!("{:>5.1}", member.phi),
         Column::Rtt => member
@@ -176,29 +184,31 @@ pub(super) fn cell(
     Line::from(text)
 }
 
+fn status(member: &Member) -> String {
+    let suffix = member.maintenance.as_ref().map_or("", |_| " (maint)");
+    visible(&member.status) + suffix
+}
+
 fn labels(member: &Member) -> String {
-    let absence = member.maintenance.iter();
-    let absence = absence.map(|lease| format!("maintenance until {}", lease.until));
+    let maintenance = member.maintenance.iter();
+    let maintenance = maintenance.map(|lease| format!("maintenance until {}", lease.until));
     let services = member.services.iter();
     let services = services.map(|service| format!("{}:{}", service.name, service.port));
-    let tags = member
-        .tags
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"));
-    let all: Vec<String> = absence.chain(services).chain(tags).collect();
+    let tags = tag_labels(&member.tags);
+    let all: Vec<String> = maintenance.chain(services).chain(tags).collect();
     visible(&all.join(" "))
 }
 
-/// How long ago a time of the API was: `12s`, `4m07s`, `3h05m`, `5d03h`; `-` for what is no time.
+/// The age of a timestamp, such as `12s`, `4m07s` or `5d03h`, or `-` if it is invalid.
 pub(super) fn age(since: &str, now: SystemTime) -> String {
     let Ok(since) = humantime::parse_rfc3339(since) else {
         return "-".into();
     };
-    // The daemon's clock may be ahead of the one here.
+    // The agent's clock may be ahead of the one here.
     short(now.duration_since(since).unwrap_or_default())
 }
 
-/// A length in its two largest units.
+/// Formats a duration in its two largest units.
 pub(super) fn short(length: Duration) -> String {
     let seconds = length.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
@@ -222,19 +232,19 @@ mod tests {
     }
 
     #[test]
-    fn columns_give_way_in_their_order() {
-        assert_eq!(fit(200), PLACES);
-        let mut last = PLACES.len();
+    fn columns_are_dropped_by_priority() {
+        assert_eq!(fit(200), DISPLAY_ORDER);
+        let mut last = DISPLAY_ORDER.len();
         let mut lost = Vec::new();
         for width in (0..200).rev() {
             let kept = fit(width);
             if kept.len() < last {
                 assert_eq!(kept.len() + 1, last, "one at a time");
-                lost.push(BY_WEIGHT[kept.len()]);
+                lost.push(BY_PRIORITY[kept.len()]);
                 last = kept.len();
             }
         }
-        let expected: Vec<Column> = BY_WEIGHT[ALWAYS..].iter().rev().copied().collect();
+        let expected: Vec<Column> = BY_PRIORITY[ALWAYS..].iter().rev().copied().collect();
         assert_eq!(lost, expected);
         assert_eq!(fit(0), [Column::Name, Column::Status, Column::Phi]);
     }
@@ -256,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn services_tags_and_absences_are_shown_and_cannot_drive_the_terminal() {
+    fn labels_show_services_tags_and_maintenance_escaped() {
         let mut member = member("n1", "alive");
         member.tags = [("zone".to_owned(), "a\u{1b}[2J".to_owned())].into();
         assert_eq!(labels(&member), "web:80 zone=a\\u{1b}[2J");

@@ -1,4 +1,4 @@
-//! How phi and the round trips of members went lately, as lines of bars.
+//! Sparklines of recent phi and RTT samples.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use crate::cli::api::Member;
 
-/// Samples kept of a member: as many as a line of bars shows.
+/// Samples per member, which is the width of a sparkline.
 pub(super) const SAMPLES_MAX: usize = 16;
-/// Members of which samples are kept; of a larger table the first by name.
+/// Maximum number of members with a history. The first by name are kept.
 const MEMBERS_MAX: usize = 4096;
-/// Time from one sample to the next, at least: the daemon renews them once a second.
+/// Minimum sampling interval. The agent refreshes its values once a second.
 const PERIOD: Duration = Duration::from_millis(900);
-/// A full bar of phi: above it a silent member is dead.
+/// Full scale for phi, roughly the threshold for declaring a member dead.
 const PHI_FULL: f64 = 10.0;
-/// A full bar of round trips is at least this, in milliseconds.
+/// Minimum full scale for RTT, in milliseconds.
 const RTT_FULL_MIN: f64 = 1.0;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -34,8 +34,7 @@ pub(super) struct Histories {
 }
 
 impl Histories {
-    /// Takes a sample of `members` at `now`, unless the last one was just taken; forgets those that
-    /// are not listed any more.
+    /// Records a sample if one is due, and drops members that are no longer listed.
     pub(super) fn take(&mut self, members: &[Member], now: Duration) {
         if self.taken.is_some_and(|taken| now < taken + PERIOD) {
             return;
@@ -50,14 +49,14 @@ impl Histories {
         }
     }
 
-    /// Bars of a member's phi: a full one is 10 decades, at which a silent member is dead.
+    /// The phi sparkline of a member.
     pub(super) fn phi(&self, member: &str) -> String {
         let samples = self.all.get(member).map(|samples| &samples.phi);
         let bar = |&phi: &f64| bar(phi / PHI_FULL);
         samples.into_iter().flatten().map(bar).collect()
     }
 
-    /// Bars of a member's round trips: a full one is the longest that is shown.
+    /// The RTT sparkline of a member, scaled to its largest sample.
     pub(super) fn rtt(&self, member: &str) -> String {
         let samples = self.all.get(member).map(|samples| &samples.rtt);
         let all = || samples.into_iter().flatten();
@@ -75,10 +74,10 @@ fn push<T>(samples: &mut VecDeque<T>, sample: T) {
     samples.push_back(sample);
 }
 
-/// A bar of this share of a full one.
+/// The bar for a fraction of full scale.
 fn bar(share: f64) -> char {
-    let place = (share * (BARS.len() - 1) as f64).round();
-    BARS[(place.max(0.0) as usize).min(BARS.len() - 1)]
+    let index = (share * (BARS.len() - 1) as f64).round();
+    BARS[(index.max(0.0) as usize).min(BARS.len() - 1)]
 }
 
 #[cfg(test)]
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_members_that_are_remembered_have_a_limit() {
+    fn the_number_of_histories_is_bounded() {
         let many: Vec<Member> = (0..MEMBERS_MAX + 9)
             .map(|n| member(&format!("n{n}"), "alive"))
             .collect();

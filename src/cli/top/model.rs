@@ -1,4 +1,4 @@
-//! What is shown, and what the keys have chosen.
+//! The state of the view, and how updates and key presses change it.
 
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
@@ -15,49 +15,46 @@ const EVENTS_MAX: usize = 200;
 /// Longest filter, in characters.
 const FILTER_MAX: usize = 64;
 
-/// Something that the model takes in.
+/// An input to the model.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum Update {
     /// The member table.
     Table(Table),
-    /// What the daemon says of itself.
+    /// The agent's own state.
     Own(Box<Own>),
     /// Events, a line each.
     Events(Vec<String>),
-    /// Why a member has its status.
+    /// The explanation of a member's status.
     Explained {
-        /// Which member.
         member: String,
-        /// The text, or why there is none.
+        /// The explanation, or an error message.
         text: String,
     },
-    /// The daemon does not answer, and why.
+    /// A request to the agent failed with this message.
     Lost(String),
     /// A key.
     Key(KeyEvent),
-    /// Time has passed, or the terminal has another size.
+    /// Time has passed, or the terminal was resized.
     Tick,
 }
 
-/// The present time by two clocks.
+/// The current monotonic and wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Now {
     /// Since the program began.
     pub(super) elapsed: Duration,
-    /// The time of day, which the daemon's times are compared with.
+    /// The time of day, which the agent's times are compared with.
     pub(super) wall: SystemTime,
 }
 
-/// Whether the program goes on.
+/// Whether to keep running after an update.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
-    /// It does.
-    On,
-    /// It ends.
+    Continue,
     Quit,
 }
 
-/// What lies over or beside the members.
+/// The panels that are open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Open {
     /// The help.
@@ -68,35 +65,33 @@ pub(super) struct Open {
     pub(super) filter: bool,
 }
 
-/// Why and since when the daemon does not answer.
+/// A lost connection to the agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Lost {
-    /// Since when.
     pub(super) since: Duration,
-    /// Why.
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
-/// All of it.
+/// The complete state of the view.
 #[derive(Debug)]
 pub(super) struct Model {
-    /// The daemon's address.
+    /// The agent's address.
     pub(super) url: String,
     /// The member table.
     pub(super) table: Option<Table>,
-    /// The daemon's own node.
+    /// The agent's own node.
     pub(super) own: Option<Own>,
-    /// Some while the daemon does not answer; what is shown is of before.
+    /// Set while the agent is unreachable and the data is stale.
     pub(super) lost: Option<Lost>,
-    /// How phi and round trips went.
+    /// Recent phi and RTT samples.
     pub(super) histories: Histories,
     /// The latest events, the oldest first.
     pub(super) events: VecDeque<String>,
-    /// What lies over the members.
+    /// The panels that are open.
     pub(super) open: Open,
-    /// What the members are sorted by, and whether the other way round.
+    /// The sort order, and whether it is reversed.
     pub(super) order: (Order, bool),
-    /// What the members shown have in them.
+    /// Text that the listed members must contain.
     pub(super) filter: String,
     /// The first line of the explanation that is shown.
     pub(super) scroll: u16,
@@ -107,7 +102,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// Nothing has come from the daemon at `url`.
+    /// An empty model for the agent at `url`.
     pub(super) fn new(url: String, order: Order, filter: String) -> Self {
         Model {
             url,
@@ -129,35 +124,35 @@ impl Model {
         }
     }
 
-    /// Takes something in at `now`.
-    pub(super) fn update(&mut self, news: News, now: Now) -> Step {
+    /// Applies an update.
+    pub(super) fn update(&mut self, update: Update, now: Now) -> Step {
         self.now = now;
-        match news {
-            News::Table(table) => {
+        match update {
+            Update::Table(table) => {
                 self.histories.take(&table.members, now.elapsed);
                 self.table = Some(table);
                 self.lost = None;
                 self.keep_selection();
             }
-            News::Own(own) => self.own = Some(*own),
-            News::Events(lines) => {
+            Update::Own(own) => self.own = Some(*own),
+            Update::Events(lines) => {
                 self.events.extend(lines);
                 let surplus = self.events.len().saturating_sub(EVENTS_MAX);
                 self.events.drain(..surplus);
             }
-            News::Explained { member, text } => self.explanation = Some((member, text)),
-            News::Lost(why) => {
+            Update::Explained { member, text } => self.explanation = Some((member, text)),
+            Update::Lost(reason) => {
                 let since = self.lost.take().map_or(now.elapsed, |lost| lost.since);
-                self.lost = Some(Lost { since, why });
+                self.lost = Some(Lost { since, reason });
             }
-            News::Key(key) => {
+            Update::Key(key) => {
                 if let Some(action) = actions::of(key, self.open.filter) {
                     return self.act(action);
                 }
             }
-            News::Tick => {}
+            Update::Tick => {}
         }
-        Step::On
+        Step::Continue
     }
 
     fn act(&mut self, action: Action) -> Step {
@@ -191,10 +186,10 @@ impl Model {
             }
         }
         self.keep_selection();
-        Step::On
+        Step::Continue
     }
 
-    /// Closes the topmost of what is open.
+    /// Closes the topmost panel.
     fn close(&mut self) -> Step {
         if self.open.help {
             self.open.help = false;
@@ -205,7 +200,7 @@ impl Model {
         } else {
             return Step::Quit;
         }
-        Step::On
+        Step::Continue
     }
 
     /// The members that are shown, in their order.
@@ -214,17 +209,17 @@ impl Model {
         rows::shown(members, &self.filter, self.order)
     }
 
-    /// Which of `rows` is selected.
-    pub(super) fn place(&self, rows: &[&Member]) -> Option<usize> {
+    /// The index of the selected member in `rows`.
+    pub(super) fn position(&self, rows: &[&Member]) -> Option<usize> {
         let name = self.selected.as_deref()?;
         rows.iter().position(|row| row.name == name)
     }
 
     fn select(&mut self, to: Move) {
         let rows = self.rows();
-        let place = self.place(&rows).unwrap_or(0);
+        let position = self.position(&rows).unwrap_or(0);
         let last = rows.len().saturating_sub(1);
-        let step = |by: i32| place.saturating_add_signed(by as isize).min(last);
+        let step = |by: i32| position.saturating_add_signed(by as isize).min(last);
         let chosen = match to {
             Move::By(by) => step(by),
             Move::First => 0,
@@ -234,10 +229,10 @@ impl Model {
         self.scroll = 0;
     }
 
-    /// Where the selected member is not shown any more, the first one is selected.
+    /// Selects the first member if the selected one is no longer listed.
     fn keep_selection(&mut self) {
         let rows = self.rows();
-        if self.place(&rows).is_none() {
+        if self.position(&rows).is_none() {
             self.selected = rows.first().map(|row| row.name.clone());
         }
     }
@@ -247,12 +242,12 @@ impl Model {
         self.selected.as_deref()
     }
 
-    /// The member of which an explanation is to be shown.
+    /// The member whose explanation should be fetched.
     pub(super) fn wanted_explanation(&self) -> Option<&str> {
         self.selected().filter(|_| self.open.explanation)
     }
 
-    /// Why the selected member has its status, once that is known.
+    /// The selected member's explanation, once it has arrived.
     pub(super) fn explanation(&self) -> Option<&str> {
         let (member, text) = self.explanation.as_ref()?;
         (Some(member.as_str()) == self.selected()).then_some(text)

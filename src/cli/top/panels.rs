@@ -1,58 +1,57 @@
-//! What fits on a terminal of a given size, and what gives way first.
+//! Panel layout for different terminal sizes.
 
 use ratatui::layout::Rect;
 
-/// Below this nothing is shown but that it is too small.
+/// Minimum usable terminal size.
 pub(super) const WIDTH_MIN: u16 = 40;
 pub(super) const HEIGHT_MIN: u16 = 6;
 
-/// From so many lines on there is a second and a third line of the head.
+/// Minimum height for the three-line header.
 const HEIGHT_OF_LONG_HEAD: u16 = 12;
-/// From so many lines on the keys are named below.
+/// Minimum height for the key hints.
 const HEIGHT_OF_KEYS: u16 = 10;
-/// From so many lines on there are events, or an explanation beside the members.
+/// Minimum height for events or an explanation below the members.
 const HEIGHT_OF_EVENTS: u16 = 18;
-/// Lines of events, with their title, at most.
+/// Maximum height of the events panel, including its title.
 const EVENTS_MAX: u16 = 10;
 
-/// What a small terminal does without, as the help of the command says it.
-pub(super) const ORDER_OF_LOSS: &str = "\
-On a terminal that is not wide enough the columns go in this order: tags and services, the bars of \
-round trips, the bars of phi, the address, the age of the status, the round trip. On one that is \
-not high enough the parts go in this order: events, all but one line of the head, the line of \
-keys. Below 40 columns or 6 lines nothing is shown but that.
+/// The layout rules as described in `--help`.
+pub(super) const LAYOUT_HELP: &str = "\
+Press ? for key bindings and q to quit. Narrow terminals hide columns in this order: services and \
+tags, RTT history, phi history, address, status age, RTT. Short terminals hide the events, then \
+most of the header, then the key hints. The minimum size is 40 columns by 6 lines.
 
 Example: rumord top --http http://10.0.0.7:7481 --sort phi";
 
-/// Where everything is.
+/// The screen area of each panel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Panels {
-    /// The cluster and the daemon's node; one line or three.
-    pub(super) head: Rect,
+    /// The cluster and the agent's node; one line or three.
+    pub(super) header: Rect,
     /// The members.
     pub(super) members: Option<Rect>,
     /// The latest events.
     pub(super) events: Option<Rect>,
-    /// Why the selected member has its status.
+    /// The selected member's explanation.
     pub(super) explanation: Option<Rect>,
-    /// What keys there are, or the filter that is typed.
+    /// The key hints or the filter prompt.
     pub(super) keys: Option<Rect>,
 }
 
 impl Panels {
-    /// For a terminal of this `area`; `None` for one that is too small. With `explaining` there is
-    /// an explanation, and with `typing` a line for the filter.
+    /// Lays out `area`, or returns `None` if it is too small. `explaining` adds the explanation
+    /// panel, and `typing` the filter prompt.
     pub(super) fn new(area: Rect, explaining: bool, typing: bool) -> Option<Self> {
         if area.width < WIDTH_MIN || area.height < HEIGHT_MIN {
             return None;
         }
-        let head = if area.height < HEIGHT_OF_LONG_HEAD {
+        let header = if area.height < HEIGHT_OF_LONG_HEAD {
             1
         } else {
             3
         };
         let keys = u16::from(area.height >= HEIGHT_OF_KEYS || typing);
-        let middle = area.height - head - keys;
+        let middle = area.height - header - keys;
         let roomy = area.height >= HEIGHT_OF_EVENTS;
         let below = match (explaining, roomy) {
             (true, true) => middle / 2,
@@ -66,13 +65,13 @@ impl Panels {
             ..area
         };
         let some = |from, count| (count > 0).then(|| lines(from, count));
-        let lower = some(head + middle - below, below);
+        let lower = some(header + middle - below, below);
         Some(Panels {
-            head: lines(0, head),
-            members: some(head, middle - below),
+            header: lines(0, header),
+            members: some(header, middle - below),
             events: lower.filter(|_| !explaining),
             explanation: lower.filter(|_| explaining),
-            keys: some(head + middle, keys),
+            keys: some(header + middle, keys),
         })
     }
 }
@@ -85,7 +84,7 @@ mod tests {
         let panels = Panels::new(Rect::new(0, 0, 80, height), explaining, false).expect("fits");
         let lines = |area: Option<Rect>| area.map_or(0, |area| area.height);
         [
-            panels.head.height,
+            panels.header.height,
             lines(panels.members),
             lines(panels.events),
             lines(panels.explanation),
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_give_way_in_their_order() {
+    fn panels_are_dropped_by_priority() {
         assert_eq!(heights(60, false), [3, 46, 10, 0, 1]);
         assert_eq!(heights(24, false), [3, 14, 6, 0, 1]);
         assert_eq!(heights(17, false), [3, 13, 0, 0, 1]);

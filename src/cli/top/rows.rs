@@ -1,35 +1,36 @@
-//! Which members are shown, and in which order.
+//! Filtering and sorting of members.
 
 use std::cmp::Ordering;
 
 use clap::ValueEnum;
 
 use crate::cli::api::Member;
+use crate::cli::names::natural_order;
 
-/// What the members are sorted by. Equal ones are sorted by name.
+/// The sort order. Ties are broken by name.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Order {
-    /// Suspect and dead ones first
+    /// Suspect and dead members first
     Status,
     /// By name
     Name,
-    /// The largest phi first
+    /// Highest phi first
     Phi,
-    /// The longest round trip first
+    /// Highest round-trip time first
     Rtt,
-    /// The latest change of status first
+    /// Most recent status change first
     Change,
 }
 
 impl Order {
-    /// The word for it.
+    /// The label shown in the table's title.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Order::Status => "status",
             Order::Name => "name",
             Order::Phi => "phi",
-            Order::Rtt => "round trip",
-            Order::Change => "change",
+            Order::Rtt => "RTT",
+            Order::Change => "last change",
         }
     }
 
@@ -42,14 +43,14 @@ impl Order {
                 let rtt = |member: &Member| member.rtt_ms.unwrap_or(-1.0);
                 rtt(other).total_cmp(&rtt(one))
             }
-            // Times of one form and zone are sorted as text.
+            // RFC 3339 timestamps in UTC sort correctly as text.
             Order::Change => other.since.cmp(&one.since),
         };
-        by.then_with(|| one.name.cmp(&other.name))
+        by.then_with(|| natural_order(one.display_name(), other.display_name()))
     }
 }
 
-/// Those that need somebody's attention come first.
+/// Statuses that need attention sort first.
 fn rank(status: &str) -> u8 {
     match status {
         "suspect" => 0,
@@ -59,7 +60,7 @@ fn rank(status: &str) -> u8 {
     }
 }
 
-/// The members that `filter` leaves, sorted.
+/// The members that match `filter`, sorted.
 pub(super) fn shown<'a>(
     members: &'a [Member],
     filter: &str,
@@ -77,18 +78,23 @@ pub(super) fn shown<'a>(
     shown
 }
 
-/// Whether `wanted`, in lower case, is part of something that is shown of `member`.
+/// Whether any displayed field of `member` contains the lower-case text `wanted`.
 fn matches(member: &Member, wanted: &str) -> bool {
-    let holds = |text: &str| text.to_lowercase().contains(wanted);
+    let contains = |text: &str| text.to_lowercase().contains(wanted);
     wanted.is_empty()
-        || holds(&member.name)
-        || holds(&member.status)
-        || member.address.as_deref().is_some_and(holds)
-        || member.services.iter().any(|service| holds(&service.name))
+        || contains(&member.name)
+        || contains(member.display_name())
+        || (member.maintenance.is_some() && contains("maintenance"))
+        || contains(&member.status)
+        || member.address.as_deref().is_some_and(contains)
+        || member
+            .services
+            .iter()
+            .any(|service| contains(&service.name))
         || member
             .tags
             .iter()
-            .any(|(key, value)| holds(&format!("{key}={value}")))
+            .any(|(key, value)| contains(&format!("{key}={value}")))
 }
 
 #[cfg(test)]
@@ -114,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_comes_first_and_every_order_can_be_turned_round() {
+    fn unhealthy_members_sort_first_and_orders_reverse() {
         let all = some();
         let by = |order, reversed| names(&shown(&all, "", (order, reversed)));
         assert_eq!(by(Order::Status, false), ["n3", "n4", "n1", "n5", "n2"]);
@@ -129,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_looks_at_all_that_is_shown() {
+    fn the_filter_searches_all_fields() {
         let all = some();
         let left = |filter| names(&shown(&all, filter, (Order::Name, false)));
         assert_eq!(left("DEAD"), ["n4"]);

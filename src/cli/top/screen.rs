@@ -1,4 +1,4 @@
-//! The terminal: taken for the view, and given back as it was, however the program ends.
+//! Terminal setup and restoration.
 
 use std::io;
 use std::panic;
@@ -9,44 +9,42 @@ use std::thread;
 use ratatui::crossterm::event::{self, Event};
 use ratatui::{DefaultTerminal, Frame};
 
-use super::Happening;
-use super::model::News;
+use super::Message;
+use super::model::Update;
 use crate::cli::{EXIT_FAILED, Failure};
 
-/// The terminal while it shows the view. It is given back when this is dropped, and also before
-/// the message of a panic is printed.
+/// The terminal in full-screen mode. It is restored on drop, and before a panic is printed.
 pub(super) struct Screen(DefaultTerminal);
 
-/// Whether the terminal was given back. To do it twice would put what is printed next in the place
-/// of what was printed before.
-static GIVEN_BACK: AtomicBool = AtomicBool::new(false);
+/// Restoring twice would move the cursor back, so that later output overwrites earlier output.
+static RESTORED: AtomicBool = AtomicBool::new(false);
 
 impl Screen {
-    /// Takes the terminal.
+    /// Switches to raw mode and the alternate screen.
     ///
     /// # Errors
-    /// It cannot be taken; then it is as before.
+    /// The terminal does not support this. It is left unchanged.
     pub(super) fn enter() -> Result<Self, Failure> {
         let terminal = ratatui::try_init().map_err(|error| {
             ratatui::restore();
             unusable(&error)
         })?;
-        // That of the library gives the terminal back; it runs on any thread.
-        let give_back = panic::take_hook();
+        // Ratatui's panic hook restores the terminal, and can run on any thread.
+        let restore = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
-            GIVEN_BACK.store(true, Ordering::SeqCst);
-            give_back(panic);
+            RESTORED.store(true, Ordering::SeqCst);
+            restore(panic);
         }));
         Ok(Screen(terminal))
     }
 
-    /// Draws a frame, in the size that the terminal has by now.
+    /// Draws a frame at the terminal's current size.
     ///
     /// # Errors
-    /// The terminal has gone, or was given back.
+    /// The terminal was closed or already restored.
     pub(super) fn draw(&mut self, draw: impl FnOnce(&mut Frame<'_>)) -> Result<(), Failure> {
-        if GIVEN_BACK.load(Ordering::SeqCst) {
-            let message = "a part of top has failed, and says so above; start it again";
+        if RESTORED.load(Ordering::SeqCst) {
+            let message = "a background thread panicked (see above); restart top";
             return Err(Failure::new(EXIT_FAILED, message));
         }
         self.0
@@ -58,7 +56,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        if !GIVEN_BACK.swap(true, Ordering::SeqCst) {
+        if !RESTORED.swap(true, Ordering::SeqCst) {
             ratatui::restore();
         }
     }
@@ -69,24 +67,24 @@ fn unusable(error: &io::Error) -> Failure {
     Failure::new(EXIT_FAILED, message)
 }
 
-/// Reads keys and changes of size, from a thread of its own.
+/// Reads key presses and resize events on a separate thread.
 ///
 /// # Errors
-/// The system gave no thread.
-pub(super) fn read_keys(happens: &Sender<Happening>) -> Result<(), Failure> {
-    let happens = happens.clone();
+/// A thread cannot be spawned.
+pub(super) fn read_keys(sender: &Sender<Message>) -> Result<(), Failure> {
+    let sender = sender.clone();
     let read = move || {
         while let Ok(event) = event::read() {
-            let news = match event {
-                Event::Key(key) => News::Key(key),
-                _ => News::Tick,
+            let update = match event {
+                Event::Key(key) => Update::Key(key),
+                _ => Update::Tick,
             };
-            if happens.send(Happening::News(news)).is_err() {
+            if sender.send(Message::Update(update)).is_err() {
                 return;
             }
         }
-        // An error means that nobody waits any more.
-        let _ = happens.send(Happening::Ended("the keyboard"));
+        // Sending fails only if the main loop has exited.
+        let _ = sender.send(Message::Ended("the keyboard"));
     };
     let spawned = thread::Builder::new().name("keys".into()).spawn(read);
     let refuse = |error| Failure::new(EXIT_FAILED, format!("cannot start a thread ({error})"));

@@ -1,4 +1,4 @@
-//! How things are marked. What a colour says is also said in words or by a modifier.
+//! Text styles. Colour is never the only way that information is conveyed.
 
 use ratatui::style::{Color, Modifier, Style};
 
@@ -21,7 +21,7 @@ impl Palette {
         }
     }
 
-    /// Of a member's status.
+    /// The style of a member's status.
     pub(super) fn status(self, status: &str) -> Style {
         match status {
             "alive" => self.colour(Color::Green),
@@ -31,32 +31,32 @@ impl Palette {
         }
     }
 
-    /// Of what is well.
+    /// The style of healthy values.
     pub(super) fn good(self) -> Style {
         self.colour(Color::Green)
     }
 
-    /// Of what somebody has to look at.
+    /// The style of values that need attention.
     pub(super) fn alarm(self) -> Style {
         self.colour(Color::Red).add_modifier(Modifier::BOLD)
     }
 
-    /// Of bars.
+    /// The style of sparklines.
     pub(super) fn bars(self) -> Style {
         self.colour(Color::Cyan)
     }
 
-    /// Of what matters less.
+    /// The style of secondary text.
     pub(super) fn dim(self) -> Style {
         Style::new().add_modifier(Modifier::DIM)
     }
 
-    /// Of titles.
+    /// The style of titles.
     pub(super) fn title(self) -> Style {
         Style::new().add_modifier(Modifier::BOLD)
     }
 
-    /// Of the selected row, on top of its own.
+    /// The style added to the selected row.
     pub(super) fn selected(self) -> Style {
         Style::new().add_modifier(Modifier::REVERSED)
     }

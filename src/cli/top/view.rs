@@ -1,6 +1,6 @@
-//! Draws the model. Nothing changes by it, so that a frame is a function of the model and a size.
+//! Rendering. A frame is a pure function of the model and the terminal size.
 
-mod head;
+mod header;
 
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Rect};
@@ -13,18 +13,19 @@ use super::model::Model;
 use super::panels::{HEIGHT_MIN, Panels, WIDTH_MIN};
 use super::style::Palette;
 use crate::cli::api::Member;
-use crate::cli::output::visible;
+use crate::cli::names::abbreviate;
+use crate::cli::output::{count, visible};
 
 const KEYS: &str =
-    "q quit  ? help  / filter  Enter explain  sort by s status n name p phi t round trip c change";
+    "q quit  ? help  / filter  Enter explain  sort: s status  n name  p phi  t RTT  c change";
 
-/// Draws all of it.
+/// Draws one frame.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
     let area = frame.area();
     let Some(panels) = Panels::new(area, model.open.explanation, model.open.filter) else {
         return draw_too_small(frame, area);
     };
-    frame.render_widget(head::of(model, palette, panels.head), panels.head);
+    frame.render_widget(header::of(model, palette, panels.header), panels.header);
     if let Some(area) = panels.members {
         draw_members(frame, area, model, palette);
     }
@@ -61,23 +62,32 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
     let rows = model.rows();
     // The title and the headings take a line each.
     let room = usize::from(area.height.saturating_sub(2));
-    let selected = model.place(&rows);
+    let selected = model.position(&rows);
     let first = first_shown(selected.unwrap_or(0), rows.len(), room);
     let shown = &rows[first..rows.len().min(first + room)];
     let block = titled(title(model, (first, shown.len(), rows.len())), palette);
     if rows.is_empty() {
-        let said = match model.table {
-            None => "the table has not come yet",
+        let message = match model.table {
+            None => "loading...",
             Some(_) if model.filter.is_empty() => "there are no members",
-            Some(_) => "no member matches the filter; Esc drops it",
+            Some(_) => "no member matches the filter; press Esc to clear it",
         };
-        return frame.render_widget(Paragraph::new(said).block(block), area);
+        return frame.render_widget(Paragraph::new(message).block(block), area);
     }
     let members = model.table.as_ref().map_or(&[][..], |table| &table.members);
     let columns = fitting(area.width, members);
-    let row = |(place, member): (usize, &&Member)| {
-        let row = Row::new(cells(&columns, member, model, palette));
-        match selected == Some(first + place) {
+    let name_column = columns.iter().find(|(column, _)| *column == Column::Name);
+    let name_width = name_column.map_or(0, |&(_, width)| width.into());
+    let abbreviations = abbreviate(members.iter().map(Member::display_name), name_width);
+    let row = |(position, member): (usize, &&Member)| {
+        let name = member.display_name();
+        let name = abbreviations.get(name).map_or(name, String::as_str);
+        let row = Row::new(
+            columns
+                .iter()
+                .map(|(column, _)| cell(*column, member, name, model, palette)),
+        );
+        match selected == Some(first + position) {
             true => row.style(palette.selected()),
             false => row,
         }
@@ -95,39 +105,27 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palet
     frame.render_widget(table, area);
 }
 
-fn cells(
-    columns: &[(Column, ratatui::layout::Constraint)],
-    member: &Member,
-    model: &Model,
-    palette: Palette,
-) -> Vec<Line<'static>> {
-    columns
-        .iter()
-        .map(|(column, _)| cell(*column, member, model, palette))
-        .collect()
-}
-
-/// The first of `count` rows that is shown: the selected one is in the middle where it can be.
+/// The scroll offset that centres the selected row where possible.
 fn first_shown(selected: usize, count: usize, room: usize) -> usize {
     selected
         .saturating_sub(room / 2)
         .min(count.saturating_sub(room))
 }
 
-/// `members 1 to 20 of 1000, by status, with "web"`
+/// `members 1 to 20 of 1000, by status, matching "web"`
 fn title(model: &Model, (first, shown, of): (usize, usize, usize)) -> String {
     let (order, reversed) = model.order;
     let mut title = match shown {
         0 => "members".to_owned(),
-        _ if shown == of => format!("{of} members"),
+        _ if shown == of => count(of, "member"),
         _ => format!("members {} to {} of {of}", first + 1, first + shown),
     };
     title.push_str(&format!(", by {}", order.as_str()));
     if reversed {
-        title.push_str(" turned round");
+        title.push_str(" (reversed)");
     }
     if !model.filter.is_empty() {
-        title.push_str(&format!(", with \"{}\"", visible(&model.filter)));
+        title.push_str(&format!(", matching \"{}\"", visible(&model.filter)));
     }
     title
 }
@@ -149,10 +147,10 @@ fn draw_events(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palett
 }
 
 fn draw_explanation(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
-    let block = titled("why ([ and ] move, Esc closes)".into(), palette);
+    let block = titled("explanation ([ and ] scroll, Esc closes)".into(), palette);
     let text = match (model.selected(), model.explanation()) {
         (None, _) => "no member is selected",
-        (Some(_), None) => "asking ..",
+        (Some(_), None) => "loading...",
         (Some(_), Some(text)) => text,
     };
     let lines = u16::try_from(text.lines().count()).unwrap_or(u16::MAX);
@@ -166,7 +164,7 @@ fn draw_explanation(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: P
 fn draw_keys(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette) {
     let line = match model.open.filter {
         true => Line::from(format!(
-            "filter: {}_   Enter keeps it, Esc drops it",
+            "filter: {}_   Enter applies, Esc clears",
             visible(&model.filter)
         )),
         false => Line::styled(KEYS, palette.dim()),
@@ -182,16 +180,17 @@ fn draw_help(frame: &mut Frame<'_>, area: Rect, palette: Palette) {
     lines.extend(
         [
             "",
-            "phi: decades of evidence against a member; a full bar is 10",
-            "round trips: a full bar is the longest that is shown",
-            "agreement: how many members hold the same table",
-            "Esc closes this",
+            "phi: suspicion level (0 is healthy); a full bar is 10",
+            "RTT: round-trip time; a full bar is the member's recent maximum",
+            "in sync: members with the same member table as this node",
+            "(maint): the member is in maintenance mode",
+            "Esc closes this help",
         ]
         .map(Line::from),
     );
     let wanted = (74, lines.len() as u16 + 2);
     let (width, height) = (wanted.0.min(area.width), wanted.1.min(area.height));
-    let place = Rect {
+    let position = Rect {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,
         width,
@@ -201,8 +200,8 @@ fn draw_help(frame: &mut Frame<'_>, area: Rect, palette: Palette) {
     let block = Block::bordered()
         .title(title)
         .title_alignment(Alignment::Center);
-    frame.render_widget(Clear, place);
-    frame.render_widget(Paragraph::new(lines).block(block), place);
+    frame.render_widget(Clear, position);
+    frame.render_widget(Paragraph::new(lines).block(block), position);
 }
 
 #[cfg(test)]

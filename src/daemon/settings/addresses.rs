@@ -87,9 +87,12 @@ pub(super) fn resolve_listeners(
     Ok(())
 }
 
-/// Parses one or more join addresses separated by commas or whitespace.
+/// Parses one or more join addresses separated by commas or line breaks.
 pub(crate) fn join_addresses(text: &str) -> Result<Vec<String>, String> {
-    let items = text.split(',').flat_map(str::split_whitespace);
+    let items = text
+        .split([',', '\n'])
+        .map(str::trim)
+        .filter(|item| !item.is_empty());
     let addresses = items.map(join_address).collect::<Result<Vec<_>, _>>()?;
     if addresses.is_empty() {
         return Err(invalid("address", text, "HOST or HOST:PORT"));

@@ -135,10 +135,7 @@ struct File<'a> {
 impl File<'_> {
     /// Validates the values in line order and merges them into those of earlier files.
     fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
-        let table = DeTable::parse(self.text).map_err(|error| {
-            let place = self.place(error.span().unwrap_or_default());
-            SettingsError::at(&place, format!("invalid TOML: {}", error.message()))
-        })?;
+        let table = DeTable::parse(self.text).map_err(|error| self.syntax_error(&error))?;
         let mut entries: Vec<_> = table.get_ref().iter().collect();
         entries.sort_by_key(|(name, _)| name.span().start);
         for (name, value) in entries {
@@ -164,6 +161,31 @@ impl File<'_> {
             raw.merge(key, values)?;
         }
         Ok(())
+    }
+
+    /// Names look-alike characters, which text pasted from a web page or document often has.
+    fn syntax_error(&self, error: &toml::de::Error) -> SettingsError {
+        let span = error.span().unwrap_or_default();
+        let line = self
+            .text
+            .lines()
+            .nth(line_of(self.text.as_bytes(), span.start) - 1);
+        let hint = line
+            .unwrap_or_default()
+            .chars()
+            .find_map(|character| match character {
+                '\u{a0}' | '\u{200b}' | '\u{202f}' => Some("; remove the non-ASCII space"),
+                '‘' | '’' | '“' | '”' => {
+                    Some("; replace the curly quotes with straight ones")
+                }
+                _ => None,
+            });
+        let problem = format!(
+            "invalid TOML: {}{}",
+            error.message(),
+            hint.unwrap_or_default()
+        );
+        SettingsError::at(&self.place(span), problem)
     }
 
     fn place(&self, span: Range<usize>) -> Place {

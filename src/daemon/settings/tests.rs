@@ -397,7 +397,7 @@ fn flags_accept_common_spellings() {
 fn files_accept_common_spellings() {
     for (typed, canonical) in [
         ("join = 'host'", "join = ['host']"),
-        ("join = 'a, b c'", "join = ['a', 'b', 'c']"),
+        ("join = '''a, b\nc\n'''", "join = ['a', 'b', 'c']"),
         (
             "tags = { zone = 'a', rack = 7 }",
             "tags = ['zone=a', 'rack=7']",
@@ -430,6 +430,8 @@ fn ambiguous_and_invalid_values_are_rejected() {
         ),
         ("push_rate = '5GiB'", "less than 4GiB"),
         ("probe_period = 5", "a number with a unit"),
+        ("name =\u{a0}'a'", "non-ASCII space"),
+        ("name = “a”", "curly quotes"),
         ("join = ','", "invalid address"),
         ("tags = { 'a=b' = 1 }", "invalid key"),
         ("tags = { a = [1] }", "unexpected array"),

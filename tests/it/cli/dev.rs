@@ -22,7 +22,7 @@ impl Drop for Cluster {
     }
 }
 
-/// A program in `dir` that notes what the browser was to open.
+/// Installs a fake `xdg-open` in `dir` that records its argument.
 fn write_opener(dir: &Path) {
     let path = dir.join("xdg-open");
     let script = "#!/bin/sh\nprintf %s \"$1\" > \"$0.new\" && mv \"$0.new\" \"$0.opened\"\n";

@@ -1,4 +1,4 @@
-//! What an operator is told who asks why a member has its status.
+//! `rumord explain` and the evidence behind it.
 
 use serde_json::Value;
 
@@ -20,7 +20,8 @@ fn number(of: &Value, field: &str) -> f64 {
     of[field].as_f64().unwrap_or(f64::NAN)
 }
 
-/// The evidence of an own death: the parts are phi, the times are in order, all is there.
+/// Checks the evidence for a locally declared death: the parts add up to phi, and the timestamps
+/// are in order.
 fn assert_complete(evidence: &Value, died: &str) {
     assert_eq!(evidence["rule"], "own", "{evidence:#}");
     let parts = &evidence["parts"];
@@ -61,8 +62,8 @@ fn assert_complete(evidence: &Value, died: &str) {
     );
 }
 
-/// clockworksoul/smudge#8, hashicorp/memberlist#234, consul#19965: a member was shown as failed, and
-/// nothing said who had accused it, which way had failed, or whether the fault was one's own.
+/// clockworksoul/smudge#8, hashicorp/memberlist#234, consul#19965: a member was shown as failed
+/// with no record of the reporter, the failed transport, or the local node's health.
 #[test]
 fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
     let profile = ["--profile", "local"];
@@ -123,7 +124,7 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
             sentence.starts_with("n3 is dead: this node decided this at"),
             "{text}"
         );
-        for heading in ["WITNESS", "PROBE", "PHI", "relayed", "nacked"] {
+        for heading in ["CONFIRMED BY", "PROBE", "PHI", "relayed", "nacked"] {
             assert!(text.contains(heading), "{heading} in\n{text}");
         }
         let own = agent.command(&["info"]);
@@ -135,7 +136,7 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
 }
 
 #[test]
-fn nobody_of_that_name_is_an_error_and_json_is_the_api() {
+fn an_unknown_member_is_an_error_and_json_matches_the_api() {
     let agent = Agent::start("n1", &[]);
     let missing = agent.get("/v1/members/n9/explain").expect("it serves");
     assert_eq!(missing.status, 404, "{}", missing.body);

@@ -25,7 +25,7 @@ fn url(agent: &Agent) -> String {
     format!("http://{}", agent.http)
 }
 
-/// With stdout, or stderr, of which the reader has gone.
+/// Runs `command` with stdout or stderr connected to a closed pipe.
 fn without_reader(mut command: Command, of_stderr: bool) -> Output {
     let (reader, writer) = pipe().expect("a pipe");
     drop(reader);
@@ -37,9 +37,9 @@ fn without_reader(mut command: Command, of_stderr: bool) -> Output {
     child.wait_with_output().expect("it is ours")
 }
 
-/// `rumord members | head -1` is no failure.
+/// `rumord members | head -1` must succeed.
 #[test]
-fn a_reader_that_goes_away_ends_a_command_quietly() {
+fn a_closed_pipe_ends_a_command_quietly() {
     let agent = Agent::start("n1", &[]);
     let url = url(&agent);
     assert!(agent.command(&["event", "deploy"]).status.success());
@@ -67,13 +67,13 @@ fn a_reader_that_goes_away_ends_a_command_quietly() {
         assert_eq!(output.status.code(), Some(0), "{line:?} {output:?}");
         assert!(output.stderr.is_empty(), "{line:?} {output:?}");
     }
-    // Nor does an error without a reader become another.
+    // A closed stderr does not change the exit code.
     let output = without_reader(rumord(&["members", "--http", "127.0.0.1:1"]), true);
     assert_eq!(output.status.code(), Some(69), "{output:?}");
 }
 
 #[test]
-fn pipes_get_colours_only_if_they_are_forced_and_never_against_no_color() {
+fn piped_output_is_coloured_only_when_forced() {
     let agent = Agent::start("n1", &[]);
     let url = url(&agent);
     for line in [["members", "--http", &url], ["doctor", "--http", &url]] {
@@ -94,7 +94,7 @@ fn pipes_get_colours_only_if_they_are_forced_and_never_against_no_color() {
 }
 
 #[test]
-fn what_is_printed_is_also_there_as_json() {
+fn commands_support_json_output() {
     let mut agent = Agent::start("n1", &[]);
     let own = agent.gossip.clone();
     for line in [
@@ -126,7 +126,7 @@ fn what_is_printed_is_also_there_as_json() {
 }
 
 #[test]
-fn members_has_the_columns_that_it_promises_first() {
+fn the_member_columns_keep_their_order() {
     let agent = Agent::start("n1", &[]);
     let output = agent.command(&["members"]);
     let text = String::from_utf8_lossy(&output.stdout);
@@ -181,7 +181,7 @@ fn errors_are_one_line_with_the_exit_code_of_their_kind() {
 }
 
 #[test]
-fn top_says_what_it_needs_where_there_is_no_terminal() {
+fn top_requires_a_terminal() {
     let output = rumord(&["top"]).output().expect("the program runs");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("must be a terminal"), "{error}");
@@ -189,7 +189,6 @@ fn top_says_what_it_needs_where_there_is_no_terminal() {
     assert!(output.stdout.is_empty());
 }
 
-/// Completions and manual pages know the commands and where their examples are.
 #[test]
 fn completions_and_the_manual_have_every_command() {
     let text = |line: &[&str]| {
@@ -206,7 +205,7 @@ fn completions_and_the_manual_have_every_command() {
         assert!(manual.contains(&format!("rumord\\-{command}")), "{command}");
     }
     assert!(
-        manual.contains("columns go in this order"),
-        "what top does without"
+        manual.contains("hide columns in this order"),
+        "the layout rules of top"
     );
 }

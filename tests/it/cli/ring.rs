@@ -1,11 +1,11 @@
-//! Owners of keys, as real agents name them.
+//! `rumord ring` against real agents.
 
 use serde_json::Value;
 
 use crate::agent::{Agent, poll};
 
 fn owners(agent: &Agent, key: &str) -> Vec<String> {
-    let told = agent.command(&[
+    let output = agent.command(&[
         "ring",
         key,
         "-n",
@@ -15,18 +15,18 @@ fn owners(agent: &Agent, key: &str) -> Vec<String> {
         "--format",
         "json",
     ]);
-    let error = String::from_utf8_lossy(&told.stderr).into_owned();
-    assert!(told.status.success(), "{error}");
-    let body: Value = serde_json::from_slice(&told.stdout).expect("JSON");
+    let error = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{error}");
+    let body: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let owners = body["owners"].as_array().expect("a list").iter();
     owners
         .map(|owner| owner["name"].as_str().expect("a name").to_owned())
         .collect()
 }
 
-/// Every node names the same owners, in two zones, and when one dies the next one owns.
+/// All nodes report the same owners, spread over two zones, before and after an owner dies.
 #[test]
-fn agents_name_the_same_owners_and_heirs() {
+fn agents_agree_on_owners_and_successors() {
     let start = |name: &str, zone: &str, join: Option<&Agent>| {
         let tag = format!("zone={zone}");
         let mut arguments = vec!["--profile", "local", "--tag", &tag, "--service", "web=8080"];
@@ -43,20 +43,22 @@ fn agents_name_the_same_owners_and_heirs() {
         agent.wait_for("three alive", |table| table["counts"]["alive"] == 3);
     }
     let key = "user/4711";
-    let said = poll("all agree on the owners", || {
-        let said: Vec<_> = agents.iter().map(|agent| owners(agent, key)).collect();
-        (said.iter().all(|it| *it == said[0])).then(|| said[0].clone())
+    let reported = poll("all agree on the owners", || {
+        let reported: Vec<_> = agents.iter().map(|agent| owners(agent, key)).collect();
+        (reported.iter().all(|it| *it == reported[0])).then(|| reported[0].clone())
     });
     let zone = |name: &str| if name == "n3" { "b" } else { "a" };
-    assert_ne!(zone(&said[0]), zone(&said[1]), "{said:?}");
-    let at = ["n2", "n3", "n1"].iter().position(|name| *name == said[0]);
+    assert_ne!(zone(&reported[0]), zone(&reported[1]), "{reported:?}");
+    let at = ["n2", "n3", "n1"]
+        .iter()
+        .position(|name| *name == reported[0]);
     let mut owner = agents.remove(at.expect("one of them"));
     owner.kill();
     for agent in &agents {
         agent.wait_for("its death", |table| table["counts"]["dead"] == 1);
         poll("both that are left own it", || {
-            let heirs = owners(agent, key);
-            (heirs.len() == 2 && !heirs.contains(&said[0])).then_some(())
+            let successors = owners(agent, key);
+            (successors.len() == 2 && !successors.contains(&reported[0])).then_some(())
         });
     }
     let table = agents[0].command(&["ring", key]);

@@ -1,4 +1,4 @@
-//! `rumord top` on a real terminal, which tmux provides, with real agents of which one is killed.
+//! `rumord top` in tmux, against real agents.
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -13,7 +13,7 @@ fn row(screen: &str, member: &str) -> String {
     row.unwrap_or_default().to_owned()
 }
 
-/// Shows `top`, and then how it left the terminal: with echo and lines, as a shell needs it.
+/// Runs `top`, then prints the terminal modes that it left behind.
 fn script(http: &str, pid_file: &str) -> String {
     let program = env!("CARGO_BIN_EXE_rumord");
     let top = format!("echo $$ > {pid_file}; exec {program} top --http http://{http}");
@@ -26,7 +26,7 @@ fn is_restored(screen: &str) -> bool {
 }
 
 #[test]
-fn a_kill_shows_and_the_terminal_is_given_back() {
+fn top_shows_a_failure_and_restores_the_terminal() {
     let dir = Dir::new();
     let pid_file = dir.data("pid");
     let mut n1 = Agent::start("n1", &["--profile", "local"]);
@@ -36,7 +36,7 @@ fn a_kill_shows_and_the_terminal_is_given_back() {
     let Some(terminal) = Terminal::open(&script(&n1.http, &pid_file), (120, 40)) else {
         return;
     };
-    // What is seen of it may be half of a picture: each is waited for whole.
+    // A capture may show a partly drawn frame, so wait for all of it.
     terminal.wait_for("three alive", |screen| {
         let rows = ["n1", "n2", "n3"].map(|name| row(screen, name).contains("alive"));
         screen.contains("3 alive") && screen.contains("SERVICES AND TAGS") && rows == [true; 3]
@@ -62,11 +62,11 @@ fn a_kill_shows_and_the_terminal_is_given_back() {
     terminal.wait_for("too small", |screen| screen.contains("too small"));
     terminal.tmux(&["resize-window", "-x", "120", "-y", "40"]);
 
-    // The daemon goes, and comes back.
+    // The agent stops and restarts.
     let (http, gossip) = (n1.http.clone(), n1.gossip.clone());
     n1.kill();
     terminal.wait_for("the loss, and what was known", |screen| {
-        screen.contains("LOST for") && row(screen, "n3").contains("dead")
+        screen.contains("DISCONNECTED for") && row(screen, "n3").contains("dead")
     });
     let again = [
         "--bind",
@@ -78,7 +78,7 @@ fn a_kill_shows_and_the_terminal_is_given_back() {
     ];
     let _n1 = Agent::start("n1", &[&again[..], &["--join", &n2.gossip]].concat());
     terminal.wait_for("the return", |screen| {
-        !screen.contains("LOST") && row(screen, "n2").contains("alive")
+        !screen.contains("DISCONNECTED") && row(screen, "n2").contains("alive")
     });
     terminal.keys(&["q"]);
     terminal.wait_for("its end", |screen| {
@@ -87,7 +87,7 @@ fn a_kill_shows_and_the_terminal_is_given_back() {
 }
 
 #[test]
-fn a_signal_gives_the_terminal_back_and_a_daemon_that_never_was_is_no_view() {
+fn a_signal_or_an_unreachable_agent_leaves_the_terminal_usable() {
     let dir = Dir::new();
     let pid_file = dir.data("pid");
     let n1 = Agent::start("n1", &[]);
@@ -114,6 +114,6 @@ fn a_signal_gives_the_terminal_back_and_a_daemon_that_never_was_is_no_view() {
     terminal.wait_for("its end", |screen| {
         screen.contains("ended with 69")
             && is_restored(screen)
-            && screen.contains("no daemon answers")
+            && screen.contains("cannot reach an agent")
     });
 }

@@ -29,7 +29,7 @@ fn assert_fails(output: &Output, code: i32, words: &[&str]) {
 }
 
 #[test]
-fn every_client_command_says_that_no_daemon_answers() {
+fn every_client_command_reports_an_unreachable_agent() {
     let url = format!("http://{NOBODY}");
     for command in [
         vec!["members"],
@@ -56,7 +56,7 @@ fn every_client_command_says_that_no_daemon_answers() {
 }
 
 #[test]
-fn waiting_for_a_daemon_that_never_comes_times_out() {
+fn waiting_for_an_absent_agent_times_out() {
     let output = rumord(
         &[
             "wait",
@@ -69,11 +69,15 @@ fn waiting_for_a_daemon_that_never_comes_times_out() {
         ],
         &[],
     );
-    assert_fails(&output, 1, &["timed out after 300ms", "no daemon answers"]);
+    assert_fails(
+        &output,
+        1,
+        &["timed out after 300ms", "cannot reach an agent"],
+    );
 }
 
 #[test]
-fn wrong_usage_and_wrong_environment_are_told_apart() {
+fn invalid_usage_exits_2_and_invalid_environment_78() {
     for wrong in [
         vec![],
         vec!["unknown"],
@@ -84,7 +88,9 @@ fn wrong_usage_and_wrong_environment_are_told_apart() {
         vec!["members", "--http", "ftp://127.0.0.1"],
         vec!["members", "--tag", "=x"],
         vec!["dev", "--nodes", "0"],
-        vec!["tags", "set", "zone"],
+        vec!["tags", "set", "=a"],
+        vec!["watch", "--kind", "gone"],
+        vec!["event", "a", "--key", "a\r\nb"],
         vec!["tags", "set", "zone=a", "zone=b"],
         vec!["service", "add", "web"],
         vec!["service", "add", "web", "--port", "0"],
@@ -95,7 +101,7 @@ fn wrong_usage_and_wrong_environment_are_told_apart() {
     ] {
         let output = rumord(&wrong, &[]);
         if wrong.is_empty() {
-            assert_eq!(output.status.code(), Some(2), "help, for want of a command");
+            assert_eq!(output.status.code(), Some(2), "no command prints the help");
         } else {
             assert_fails(&output, 2, &[]);
         }
@@ -132,7 +138,7 @@ fn a_taken_gossip_port_is_named_with_the_remedy() {
 }
 
 #[test]
-fn the_version_and_the_help_of_every_command_are_there() {
+fn version_and_help_are_available() {
     let version = rumord(&["--version"], &[]);
     assert_eq!(
         String::from_utf8_lossy(&version.stdout),

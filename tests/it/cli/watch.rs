@@ -1,4 +1,4 @@
-//! The event log from outside: what a restart, a leave and a return look like, and `rumord watch`.
+//! The events produced by restarts and rejoins, and `rumord watch`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -13,7 +13,7 @@ use crate::support::{Dir, await_kinds, events, head};
 
 /// weaveworks/mesh#13, akkadotnet/akka.net#2419: a quick restart was an update, or two events.
 #[test]
-fn a_quick_restart_is_one_event_and_the_tags_of_the_old_life_are_gone() {
+fn a_quick_restart_is_one_event_and_drops_the_old_tags() {
     let dir = Dir::new();
     let data = dir.data("n2");
     let first = Agent::start("n1", &["--tag", "zone=a"]);
@@ -42,7 +42,7 @@ fn a_quick_restart_is_one_event_and_the_tags_of_the_old_life_are_gone() {
     let second = with("new=1", &bind);
     second.wait_for("three alive", |table| count(table, "alive") == 3);
     for (agent, before) in [&first, &third].into_iter().zip(before) {
-        let table = agent.wait_for("the new life", |table| {
+        let table = agent.wait_for("the new generation", |table| {
             member(table, "n2")["tags"] == serde_json::json!({"new": "1"})
         });
         assert_eq!(member(&table, "n2")["status"], "alive");
@@ -60,7 +60,7 @@ fn generation(agent: &Agent) -> Option<u64> {
 
 /// hashicorp/consul#22245: a node that left and came back was failed and left again in between.
 #[test]
-fn a_return_after_a_leave_is_one_join_and_nothing_else() {
+fn rejoining_after_a_leave_is_one_event() {
     let first = Agent::start("n1", &["--profile", "local"]);
     let join = ["--profile", "local", "--join", first.gossip.as_str()];
     let mut second = Agent::start("n2", &join);
@@ -74,12 +74,12 @@ fn a_return_after_a_leave_is_one_join_and_nothing_else() {
     second.wait_for("two alive", |table| count(table, "alive") == 2);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
     await_kinds(&first, before, "n2", &["member-up"]);
-    // Longer than a verdict on the old life would take.
+    // Wait longer than it would take to declare the old generation dead.
     let start = Instant::now();
     while start.elapsed() < Duration::from_secs(6) {
         let late = events(&first, before).into_iter();
         let mut late = late.filter(|event| event["generation"].as_u64() == earlier);
-        assert_eq!(late.next(), None, "of the life that has ended");
+        assert_eq!(late.next(), None, "an event of the old generation");
         thread::sleep(Duration::from_millis(100));
     }
 }
@@ -158,4 +158,24 @@ fn watch_follows_over_a_restart_of_the_agent_and_shows_the_reset() {
     let line = json.until("the reset as JSON", |line| line.contains("\"reset\""));
     let reset: Value = serde_json::from_str(&line).expect("JSON");
     assert_eq!(reset["reason"], "gap");
+}
+
+#[test]
+fn watch_filters_by_kind_and_name() {
+    let first = Agent::start("n1", &[]);
+    let second = Agent::start("n2", &["--join", &first.gossip]);
+    second.wait_for("two alive", |table| count(table, "alive") == 2);
+    for name in ["build", "deploy"] {
+        assert!(first.command(&["event", name, "-5"]).status.success());
+    }
+    assert!(second.command(&["leave"]).status.success());
+    for (flag, value, expected) in [
+        ("--kind", "USER", "build from n1"),
+        ("--kind", "dead,member-leave", "member-left"),
+        ("--name", "deploy", "deploy from n1"),
+    ] {
+        let watch = Watch::start(&first.http, &["--after", "0", flag, value]);
+        let line = watch.until("the first event", |_| true);
+        assert!(line.contains(expected), "{line}");
+    }
 }

@@ -227,15 +227,9 @@ fn the_command_sends_shows_and_repeats() {
     let sent = agent.command(&["event", "deploy", "v1", "--key", "release,7"]);
     let line = text(&sent.stdout);
     assert!(sent.status.success(), "{}", text(&sent.stderr));
-    assert!(
-        line.starts_with("deploy is event ") && !line.contains("before"),
-        "{line}"
-    );
+    assert!(line.starts_with("published deploy: id "), "{line}");
     let again = agent.command(&["event", "deploy", "v1", "--key", "release,7"]);
-    assert_eq!(
-        text(&again.stdout),
-        format!("{}, sent before\n", line.trim_end())
-    );
+    assert_eq!(text(&again.stdout), format!("already {line}"));
     let other = agent.command(&["event", "deploy", "v2", "--key", "release,7"]);
     assert_eq!(other.status.code(), Some(1));
     assert!(

@@ -54,7 +54,7 @@ fn a_dead_member_is_gone_from_every_table_and_a_repeat_is_no_error() {
     for agent in [&first, &second] {
         agent.wait_for("n3 dead", is_dead);
     }
-    let all = "n3 is forgotten; 2 of 2 alive members know\n";
+    let all = "n3 is forgotten; confirmed by 2 of 2 alive members\n";
     assert_eq!(done(&first, &["n3", "--wait"]), all);
     for agent in [&first, &second] {
         agent.wait_for("no n3", |table| !is_listed(table));
@@ -93,10 +93,7 @@ fn a_running_member_is_asked_stays_and_the_repeat_says_so() {
     let agents = three("lan");
     let [first, second, _] = &agents;
     let asked = done(first, &["n3"]);
-    assert!(
-        asked.starts_with("n3 may be running and is asked"),
-        "{asked}"
-    );
+    assert!(asked.starts_with("probing n3;"), "{asked}");
     let stderr = refused(first, &["n3", "--wait"]);
     assert!(
         stderr.contains("n3 is still running: it answered"),

@@ -107,7 +107,8 @@ fn a_maintenance_shows_on_all_nodes_until_it_is_ended() {
     poll("all know, as the command says", || {
         let said = done(&first, &on);
         assert!(said.starts_with("maintenance until 20"), "{said}");
-        said.ends_with("; 2 of 2 members know\n").then_some(())
+        said.ends_with("; confirmed by 2 of 2 members\n")
+            .then_some(())
     });
     for agent in [&first, &second] {
         let table = agent.members(0).expect("it serves");

@@ -1,11 +1,11 @@
-//! What the model makes of news and keys.
+//! Tests of updates and key handling.
 
 use ratatui::crossterm::event::{KeyCode, KeyModifiers};
 use serde_json::json;
 
 use super::*;
 
-/// A member as the API tells it.
+/// A member as returned by the API.
 pub(in crate::cli::top) fn member(name: &str, status: &str) -> Member {
     let body = json!({
         "name": name, "address": "127.0.0.1:7480", "status": status, "generation": 7,
@@ -31,11 +31,11 @@ pub(in crate::cli::top) fn table(members: Vec<Member>) -> Table {
 /// A model that has seen `members`, a minute after they were last changed.
 pub(in crate::cli::top) fn model(members: Vec<Member>) -> Model {
     let mut model = Model::new("http://127.0.0.1:7481".into(), Order::Status, String::new());
-    model.update(News::Table(table(members)), at(60));
+    model.update(Update::Table(table(members)), at(60));
     model
 }
 
-/// So many seconds after the program began.
+/// The time `seconds` after startup.
 pub(in crate::cli::top) fn at(seconds: u64) -> Now {
     let since = humantime::parse_rfc3339("2026-01-01T00:00:00Z").expect("a time");
     let elapsed = Duration::from_secs(seconds);
@@ -47,9 +47,9 @@ pub(in crate::cli::top) fn at(seconds: u64) -> Now {
 
 /// Presses keys.
 pub(in crate::cli::top) fn press(model: &mut Model, codes: &[KeyCode]) -> Step {
-    let mut step = Step::On;
+    let mut step = Step::Continue;
     for &code in codes {
-        step = model.update(News::Key(KeyEvent::new(code, KeyModifiers::NONE)), at(60));
+        step = model.update(Update::Key(KeyEvent::new(code, KeyModifiers::NONE)), at(60));
     }
     step
 }
@@ -74,9 +74,9 @@ fn the_selection_stays_with_its_member() {
     // It dies, and so goes to the top.
     let members = [("n1", "alive"), ("n2", "dead"), ("n3", "alive")];
     let members = members.map(|(name, status)| member(name, status)).into();
-    model.update(News::Table(table(members)), at(61));
+    model.update(Update::Table(table(members)), at(61));
     assert_eq!(model.selected(), Some("n2"));
-    assert_eq!(model.place(&model.rows()), Some(0));
+    assert_eq!(model.position(&model.rows()), Some(0));
     press(
         &mut model,
         &[KeyCode::End, KeyCode::Down, KeyCode::PageDown],
@@ -85,9 +85,9 @@ fn the_selection_stays_with_its_member() {
     press(&mut model, &[KeyCode::PageUp]);
     assert_eq!(model.selected(), Some("n2"));
     // It is forgotten.
-    model.update(News::Table(table(vec![member("n3", "alive")])), at(62));
+    model.update(Update::Table(table(vec![member("n3", "alive")])), at(62));
     assert_eq!(model.selected(), Some("n3"));
-    model.update(News::Table(table(Vec::new())), at(63));
+    model.update(Update::Table(table(Vec::new())), at(63));
     assert_eq!(model.selected(), None);
     press(&mut model, &[KeyCode::Down, KeyCode::Home]);
     assert_eq!(model.selected(), None);
@@ -100,7 +100,7 @@ fn a_filter_is_typed_kept_and_dropped() {
     press(&mut model, &[KeyCode::Backspace, KeyCode::Enter]);
     assert_eq!((model.filter.as_str(), model.open.filter), ("n3", false));
     assert_eq!(model.selected(), Some("n3"));
-    assert_eq!(press(&mut model, &[KeyCode::Esc]), Step::On);
+    assert_eq!(press(&mut model, &[KeyCode::Esc]), Step::Continue);
     assert_eq!(model.rows().len(), 3);
     type_in(&mut model, &format!("/{}", "x".repeat(3 * FILTER_MAX)));
     assert_eq!(model.filter.len(), FILTER_MAX);
@@ -119,16 +119,16 @@ fn escape_closes_one_thing_after_the_other() {
     assert!(!model.open.help && model.open.explanation);
     press(&mut model, &[KeyCode::Esc]);
     assert_eq!(model.wanted_explanation(), None);
-    assert_eq!(press(&mut model, &[KeyCode::Esc]), Step::On);
+    assert_eq!(press(&mut model, &[KeyCode::Esc]), Step::Continue);
     assert_eq!(press(&mut model, &[KeyCode::Esc]), Step::Quit);
     assert_eq!(press(&mut model, &[KeyCode::Char('q')]), Step::Quit);
 }
 
 #[test]
-fn an_explanation_is_only_shown_of_whom_it_is() {
+fn only_the_selected_members_explanation_is_shown() {
     let mut model = three();
     type_in(&mut model, "e]");
-    let explained = |member: &str| News::Explained {
+    let explained = |member: &str| Update::Explained {
         member: member.to_owned(),
         text: format!("{member} is alive"),
     };
@@ -142,20 +142,20 @@ fn an_explanation_is_only_shown_of_whom_it_is() {
 }
 
 #[test]
-fn a_lost_daemon_is_lost_since_the_first_failure_until_it_answers() {
+fn an_outage_lasts_from_the_first_failure_to_the_next_response() {
     let mut model = three();
-    model.update(News::Lost("refused".into()), at(70));
-    model.update(News::Lost("timed out".into()), at(75));
+    model.update(Update::Lost("refused".into()), at(70));
+    model.update(Update::Lost("timed out".into()), at(75));
     let lost = model.lost.clone().expect("lost");
     assert_eq!(lost.since, Duration::from_secs(70));
-    assert_eq!(lost.why, "timed out");
+    assert_eq!(lost.reason, "timed out");
     assert_eq!(model.rows().len(), 3, "what was known stays");
-    model.update(News::Table(table(vec![member("n1", "alive")])), at(80));
+    model.update(Update::Table(table(vec![member("n1", "alive")])), at(80));
     assert_eq!(model.lost, None);
 }
 
 #[test]
-fn the_same_key_turns_the_order_round_and_events_are_bounded() {
+fn repeating_a_sort_key_reverses_and_events_are_bounded() {
     let mut model = three();
     type_in(&mut model, "nn");
     assert_eq!(model.order, (Order::Name, true));
@@ -164,7 +164,7 @@ fn the_same_key_turns_the_order_round_and_events_are_bounded() {
     assert_eq!(model.order, (Order::Phi, false));
     for n in 0..3 {
         let lines = (0..EVENTS_MAX).map(|line| format!("{n} {line}")).collect();
-        model.update(News::Events(lines), at(61));
+        model.update(Update::Events(lines), at(61));
     }
     assert_eq!(model.events.len(), EVENTS_MAX);
     assert_eq!(model.events[0], "2 0");

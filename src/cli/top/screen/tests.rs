@@ -1,4 +1,4 @@
-//! A terminal is given back also by a panic.
+//! The terminal is restored after a panic.
 
 #[path = "../../../../tests/support/terminal.rs"]
 #[allow(dead_code, reason = "shared with other tests, which use other parts")]
@@ -21,7 +21,7 @@ fn panics_on_a_terminal() {
 }
 
 #[test]
-fn a_panic_gives_the_terminal_back_and_can_be_read() {
+fn a_panic_restores_the_terminal_and_stays_readable() {
     let program = std::env::current_exe().expect("it has a path");
     let test = "cli::top::screen::tests::panics_on_a_terminal";
     let script = format!(

@@ -1,4 +1,4 @@
-//! Frames, drawn into memory.
+//! Rendering tests against an in-memory terminal.
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
@@ -7,7 +7,7 @@ use ratatui::crossterm::event::KeyCode;
 use ratatui::style::{Color, Modifier};
 use serde_json::json;
 
-use super::super::model::News;
+use super::super::model::Update;
 use super::super::model::tests::{at, member, model, press, table, type_in};
 use super::*;
 
@@ -32,7 +32,7 @@ fn screen(model: &Model, size: (u16, u16)) -> String {
     lines(model, size).join("\n")
 }
 
-fn own() -> News {
+fn own() -> Update {
     let own = json!({
         "name": "n1", "cluster": "lab", "bound": "127.0.0.1:7480", "advertised": "127.0.0.1:7480",
         "counters": {"rejected": {}}, "readiness": "ready", "version": "0.1.0", "clock_skew_s": 0,
@@ -42,7 +42,7 @@ fn own() -> News {
         "unreached_pairs": {"datagram": 2, "stream": 0},
         "sealing": {"mode": "require", "primary": "0123456789abcdef", "strangers": []},
     });
-    News::Own(serde_json::from_value(own).expect("a node"))
+    Update::Own(serde_json::from_value(own).expect("a node"))
 }
 
 /// Five members, of which one is suspect and one dead.
@@ -59,7 +59,7 @@ fn five() -> Model {
     let mut model = model(members);
     model.update(own(), at(60));
     let events = ["12:00:01.000Z 17 member-suspect   n3 alive -> suspect phi=7.2 rule=own"];
-    model.update(News::Events(events.map(str::to_owned).into()), at(60));
+    model.update(Update::Events(events.map(str::to_owned).into()), at(60));
     model
 }
 
@@ -73,13 +73,13 @@ fn a_large_terminal_shows_everything() {
     );
     assert!(
         lines[1].starts_with(
-            "3 alive  1 suspect  1 dead  0 left  agreement ██████░░░░ 3 of 5, not n4, n5"
+            "3 alive  1 suspect  1 dead  0 left  in sync ██████░░░░ 3 of 5, waiting for n4, n5"
         ),
         "{text}"
     );
     assert_eq!(
         lines[2],
-        "sealed (require) key 0123456789abcdef  health 0 of 8  2 unreached pairs"
+        "encryption: require (0123456789abcdef)  local health: good  2 unreachable pairs"
     );
     assert!(lines[3].starts_with("5 members, by status"), "{text}");
     assert!(
@@ -105,7 +105,7 @@ fn a_large_terminal_shows_everything() {
 }
 
 #[test]
-fn a_usual_terminal_does_without_the_widest_columns() {
+fn an_80_column_terminal_hides_the_widest_columns() {
     let text = screen(&five(), (80, 24));
     for part in [
         "NAME",
@@ -114,13 +114,13 @@ fn a_usual_terminal_does_without_the_widest_columns() {
         "SINCE",
         "PHI",
         "RTT",
-        "PHI LATELY",
+        "PHI HISTORY",
         "events",
     ] {
         assert!(text.contains(part), "{part} in\n{text}");
     }
     assert!(
-        !text.contains("RTT LATELY") && !text.contains("SERVICES"),
+        !text.contains("RTT HISTORY") && !text.contains("SERVICES"),
         "{text}"
     );
 }
@@ -151,7 +151,7 @@ fn a_small_terminal_keeps_status_and_phi_and_a_tiny_one_says_so() {
 }
 
 #[test]
-fn of_a_thousand_members_those_around_the_selected_one_are_shown() {
+fn a_long_list_scrolls_with_the_selection() {
     let many = (0..1000).map(|n| member(&format!("web-{n:04}"), "alive"));
     let mut model = model(many.collect());
     let text = screen(&model, (100, 24));
@@ -174,7 +174,7 @@ fn of_a_thousand_members_those_around_the_selected_one_are_shown() {
     type_in(&mut model, "/web-012");
     let text = screen(&model, (100, 24));
     assert!(
-        text.contains("10 members, by status, with \"web-012\""),
+        text.contains("10 members, by status, matching \"web-012\""),
         "{text}"
     );
     assert!(text.contains("filter: web-012_"), "{text}");
@@ -184,28 +184,30 @@ fn of_a_thousand_members_those_around_the_selected_one_are_shown() {
 }
 
 #[test]
-fn a_lost_daemon_is_named_at_any_size_and_what_was_known_stays() {
+fn a_disconnect_is_shown_at_any_size_with_the_last_data() {
     let mut model = five();
-    let why = "no daemon answers at http://127.0.0.1:7481 (refused); start one with `rumord agent`";
-    model.update(News::Lost(why.into()), at(70));
-    model.update(News::Tick, at(82));
-    let lost = "LOST for 12s, trying again: no daemon answers at http://127.0.0.1:7481 (refused)";
+    let reason =
+        "cannot reach an agent at http://127.0.0.1:7481 (refused); start one with `rumord agent`";
+    model.update(Update::Lost(reason.into()), at(70));
+    model.update(Update::Tick, at(82));
+    let lost =
+        "DISCONNECTED for 12s, retrying: cannot reach an agent at http://127.0.0.1:7481 (refused)";
     let shown = lines(&model, (100, 24));
     assert_eq!(shown[2], lost);
     assert!(shown.join("\n").contains("n4     127.0.0.1:7480  dead"));
     assert!(lost.starts_with(&lines(&model, (60, 8))[0]));
-    model.update(News::Table(table(vec![member("n1", "alive")])), at(90));
-    assert!(!screen(&model, (100, 24)).contains("LOST"));
+    model.update(Update::Table(table(vec![member("n1", "alive")])), at(90));
+    assert!(!screen(&model, (100, 24)).contains("DISCONNECTED"));
 }
 
 #[test]
-fn the_explanation_lies_beside_the_members_or_over_them() {
+fn the_explanation_replaces_the_members_only_on_short_terminals() {
     let mut model = five();
     type_in(&mut model, "e");
-    assert!(screen(&model, (100, 30)).contains("asking .."));
+    assert!(screen(&model, (100, 30)).contains("loading..."));
     let text = (0..40).map(|n| format!("line {n}\n")).collect::<String>();
     let member = "n3".to_owned();
-    model.update(News::Explained { member, text }, at(61));
+    model.update(Update::Explained { member, text }, at(61));
     let shown = screen(&model, (100, 30));
     assert!(
         shown.contains("line 0") && shown.contains("STATUS"),
@@ -244,7 +246,7 @@ fn the_help_names_every_key() {
 }
 
 #[test]
-fn without_colours_there_are_none_and_with_them_the_dead_are_red() {
+fn colours_can_be_turned_off() {
     let model = five();
     let coloured = drawn(&model, (100, 24), true);
     let plain = drawn(&model, (100, 24), false);
@@ -262,4 +264,30 @@ fn without_colours_there_are_none_and_with_them_the_dead_are_red() {
     };
     assert_eq!(selected(&plain), 100, "one row is selected");
     assert_eq!(selected(&coloured), 100);
+}
+
+#[test]
+fn long_names_and_maintenance_are_readable_at_any_width() {
+    let mut members = [10, 2].map(|n| {
+        let full =
+            format!("production-payments-worker-{n}.europe-west1-b.c.example-project.internal");
+        Member {
+            full_name: Some(full),
+            ..member(&format!("short{n}"), "alive")
+        }
+    });
+    members[0].maintenance = Some(crate::cli::api::Maintenance {
+        until: "later".into(),
+    });
+    let mut model = model(members.into());
+    for width in 40..200 {
+        let lines = lines(&model, (width, 8));
+        assert!(lines[3].contains("-2"), "{lines:#?}");
+        assert!(
+            lines[4].contains("-1") && lines[4].contains("alive (maint)"),
+            "{lines:#?}"
+        );
+    }
+    type_in(&mut model, "/maint");
+    assert_eq!(model.rows().len(), 1);
 }

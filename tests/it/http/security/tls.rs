@@ -180,8 +180,8 @@ fn a_client_certificate_is_demanded_and_says_who_asks() {
     let again = printed(&mutual.charge(&agent, "alice", &mutual.clients));
     let other = printed(&mutual.charge(&agent, "bob", &mutual.clients));
     // With another certificate alice is still alice; bob has keys of his own.
-    assert_eq!(again, first.replace("\n", ", sent before\n"));
-    assert!(!other.contains("sent before"), "{other}");
+    assert_eq!(again, format!("already {first}"));
+    assert!(!other.contains("already"), "{other}");
 }
 
 #[test]

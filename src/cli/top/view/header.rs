@@ -1,4 +1,4 @@
-//! The head: the cluster, how far it agrees, and how the daemon's own node is.
+//! The header: member counts, convergence and the agent's health.
 
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span, Text};
@@ -8,19 +8,20 @@ use super::super::columns::short;
 use super::super::model::{Lost, Model};
 use super::super::style::Palette;
 use crate::cli::api::{Agreement, Own};
-use crate::cli::output::visible;
+use crate::cli::names;
+use crate::cli::output::{count, local_health, visible};
 
-/// Characters of the gauge of agreement.
+/// Width of the convergence gauge.
 const GAUGE_WIDTH: usize = 10;
-/// Laggards that are named; the rest are counted.
+/// Maximum number of lagging members listed.
 const LAGGARDS_NAMED: usize = 3;
-/// From so many seconds on the own clock is told to be off, as the daemon warns of it.
+/// Clock skew in seconds from which to warn. It matches the agent's own threshold.
 const CLOCK_OFF_FROM: u64 = 10;
 
-/// The head, in as many lines as `area` has.
+/// Renders the header to fit the height of `area`.
 pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'static> {
     let lines = match area.height {
-        // What matters most.
+        // Show only the most important line.
         0 | 1 => vec![match &model.lost {
             Some(lost) => lost_line(lost, model, palette),
             None => cluster_line(model, palette),
@@ -39,9 +40,9 @@ pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'stat
 
 fn lost_line(lost: &Lost, model: &Model, palette: Palette) -> Line<'static> {
     let ago = short(model.now.elapsed.saturating_sub(lost.since));
-    // What to do is done: it is asked again.
-    let why = lost.why.split(';').next().unwrap_or_default();
-    let text = format!("LOST for {ago}, trying again: {}", visible(why));
+    // Omit the remedy, because top retries by itself.
+    let reason = lost.reason.split(';').next().unwrap_or_default();
+    let text = format!("DISCONNECTED for {ago}, retrying: {}", visible(reason));
     Line::styled(text, palette.alarm())
 }
 
@@ -64,7 +65,7 @@ fn identity_line(model: &Model, palette: Palette) -> Line<'static> {
     Line::from(parts)
 }
 
-/// `5 alive  0 suspect  0 dead  0 left  agreement ██████████ 5 of 5`
+/// `5 alive  0 suspect  0 dead  0 left  in sync ██████████ 5 of 5`
 fn cluster_line(model: &Model, palette: Palette) -> Line<'static> {
     let mut parts = Vec::new();
     if let Some(table) = &model.table {
@@ -98,61 +99,60 @@ fn agreement(agreement: &Agreement, palette: Palette) -> [Span<'static>; 3] {
         true => palette.good(),
         false => palette.status("suspect"),
     };
-    let named = agreement.laggards.iter().take(LAGGARDS_NAMED);
-    let named: Vec<String> = named.map(|name| visible(name)).collect();
-    let rest = agreement.laggards.len() - named.len();
-    let lagging = match (named.is_empty(), rest) {
-        (true, _) => String::new(),
-        (false, 0) => format!(", not {}", named.join(", ")),
-        (false, rest) => format!(", not {} and {rest} more", named.join(", ")),
+    let lagging = match agreement.laggards.is_empty() {
+        true => String::new(),
+        false => format!(
+            ", waiting for {}",
+            names::list(&agreement.laggards, LAGGARDS_NAMED)
+        ),
     };
     [
-        Span::raw("agreement "),
+        Span::raw("in sync "),
         Span::styled(gauge, style),
         Span::raw(format!(" {agree} of {alive}{lagging}")),
     ]
 }
 
-/// `sealed require 0123456789abcdef  health 0 of 8  0 unreached pairs`
+/// `encryption: off  local health: good  0 unreachable pairs`
 fn node_line(model: &Model, palette: Palette) -> Line<'static> {
     let Some(own) = &model.own else {
         return Line::default();
     };
     let sealing = match (&own.sealing.primary, own.sealing.mode.as_str()) {
-        (Some(key), mode) => format!("sealed ({}) key {}", visible(mode), visible(key)),
-        (None, _) => "not sealed".to_owned(),
+        (Some(key), mode) => format!("encryption: {} ({})", visible(mode), visible(key)),
+        (None, _) => "encryption: off".to_owned(),
     };
     let health = own.local_health;
     let mut parts = vec![
         Span::raw(sealing),
         Span::raw("  "),
-        Span::styled(format!("health {health} of 8"), marked(health > 0, palette)),
+        Span::styled(local_health(health), marked(health > 0, palette)),
     ];
-    for (text, wrong) in conditions(own) {
+    for (text, is_problem) in conditions(own) {
         parts.push(Span::raw("  "));
-        parts.push(Span::styled(text, marked(wrong, palette)));
+        parts.push(Span::styled(text, marked(is_problem, palette)));
     }
     Line::from(parts)
 }
 
-fn marked(wrong: bool, palette: Palette) -> ratatui::style::Style {
-    match wrong {
+fn marked(is_problem: bool, palette: Palette) -> ratatui::style::Style {
+    match is_problem {
         true => palette.alarm(),
         false => palette.dim(),
     }
 }
 
-/// What else there is to say of the node, and whether it is wrong.
+/// Further status labels, each with whether it indicates a problem.
 fn conditions(own: &Own) -> Vec<(String, bool)> {
     let pairs = own.unreached_pairs;
     let pairs = pairs.datagram.max(pairs.stream);
-    let mut all = vec![(format!("{pairs} unreached pairs"), pairs > 0)];
+    let mut all = vec![(count(pairs, "unreachable pair"), pairs > 0)];
     if own.isolated {
         all.push(("ISOLATED".to_owned(), true));
     }
     let strangers = own.sealing.strangers.len();
     if strangers > 0 {
-        all.push((format!("{strangers} strangers"), true));
+        all.push((count(strangers, "unauthenticated source"), true));
     }
     let skew = own.clock_skew_s;
     if skew.unsigned_abs() >= CLOCK_OFF_FROM {

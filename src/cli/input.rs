@@ -1,0 +1,72 @@
+//! Argument parsers shared by the client commands.
+
+use std::time::Duration;
+
+use super::output::print_stderr;
+use super::{EXIT_USAGE, Failure};
+use crate::daemon::settings::{Text, add_tag, tag_list_warning};
+use crate::member::Tags;
+
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    Duration::read(text)
+}
+
+/// Rejects idempotency keys that cannot be sent in an HTTP header.
+pub(super) fn idempotency_key(text: &str) -> Result<String, String> {
+    if text.contains(char::is_control) {
+        return Err(format!(
+            "invalid key {text:?}: expected printable ASCII characters"
+        ));
+    }
+    Ok(text.into())
+}
+
+/// Parses `KEY[=VALUE]` arguments by the same rules as the agent's `--tag`.
+pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
+    let mut tags = Tags::new();
+    for argument in arguments {
+        add_tag(&mut tags, argument).map_err(|reason| Failure::new(EXIT_USAGE, reason))?;
+        warn_of_tag_list(argument);
+    }
+    Ok(tags)
+}
+
+/// Converts a `--tag` filter to `KEY[:VALUE]`, the query syntax that every agent version accepts.
+pub(super) fn tag_filter(text: &str) -> Result<String, Failure> {
+    if text.is_empty() || text.starts_with(['=', ':']) {
+        let message = format!("--tag: invalid filter {text:?}: expected KEY or KEY=VALUE");
+        return Err(Failure::new(EXIT_USAGE, message));
+    }
+    warn_of_tag_list(text);
+    Ok(text.replacen(['=', ':'], ":", 1))
+}
+
+fn warn_of_tag_list(text: &str) {
+    if let Some(warning) = tag_list_warning(text) {
+        print_stderr(&format!("warning: {warning}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tags_need_a_unique_key() {
+        let parse = |line: &str| tags(&line.split(' ').map(String::from).collect::<Vec<_>>());
+        let tags = parse("zone=a=b canary= primary").expect("valid");
+        assert_eq!(
+            [&tags["zone"], &tags["canary"], &tags["primary"]],
+            ["a=b", "", ""]
+        );
+        for invalid in ["zone:a", "=a", "a=1 a=2"] {
+            assert_eq!(parse(invalid).expect_err(invalid).code, EXIT_USAGE);
+        }
+    }
+
+    #[test]
+    fn only_the_first_separator_of_a_filter_counts() {
+        assert_eq!(tag_filter("url=a:b").as_deref(), Ok("url:a:b"));
+        assert_eq!(tag_filter("query:a=b").as_deref(), Ok("query:a=b"));
+    }
+}
