@@ -211,13 +211,15 @@ fn calls_are_listed_page_by_page_and_can_be_discarded() {
 /// See hashicorp/serf#369 and psviderski/uncloud#291.
 #[test]
 fn stuck_handlers_block_neither_other_targets_nor_the_agent() {
+    // Both stuck handlers write to stderr, so SIGPIPE ends them when the agent is killed.
     let dir = Dir::new();
     let output = dir.data("output");
     let config = configured(
         &dir,
         &format!(
-            "[[handler]]\nname = \"sleeper\"\ncommand = [\"sleep\", \"600\"]\n\
-             [[handler]]\nname = \"printer\"\ncommand = [\"yes\"]\ntimeout = \"2s\"\n\
+            "[[handler]]\nname = \"sleeper\"\n\
+             command = ['sh', '-c', 'while echo >&2; do sleep 1; done']\n\
+             [[handler]]\nname = \"printer\"\ncommand = ['sh', '-c', 'yes >&2']\ntimeout = \"2s\"\n\
              [[handler]]\nname = \"recorder\"\nkinds = [\"user\"]\n\
              command = [\"sh\", \"-c\", \"echo $RUMORD_EVENT_NAME $RUMORD_EVENT_PAYLOAD >> {output}\"]\n"
         ),
