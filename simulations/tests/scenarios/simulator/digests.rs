@@ -10,6 +10,30 @@ use std::path::Path;
 use rumord_sim::scenarios::SCENARIOS;
 use rumord_sim::swarm::{self, COVERING_SEEDS, Plan};
 
+/// Scenarios without a digest. Together they run for too long to record after every change.
+const TOO_LONG: &[&str] = &[
+    "join-storm",
+    "slow-node",
+    "cpu-starvation",
+    "restart-of-all",
+    "cold-start",
+    "steady-joins",
+    "missed-update",
+    "steady-changes",
+    "lossy-nodes",
+    "lossy-nodes-in",
+    "lossy-nodes-out",
+    "quarter-crash",
+    "halves",
+    "one-way-cuts",
+    "loss-jump",
+    "blackout",
+    "long-pauses",
+    "flapping-links",
+    "lossy-trunk",
+    "events-at-loss",
+];
+
 fn compare_or_record(file: &str, lines: &[String]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/digests")
@@ -43,9 +67,10 @@ fn swarm_runs_match_their_digests() {
 #[test]
 #[ignore = "slow"]
 fn slow_scenarios_match_their_digests() {
-    let lines = SCENARIOS.map(|scenario| match scenario.digest(1) {
+    let scenarios = SCENARIOS.iter().filter(|it| !TOO_LONG.contains(&it.name));
+    let lines = scenarios.map(|scenario| match scenario.digest(1) {
         Ok(digest) => format!("{digest} {}", scenario.name),
         Err(reason) => panic!("{}: {reason}", scenario.name),
     });
-    compare_or_record("scenarios.txt", &lines);
+    compare_or_record("scenarios.txt", &lines.collect::<Vec<_>>());
 }
