@@ -773,7 +773,7 @@ proptest::proptest! {
 
     /// One flipped byte in a good message never makes the decoder panic.
     #[test]
-    fn mutated_messages_decode_or_fail(n in 0..22usize, place in 0..400usize, byte: u8) {
+    fn mutated_messages_decode_or_fail(n in 0..messages().len(), place in 0..400usize, byte: u8) {
         let mut bytes = encode(cluster(), &messages()[n]);
         let place = place % bytes.len();
         bytes[place] = byte;

@@ -30,6 +30,14 @@ fn slack(keys: usize, p: f64) -> f64 {
 }
 
 #[test]
+fn is_owner_matches_the_first_owners_in_any_case() {
+    let ring = Ring::new(cluster(0, 5, 2));
+    let owns = |member, count| ring.is_owner(&name(member), "user/4711", count);
+    assert!(owns("m0-0", 1) && owns("M0-1", 2));
+    assert!(!owns("m0-0", 0) && !owns("m0-1", 1) && !owns("unknown", 9));
+}
+
+#[test]
 fn owners_are_pinned() {
     let ring = Ring::new(cluster(0, 5, 2));
     let owners = ring.owners("user/4711", 5);
