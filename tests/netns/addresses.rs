@@ -1,13 +1,19 @@
 //! Which address an agent is known by, on hosts of every kind.
 
+use std::net::{TcpStream, UdpSocket};
 use std::process::Command;
+use std::time::Duration;
 
+use rumord::member::{Generation, NodeName, Version};
+use rumord::wire::{
+    self, ClusterTag, Gossip, Message, PeriodPhase, Ping, ProbeSeq, Sender, Target,
+};
 use serde_json::Value;
 
-use crate::agent::member;
+use crate::agent::{member, poll};
 use crate::cluster::{all_alive, nobody_dies};
 use crate::host::Host;
-use crate::lab::{Lab, v4};
+use crate::lab::{Lab, v4, v6};
 
 fn own(host: &Host) -> Value {
     serde_json::from_str(&host.get("/v1/self").body).expect("JSON")
@@ -110,4 +116,97 @@ pub fn an_advertised_port_may_differ_from_the_bound_one() {
     lab.hosts[0].start("n1", &["--advertise", &public, "--join", &second]);
     all_alive(&lab);
     nobody_dies(&lab);
+}
+
+pub fn bind_and_advertise_accept_every_usual_spelling() {
+    let mut lab = Lab::new(1);
+    lab.add_segment("eth1");
+    let host = &mut lab.hosts[0];
+    host.ip("addr add 192.168.7.5/24 dev eth1\nroute add default via 10.77.0.254\n");
+    for (flags, advertised) in [
+        ("--advertise eth1", "192.168.7.5:7480"),
+        ("--advertise eth1:99", "192.168.7.5:99"),
+        ("--advertise 192.168.7.0/24", "192.168.7.5:7480"),
+        ("--advertise 192.168.7.5", "192.168.7.5:7480"),
+        ("--advertise 192.168.7.5 --bind :7600", "192.168.7.5:7600"),
+        ("--advertise fd77::1", "[fd77::1]:7480"),
+        ("--advertise fd77::/64", "[fd77::1]:7480"),
+        ("--advertise eth0 --bind ::", "[fd77::1]:7480"),
+        ("--advertise :17480", "10.77.0.1:17480"),
+        ("--bind 0.0.0.0", "10.77.0.1:7480"),
+        ("--bind :7480", "10.77.0.1:7480"),
+        ("--bind eth1", "192.168.7.5:7480"),
+        ("--bind fd77::1", "[fd77::1]:7480"),
+        ("--bind localhost:7600", "127.0.0.1:7600"),
+        ("--bind [10.77.0.1]:7480", "10.77.0.1:7480"),
+    ] {
+        host.start("n1", &flags.split(' ').collect::<Vec<_>>());
+        assert_eq!(own(host)["advertised"], advertised, "{flags}");
+        host.kill();
+    }
+    let (code, stderr) = refusal(host, &["--advertise", "192.168.8.0/24"]);
+    assert_eq!(code, Some(1), "{stderr}");
+    assert!(stderr.contains("192.168.7.5 (eth1)"), "{stderr}");
+}
+
+pub fn an_explicit_wildcard_listens_on_its_own_family_only() {
+    let mut lab = Lab::new(1);
+    let host = &mut lab.hosts[0];
+    for (bind, expected) in [
+        ("0.0.0.0", [true, false]),
+        ("::", [false, true]),
+        (":7480", [true, true]),
+    ] {
+        host.start("n1", &["--bind", bind]);
+        let connects = |ip| host.inside(move || TcpStream::connect((ip, 7480)).is_ok());
+        assert_eq!([v4(1), v6(1)].map(connects), expected, "{bind}");
+        host.kill();
+    }
+}
+
+/// A connected socket, like a stateful firewall, accepts replies only from the address it used.
+pub fn replies_leave_from_the_address_that_was_contacted() {
+    let mut lab = Lab::new(2);
+    lab.hosts[0].ip("addr add 10.77.0.101/24 dev eth0\naddr add fd77::65/64 dev eth0 nodad\n");
+    let member = "probe".parse::<NodeName>().expect("valid").hash();
+    let generation = Generation(1);
+    let ping = Message::Ping(Ping {
+        sender: Sender {
+            member,
+            generation,
+            version: Version(1),
+        },
+        seq: ProbeSeq(1),
+        target: Target { member, generation },
+        period: PeriodPhase {
+            period: 0,
+            phase: 0,
+        },
+        gossip: Gossip::default(),
+    });
+    let ping = wire::encode(ClusterTag::of("lab"), &ping);
+    for (bind, ip) in [":7480", ":7480", "0.0.0.0", "::"]
+        .into_iter()
+        .zip([v4, v6, v4, v6])
+    {
+        lab.hosts[0].start("n1", &["--bind", bind, "--advertise", &ip(101).to_string()]);
+        let socket = lab.hosts[1].inside(|| UdpSocket::bind((ip(2), 0)).expect("a free port"));
+        socket
+            .set_read_timeout(Some(Duration::from_secs(1)))
+            .expect("a timeout");
+        for contacted in [ip(101), ip(1)] {
+            socket.connect((contacted, 7480)).expect("a route");
+            let bytes = poll(
+                &format!("a reply from {contacted} with --bind {bind}"),
+                || {
+                    socket
+                        .send(&ping)
+                        .and_then(|_| socket.recv(&mut [0; 1500]))
+                        .ok()
+                },
+            );
+            assert!(bytes <= ping.len(), "the reply is larger than the request");
+        }
+        lab.hosts[0].kill();
+    }
 }

@@ -95,10 +95,16 @@ pub fn blocked_streams_are_found_at_once() {
     let opening = "tcp flags & (syn | ack) == syn";
     block(&lab, 2, 1, opening);
     let said = await_found(&lab.hosts[0], ("tcp", "n2", "tcp-blocked"));
-    assert!(said.starts_with("streams to 10.77.0.2:7480 fail"), "{said}");
+    assert!(
+        said.starts_with("TCP connections to 10.77.0.2:7480 fail"),
+        "{said}"
+    );
     // The other side learns that it is its own port.
     let said = await_found(&lab.hosts[1], ("tcp", "n1", "tcp-blocked"));
-    assert!(said.starts_with("streams from n1 to n2 fail"), "{said}");
+    assert!(
+        said.starts_with("TCP connections from n1 to n2 fail"),
+        "{said}"
+    );
     lab.hosts[1].mend();
     await_well(&lab);
 }
@@ -110,7 +116,7 @@ pub fn the_largest_datagram_that_passes_is_found() {
     assert!(said.contains("datagrams of 768 bytes reach n2"), "{said}");
     let said = await_found(&lab.hosts[1], ("mtu", "n1", "mtu"));
     assert!(
-        said.contains("its answers of that size do not arrive"),
+        said.contains("its replies of that size do not arrive"),
         "{said}"
     );
 }
@@ -127,4 +133,17 @@ pub fn an_address_that_nobody_reaches_is_found() {
         said.contains("10.77.0.99:7480") && said.contains("no interface of this host has"),
         "{said}"
     );
+}
+
+pub fn a_shared_address_is_found() {
+    let mut lab = Lab::new(2);
+    for (host, name) in lab.hosts.iter_mut().zip(["n1", "n2"]) {
+        host.ip("addr add 172.17.0.1/32 dev lo\n");
+        host.start(name, &["--advertise", "172.17.0.1", "--join", "10.77.0.1"]);
+    }
+    poll("the shared address is reported", || {
+        let (code, report) = doctor(&lab.hosts[0]);
+        let expected = "n1, n2 advertise the same address, 172.17.0.1:7480";
+        (code == Some(1) && report.to_string().contains(expected)).then_some(())
+    });
 }

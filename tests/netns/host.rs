@@ -12,7 +12,7 @@ use crate::tools;
 pub struct Host {
     // Before the namespace: an agent ends before its network.
     agent: Option<Agent>,
-    space: Space,
+    pub space: Space,
     wrapper: Vec<String>,
 }
 
@@ -28,13 +28,9 @@ impl Host {
 
     /// Starts its agent and waits until it serves.
     pub fn start(&mut self, name: &str, arguments: &[&str]) {
-        let mut all = vec!["--cluster", "lab"];
-        if !arguments.contains(&"--bind") {
-            all.extend(["--bind", "0.0.0.0:7480"]);
-        }
-        all.extend(arguments);
+        let all = [&["--cluster", "lab"], arguments].concat();
         let wrapper: Vec<&str> = self.wrapper.iter().map(String::as_str).collect();
-        let starting = || Starting::spawn_by(&wrapper, name, &all).ready();
+        let starting = || Starting::spawn_with_default_bind(&wrapper, name, &all).ready();
         self.agent = Some(self.space.inside(starting));
     }
 

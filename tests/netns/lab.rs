@@ -98,19 +98,34 @@ impl Lab {
             let joined = started.into_iter().map(|space| space.join());
             joined.map(|space| space.expect("a namespace")).collect()
         });
-        let mut script = String::from("link add hub type bridge\nlink set hub up\n");
-        for (space, number) in spaces.iter().zip(1..) {
+        let hosts = spaces.into_iter().map(Host::new).collect();
+        let lab = Lab { hosts, hub };
+        lab.connect("hub", "v", "eth0");
+        lab
+    }
+
+    /// Connects all hosts to a further segment through a new `interface`.
+    pub fn add_segment(&self, interface: &str) {
+        self.connect(
+            &format!("{interface}-hub"),
+            &format!("{interface}-v"),
+            interface,
+        );
+    }
+
+    fn connect(&self, bridge: &str, port: &str, interface: &str) {
+        let mut script = format!("link add {bridge} type bridge\nlink set {bridge} up\n");
+        for (host, number) in self.hosts.iter().zip(1..) {
             let _ = write!(
                 script,
-                "link add v{number} type veth peer name eth0 netns {}\n\
-                 link set v{number} master hub up\n",
-                space.pid()
+                "link add {port}{number} type veth peer name {interface} netns {}\n\
+                 link set {port}{number} master {bridge} up\n",
+                host.space.pid()
             );
         }
-        hub.inside(|| tools::run("ip", &["-batch", "-"], &script));
-        let hosts: Vec<Host> = spaces.into_iter().map(Host::new).collect();
-        hosts.iter().for_each(|host| host.ip("link set eth0 up\n"));
-        Lab { hosts, hub }
+        self.hub
+            .inside(|| tools::run("ip", &["-batch", "-"], &script));
+        self.on_all(|host| host.ip(&format!("link set {interface} up\n")));
     }
 
     /// Does `work` on all hosts at the same time.

@@ -15,11 +15,13 @@ mod capture;
 #[path = "chaos/chaos.rs"]
 mod chaos;
 mod cluster;
+mod corruption;
 mod cuts;
 mod dir;
 mod doctoring;
 mod host;
 mod lab;
+mod layouts;
 mod losses;
 mod name_server;
 mod names;
@@ -70,6 +72,30 @@ fn slow_cases() -> Vec<Case> {
 
 fn quick_cases() -> Vec<Case> {
     cases![
+        layouts::container_bridges,
+        layouts::container_bridges_without_a_default_route,
+        layouts::mesh_vpn,
+        layouts::full_tunnel_vpn,
+        layouts::identical_nat_interfaces,
+        layouts::two_nics,
+        layouts::two_nics_with_a_firewall_on_the_default_one,
+        layouts::ipv6_only,
+        layouts::ipv6_only_with_ipv4_container_bridges,
+        layouts::ipv6_disabled,
+        layouts::dual_stack_joined_over_both_families,
+        layouts::dual_stack_seed_with_ipv6_only_peers,
+        layouts::the_network_comes_up_after_the_agents,
+        layouts::a_changed_address_is_announced,
+        layouts::a_host_returns_from_an_outage_with_another_address,
+        layouts::an_advertised_interface_is_followed,
+        layouts::an_explicit_address_is_never_replaced,
+        layouts::an_embedded_node_detects_and_follows_its_address,
+        corruption::a_flipped_bit_never_reaches_the_member_table,
+        addresses::bind_and_advertise_accept_every_usual_spelling,
+        addresses::an_explicit_wildcard_listens_on_its_own_family_only,
+        addresses::replies_leave_from_the_address_that_was_contacted,
+        doctoring::a_shared_address_is_found,
+        names::a_scoped_name_server_and_unroutable_records_work_with_default_flags,
         doctoring::blocked_datagrams_are_found_at_once_with_their_direction,
         doctoring::blocked_streams_are_found_at_once,
         doctoring::the_largest_datagram_that_passes_is_found,

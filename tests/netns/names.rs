@@ -147,3 +147,26 @@ pub fn one_dead_address_of_a_name_hides_no_other() {
     assert!(started.elapsed() < Duration::from_secs(40), "in parallel");
     all_alive(&named.lab);
 }
+
+/// An IPv6-only network whose router announces a link-local name server.
+pub fn a_scoped_name_server_and_unroutable_records_work_with_default_flags() {
+    let mut lab = Lab::new(2);
+    lab.add_segment("br-lan");
+    for (host, number) in lab.hosts.iter().zip(1..) {
+        host.ip(&format!(
+            "addr del {}/24 dev eth0\naddr flush dev br-lan\n",
+            v4(number)
+        ));
+        host.ip(&format!("addr add fe80::{number}/64 dev br-lan nodad\n"));
+    }
+    let (dir, server) = (Dir::new(), NameServer::on(&lab.hosts[0]));
+    server.set(
+        "_rumord._tcp.example.org",
+        vec![Record::Service(7480, SEEDS)],
+    );
+    server.set_addresses(SEEDS, &[v4(1), v6(1)]);
+    lab.hosts[1].use_name_server("fe80::1%br-lan", &dir.path("resolv"));
+    lab.hosts[0].start("n1", &[]);
+    lab.hosts[1].start("n2", &["--join", "_rumord._tcp.example.org"]);
+    all_alive(&lab);
+}
