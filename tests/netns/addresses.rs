@@ -1,4 +1,4 @@
-//! Which address an agent is known by, on hosts of every kind.
+//! The `--bind` and `--advertise` settings.
 
 use std::net::{TcpStream, UdpSocket};
 use std::process::Command;
@@ -19,7 +19,7 @@ fn own(host: &Host) -> Value {
     serde_json::from_str(&host.get("/v1/self").body).expect("JSON")
 }
 
-/// What an agent that cannot start on `host` says, and its exit code.
+/// Runs an agent that must fail to start. Returns its exit code and stderr.
 fn refusal(host: &Host, arguments: &[&str]) -> (Option<i32>, String) {
     let output = host.inside(|| {
         Command::new(env!("CARGO_BIN_EXE_rumord"))
@@ -32,9 +32,9 @@ fn refusal(host: &Host, arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), said)
 }
 
-/// grafana/loki#8634, grafana/mimir#4848, hashicorp/consul#725: no start where the only address was
-/// public, carrier-grade or unique local. None of these hosts has a default route.
-pub fn any_only_address_is_used() {
+/// grafana/loki#8634, grafana/mimir#4848, hashicorp/consul#725: startup failed if the only address
+/// was public, carrier-grade or unique local. These hosts have no default route.
+pub fn a_sole_address_of_any_kind_is_used() {
     let kinds = [
         ("100.64.1.5/10", "0.0.0.0:7480", "100.64.1.5:7480"),
         ("93.184.216.34/24", "0.0.0.0:7480", "93.184.216.34:7480"),
@@ -50,7 +50,6 @@ pub fn any_only_address_is_used() {
     }
 }
 
-/// The same reports: the error must name the option that helps.
 pub fn without_any_address_the_error_names_the_option() {
     let lab = Lab::without_addresses(1);
     let host = &lab.hosts[0];
@@ -61,7 +60,7 @@ pub fn without_any_address_the_error_names_the_option() {
     assert!(!said.contains("panicked"), "{said}");
 }
 
-/// hashicorp/consul#9241, #15823: the wildcard itself was told to others, which then sent to it.
+/// hashicorp/consul#9241, #15823: the wildcard address itself was advertised.
 pub fn a_wildcard_is_never_advertised() {
     for (bind, expected) in [("0.0.0.0:7480", "10.77.0."), ("[::]:7480", "[fd77::")] {
         let mut lab = Lab::new(2);
@@ -90,7 +89,7 @@ pub fn a_wildcard_is_never_advertised() {
 /// hashicorp/consul#3843: the port that others see is not the bound one, as with containers.
 pub fn an_advertised_port_may_differ_from_the_bound_one() {
     let mut lab = Lab::new(3);
-    // Nothing reaches the bound port but what was sent to the public one, and answers.
+    // Admit only forwarded traffic and replies to the bound port.
     lab.hosts[0].nft(
         "table ip mapping {\n\
          chain to_agent { type nat hook prerouting priority -100; policy accept;\n\
@@ -110,7 +109,7 @@ pub fn an_advertised_port_may_differ_from_the_bound_one() {
         assert_eq!(member(&host.table(), "n1")["address"], public.as_str());
     }
     nobody_dies(&lab);
-    // Also after a restart, when it is the one that asks the others.
+    // It must also work when this node is the joiner.
     let second = v4(2).to_string();
     lab.hosts[0].kill();
     lab.hosts[0].start("n1", &["--advertise", &public, "--join", &second]);

@@ -1,4 +1,4 @@
-//! What others on the network see of gossip: everything without a key, nothing with one.
+//! Packet captures of gossip with and without encryption.
 
 use std::io::Read;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,24 +12,23 @@ use crate::agent::{BOUND, count, member};
 use crate::chaos::keys::{new_key, write_keys};
 use crate::dir::Dir;
 use crate::host::Host;
-use crate::lab::{Lab, Space, v4};
+use crate::lab::{Lab, Namespace, v4};
 
-/// All protocols, as a packet socket names them: in network byte order.
-const EVERYTHING: i32 = (3_u16.to_be()) as i32;
-/// The largest packet, segments that the kernel has not cut yet included.
+/// `ETH_P_ALL` in network byte order.
+const ALL_PROTOCOLS: i32 = (3_u16.to_be()) as i32;
+/// The largest packet, allowing for segmentation offload.
 const PACKET_BYTES_MAX: usize = 1 << 17;
-/// For how long a packet is waited for before it is seen whether it is over.
-const PATIENCE: Duration = Duration::from_millis(50);
-/// What the kernel keeps until it is read.
+/// Read timeout between checks of the stop flag.
+const READ_TIMEOUT: Duration = Duration::from_millis(50);
+/// Receive buffer size.
 const BUFFER_BYTES: usize = 32 << 20;
-/// Several periods of probes, so that every kind of message has passed.
+/// Several probe periods, so that every message type is captured.
 const LISTENED_FOR: Duration = Duration::from_secs(4);
 
-/// What makes a tag or a payload too large for a datagram.
+/// Padding that forces a tag or payload onto TCP.
 const PADDING_BYTES: usize = 20_000;
 
-/// What is told of, and must not be seen: a name, tags small and large, a service, an event, its
-/// payload small and large.
+/// Markers placed in a name, tags, a service, an event name and payloads.
 const SECRETS: [&str; 7] = [
     "alpha-name-7f3a",
     "tag-value-51c9",
@@ -40,16 +39,16 @@ const SECRETS: [&str; 7] = [
     "large-payload-3b58",
 ];
 
-/// All packets between hosts, until `is_over`. Not on a host, where its own clients pass as well.
-fn capture(hub: &Space, ready: &AtomicBool, is_over: &AtomicBool) -> Vec<u8> {
+/// Captures packets until `is_over`. It runs on the hub, which HTTP client traffic does not cross.
+fn capture(hub: &Namespace, ready: &AtomicBool, is_over: &AtomicBool) -> Vec<u8> {
     hub.inside(|| {
-        let protocol = Some(Protocol::from(EVERYTHING));
+        let protocol = Some(Protocol::from(ALL_PROTOCOLS));
         let mut socket = Socket::new(Domain::PACKET, Type::RAW, protocol).expect("it is ours");
         socket
             .set_recv_buffer_size(BUFFER_BYTES)
             .expect("the kernel takes what it may");
         socket
-            .set_read_timeout(Some(PATIENCE))
+            .set_read_timeout(Some(READ_TIMEOUT))
             .expect("it is not zero");
         ready.store(true, Ordering::Relaxed);
         let (mut all, mut packet) = (Vec::new(), vec![0; PACKET_BYTES_MAX]);
@@ -62,7 +61,7 @@ fn capture(hub: &Space, ready: &AtomicBool, is_over: &AtomicBool) -> Vec<u8> {
     })
 }
 
-/// Ends the capture when it is dropped, also by a panic.
+/// Stops the capture on drop, including after a panic.
 struct Ending<'a>(&'a AtomicBool);
 
 impl Drop for Ending<'_> {
@@ -71,8 +70,8 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Tells all secrets between three agents, and returns what passed between their hosts.
-fn tell_all(arguments: &[&str]) -> Vec<u8> {
+/// Gossips all secrets among three agents and returns the capture.
+fn gossip_secrets(arguments: &[&str]) -> Vec<u8> {
     let mut lab = Lab::new(3);
     let (ready, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
     let first = v4(1).to_string();
@@ -100,7 +99,7 @@ fn tell_all(arguments: &[&str]) -> Vec<u8> {
     })
 }
 
-/// Waits until `hearer` knows all that `speaker` has to say.
+/// Publishes the secrets on one host and waits until the other has them.
 fn speak(hearer: &Host, speaker: &Host) {
     hearer.wait_for("three alive", |table| count(table, "alive") == 3);
     let padding = ".".repeat(PADDING_BYTES);
@@ -126,7 +125,7 @@ fn speak(hearer: &Host, speaker: &Host) {
     thread::sleep(LISTENED_FOR);
 }
 
-/// Which secrets are in `captured`.
+/// The secrets that occur in `captured`.
 fn seen(captured: &[u8]) -> Vec<&'static str> {
     let is_in = |secret: &str| {
         let mut windows = captured.windows(secret.len());
@@ -135,19 +134,19 @@ fn seen(captured: &[u8]) -> Vec<&'static str> {
     SECRETS.into_iter().filter(|secret| is_in(secret)).collect()
 }
 
-/// Shows that the capture of sealed gossip would find what is there.
+/// The control case: the capture does find unencrypted data.
 pub fn without_a_key_everything_is_seen() {
-    let captured = tell_all(&[]);
+    let captured = gossip_secrets(&[]);
     assert_eq!(seen(&captured), SECRETS, "of {} bytes", captured.len());
 }
 
-/// hashicorp/consul#15325: nobody could tell whether gossip was really sealed.
+/// hashicorp/consul#15325: operators could not verify that gossip was encrypted.
 pub fn with_a_key_nothing_is_seen() {
     let dir = Dir::new();
     let (file, key) = (dir.path("keys"), new_key());
     write_keys(&[&key], &file);
-    let captured = tell_all(&["--key-file", &file]);
-    // As much as passes in the clear.
+    let captured = gossip_secrets(&["--key-file", &file]);
+    // The data did cross the network.
     assert!(captured.len() > PADDING_BYTES * 2, "{}", captured.len());
     assert_eq!(seen(&captured), [""; 0], "of {} bytes", captured.len());
 }

@@ -1,4 +1,4 @@
-//! Clusters of one agent on each host of a network, and what all of them must show.
+//! Starts one agent per host and checks their member tables.
 
 use std::thread;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::agent::count;
 use crate::lab::{Lab, v4};
 
-/// Longer than silence takes to become a death: what was going to be accused has been by then.
-const LONGER_THAN_A_DEATH: Duration = Duration::from_secs(8);
+/// Longer than failure detection takes.
+const SETTLE_TIME: Duration = Duration::from_secs(8);
 
-/// Agents n1 to n`hosts`, each joined through the first two, once all see all.
+/// Starts n1 to n`hosts` with the first two as seeds, and waits until all are alive.
 pub fn cluster(hosts: usize) -> Lab {
     let mut lab = Lab::new(hosts);
     let (first, second) = (v4(1).to_string(), v4(2).to_string());
@@ -42,14 +42,13 @@ pub fn alive(lab: &Lab, members: usize) {
     });
 }
 
-/// Waits for longer than a death takes, and until all are alive.
+/// Lets pending suspicions finish, then waits until all members are alive.
 pub fn calm(lab: &Lab) {
-    thread::sleep(LONGER_THAN_A_DEATH);
+    thread::sleep(SETTLE_TIME);
     all_alive(lab);
 }
 
-/// Watches for longer than a death takes: nobody must have been declared dead by any agent, and
-/// all be alive.
+/// Lets pending suspicions finish, then asserts that no agent ever declared a death.
 pub fn nobody_dies(lab: &Lab) {
     calm(lab);
     for host in lab.hosts.iter().filter(|host| host.runs()) {

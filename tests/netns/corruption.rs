@@ -45,7 +45,7 @@ pub fn a_flipped_bit_never_reaches_the_member_table() {
     });
     assert!(member(&receiver.table(), "n1")["tags"]["zone"].is_null());
 
-    receiver.mend();
+    receiver.clear_filter();
     receiver.wait_for("the correct tag", |table| {
         member(table, "n1")["tags"]["zone"] == "original"
     });

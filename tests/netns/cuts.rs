@@ -1,4 +1,4 @@
-//! Networks that are cut in two, and healed.
+//! Network partitions and their healing.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,12 +8,11 @@ use crate::cluster::{all_alive, cluster};
 use crate::host::status;
 use crate::lab::{on_all, v4};
 
-/// Within this, all are alive in all tables again, on a machine that is busy with other tests: far
-/// less than the length of a cut.
+/// Recovery deadline on a busy machine; far shorter than the partitions.
 const HEALED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Cuts ten hosts into halves for `length`; each half must hold the other dead, nobody of its own,
-/// and all must be alive everywhere soon after the healing.
+/// Splits ten hosts in half for `length`. Each side must declare exactly the other side dead, and
+/// all must be alive soon after the partition heals.
 fn cut_in_halves(length: Duration) {
     let lab = cluster(10);
     let (left, right) = lab.hosts.split_at(5);
@@ -42,7 +41,7 @@ fn cut_in_halves(length: Duration) {
         deaths, [5; 10],
         "the other half, once each, and nobody else"
     );
-    lab.on_all(|host| host.mend());
+    lab.on_all(|host| host.clear_filter());
     let healing = Instant::now();
     all_alive(&lab);
     let healed_after = healing.elapsed();
@@ -50,7 +49,7 @@ fn cut_in_halves(length: Duration) {
         "cut for {length:?}: all of the other half dead after {dead_after:.2?}, \
          all alive {healed_after:.2?} after the healing"
     );
-    // Long enough for verdicts that came back over the healed cut to show.
+    // Allow stale death reports from the other side to arrive.
     thread::sleep(Duration::from_secs(8));
     all_alive(&lab);
     let deaths = lab.on_all(|host| host.events("member-dead"));
@@ -59,11 +58,11 @@ fn cut_in_halves(length: Duration) {
 }
 
 /// caio/foca#15, uber-node/ringpop-node#42: the halves never found each other again.
-pub fn halves_that_held_each_other_dead_for_30_s_heal() {
+pub fn a_partition_of_30_s_heals() {
     cut_in_halves(Duration::from_secs(30));
 }
 
-/// antrea-io/antrea#4491: nor after a cut that outlasts every retry.
-pub fn halves_that_held_each_other_dead_for_120_s_heal() {
+/// antrea-io/antrea#4491: no recovery from a partition that outlasted all retries.
+pub fn a_partition_of_120_s_heals() {
     cut_in_halves(Duration::from_secs(120));
 }

@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 static NEXT: AtomicUsize = AtomicUsize::new(0);
 
-/// An empty directory, removed with what is in it when dropped.
+/// A temporary directory, removed on drop.
 pub struct Dir(PathBuf);
 
 impl Dir {
-    /// A new one.
     pub fn new() -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("rumord-netns-{}-{number}", std::process::id());
@@ -27,7 +26,7 @@ impl Dir {
 
 impl Drop for Dir {
     fn drop(&mut self) {
-        // What cannot be removed stays in the temporary directory.
+        // Cleanup is best effort.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -5,20 +5,20 @@ use std::process::{Command, Output};
 use serde_json::Value;
 
 use crate::agent::{Agent, Answer, Starting, member};
-use crate::lab::Space;
+use crate::lab::Namespace;
 use crate::tools;
 
 /// One host of a network.
 pub struct Host {
-    // Before the namespace: an agent ends before its network.
+    // Declared first, so that the agent is dropped before its namespace.
     agent: Option<Agent>,
-    pub space: Space,
+    pub space: Namespace,
     wrapper: Vec<String>,
 }
 
 impl Host {
     /// A host without an agent.
-    pub fn new(space: Space) -> Self {
+    pub fn new(space: Namespace) -> Self {
         Host {
             agent: None,
             space,
@@ -34,7 +34,7 @@ impl Host {
         self.agent = Some(self.space.inside(starting));
     }
 
-    /// Its agent will ask the name server at `server`, named by a `file` that is written for it.
+    /// Makes the agent use the name server `server`, through a resolv.conf written to `file`.
     pub fn use_name_server(&mut self, server: &str, file: &str) {
         let text = format!("nameserver {server}\noptions timeout:1 attempts:1\n");
         std::fs::write(file, text).expect("the directory is ours");
@@ -69,7 +69,7 @@ impl Host {
         self.ask(|agent| agent.wait_for(what, wanted))
     }
 
-    /// The table as it is.
+    /// The current member table.
     pub fn table(&self) -> Value {
         self.ask(|agent| agent.members(0)).expect("it serves")
     }
@@ -79,7 +79,7 @@ impl Host {
         self.ask(|agent| agent.get(path)).expect("it serves")
     }
 
-    /// How often a change of `kind` was an event.
+    /// The number of events of `kind` so far.
     pub fn events(&self, kind: &str) -> u64 {
         let label = format!("kind=\"{kind}\"");
         self.ask(|agent| agent.metric("rumord_events_total", &[&label])) as u64
@@ -96,14 +96,14 @@ impl Host {
         })
     }
 
-    /// Runs lines of `ip`.
+    /// Runs an `ip -batch` script.
     pub fn ip(&self, script: &str) {
         self.space
             .inside(|| tools::run("ip", &["-batch", "-"], script));
     }
 
-    /// Filters what arrives by `rules` of nftables, in the place of earlier ones. What leaves is
-    /// never dropped: no network tells the sender.
+    /// Replaces the nftables input rules. Output is never filtered, because the sender would see an
+    /// error that a real network does not give.
     pub fn filter(&self, rules: &str) {
         self.nft(&format!(
             "table inet faults {{\n}}\ndelete table inet faults\n\
@@ -112,8 +112,8 @@ impl Host {
         ));
     }
 
-    /// Takes the filter away.
-    pub fn mend(&self) {
+    /// Removes the input rules.
+    pub fn clear_filter(&self) {
         self.nft("delete table inet faults\n");
     }
 

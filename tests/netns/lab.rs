@@ -1,7 +1,7 @@
-//! A network: hosts on one Ethernet segment, each a network namespace, and a hub between them.
+//! A test network: one namespace per host, connected by a bridge.
 //!
-//! A namespace lives as long as the process that holds it, and that one as long as the pipe to it:
-//! nothing is left behind, however the test ends.
+//! Each namespace is held by a process that exits when its pipe closes, so nothing is left behind
+//! however the test ends.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -16,21 +16,21 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::host::Host;
 use crate::tools;
 
-/// The longest path of a test's hosts to each other: numbers from 1 to this.
+/// Maximum number of hosts.
 const HOSTS_MAX: usize = 200;
 
 /// A network namespace.
-pub struct Space {
+pub struct Namespace {
     holder: Child,
     net: File,
 }
 
-impl Space {
-    /// A new one, with nothing but its loopback interface.
+impl Namespace {
+    /// Creates a namespace with only a loopback interface.
     fn new() -> Self {
         let holder = tools::hold(&["--net"], "ip link set lo up");
         let net = File::open(format!("/proc/{}/ns/net", holder.id())).expect("it runs");
-        Space { holder, net }
+        Namespace { holder, net }
     }
 
     /// The process that holds it.
@@ -55,7 +55,7 @@ impl Space {
     }
 }
 
-impl Drop for Space {
+impl Drop for Namespace {
     fn drop(&mut self) {
         // It may have ended already.
         let _ = self.holder.kill();
@@ -67,8 +67,8 @@ impl Drop for Space {
 pub struct Lab {
     /// The first is number 1.
     pub hosts: Vec<Host>,
-    /// Between them. After the hosts: their agents end first.
-    pub hub: Space,
+    /// Holds the bridges. Declared last, so that the agents are dropped first.
+    pub hub: Namespace,
 }
 
 impl Lab {
@@ -92,9 +92,9 @@ impl Lab {
     /// `count` hosts that are connected and have no addresses yet.
     pub fn without_addresses(count: usize) -> Self {
         assert!(count <= HOSTS_MAX);
-        let hub = Space::new();
-        let spaces: Vec<Space> = thread::scope(|scope| {
-            let started: Vec<_> = (0..count).map(|_| scope.spawn(Space::new)).collect();
+        let hub = Namespace::new();
+        let spaces: Vec<Namespace> = thread::scope(|scope| {
+            let started: Vec<_> = (0..count).map(|_| scope.spawn(Namespace::new)).collect();
             let joined = started.into_iter().map(|space| space.join());
             joined.map(|space| space.expect("a namespace")).collect()
         });
@@ -154,7 +154,7 @@ pub fn on_all<T: Send>(hosts: &[Host], work: impl Fn(&Host) -> T + Sync) -> Vec<
     })
 }
 
-/// The IPv4 address of a host, and of a later life of it with another address above 100.
+/// The IPv4 address of a host. Numbers above 100 serve as replacement addresses.
 pub fn v4(number: usize) -> IpAddr {
     let number = u8::try_from(number).expect("few hosts");
     Ipv4Addr::new(10, 77, 0, number).into()

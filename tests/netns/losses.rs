@@ -1,4 +1,4 @@
-//! Networks that let some through and not others.
+//! Networks that block one direction or one transport.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,24 +9,24 @@ use crate::cluster::{all_alive, cluster, nobody_dies};
 use crate::host::{Host, status};
 use crate::lab::v4;
 
-/// For how long the fault lasts: several times what a death takes.
+/// Fault duration; several times the detection time.
 const FAULT: Duration = Duration::from_secs(40);
-/// A turn of both peers, and the time a stream is waited for.
+/// One TCP probe of each peer, plus its timeout.
 const SHOWN_WITHIN: Duration = Duration::from_secs(150);
 
-/// hashicorp/consul#5928: one broken direction between two members is no death of either.
-pub fn one_deaf_direction_between_two_kills_nobody() {
+/// hashicorp/consul#5928: one broken direction between two members must not kill either.
+pub fn a_one_way_link_kills_nobody() {
     let lab = cluster(5);
     lab.hosts[0].filter(&format!("ip saddr {} drop", v4(2)));
     thread::sleep(FAULT);
     nobody_dies(&lab);
-    lab.hosts[0].mend();
+    lab.hosts[0].clear_filter();
     nobody_dies(&lab);
 }
 
-/// hashicorp/consul#5928, #5567, #6289: a node that sends and hears nothing declared the others
+/// hashicorp/consul#5928, #5567, #6289: a node that could send but not receive declared the others
 /// dead, and all of them flapped.
-pub fn of_a_deaf_node_only_that_node_is_seen_dead() {
+pub fn a_node_that_cannot_receive_kills_nobody_else() {
     let lab = cluster(8);
     let (deaf, others) = lab.hosts.split_last().expect("eight");
     deaf.filter("iifname \"eth0\" drop");
@@ -37,15 +37,14 @@ pub fn of_a_deaf_node_only_that_node_is_seen_dead() {
         });
         assert!(host.events("member-dead") <= 1, "only n8 may be");
     }
-    deaf.mend();
+    deaf.clear_filter();
     all_alive(&lab);
     for host in others {
         assert!(host.events("member-dead") <= 1, "only n8 ever was");
     }
 }
 
-/// hashicorp/serf#498: with TCP blocked, members looked alive for hours and nothing said that
-/// tables could no longer be exchanged.
+/// hashicorp/serf#498: with TCP blocked, anti-entropy failed for hours without any report.
 pub fn blocked_streams_show_and_kill_nobody() {
     let lab = cluster(3);
     for (host, other) in [(0, 2), (1, 1)] {
@@ -57,7 +56,7 @@ pub fn blocked_streams_show_and_kill_nobody() {
     let failed = |host: &Host| shown(host)["counters"]["streams_failed"].as_u64();
     let before: Vec<_> = lab.hosts[..2].iter().map(failed).collect();
     let blocked = Instant::now();
-    // Each asks its two peers over a stream in turn, one a minute.
+    // Each node probes one peer a minute over TCP.
     while lab
         .hosts
         .iter()
@@ -76,6 +75,6 @@ pub fn blocked_streams_show_and_kill_nobody() {
         let answered = shown(host)["stream_answered"].clone();
         assert!(answered.is_string(), "the third answers all: {answered}");
     }
-    // The one that was not cut off has nothing to complain of.
+    // The unaffected node reports no failure.
     assert_eq!(failed(&lab.hosts[2]), Some(0));
 }

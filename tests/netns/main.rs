@@ -1,6 +1,6 @@
-//! Real agents on hosts of their own: every test builds a network of Linux network namespaces, with
-//! addresses, filters and name servers inside them only, and removes it whether it passes or fails.
-//! `scenarios/` holds faults as data, one test a file.
+//! Real agents on separate hosts. Each test builds its own Linux network namespaces, with
+//! addresses, filters and name servers confined to them, and removes them afterwards. Each file in
+//! `scenarios/` is one more test.
 //!
 //! The tests run as root, or else in a user namespace of their own. They need `ip` (Debian package
 //! iproute2) and `nft` (nftables), and are skipped without them unless `RUMORD_REQUIRE_TOOLS=1`.
@@ -18,21 +18,21 @@ mod cluster;
 mod corruption;
 mod cuts;
 mod dir;
-mod doctoring;
+mod doctor;
+mod fault_injection;
 mod host;
 mod lab;
 mod layouts;
 mod losses;
 mod name_server;
 mod names;
-mod orders;
 mod reachability;
 mod restarts;
 mod runner;
-mod scenes;
+mod scenario_files;
 mod stalls;
+mod start_order;
 mod tools;
-mod ways;
 
 use runner::Case;
 
@@ -49,23 +49,23 @@ macro_rules! cases {
 /// Tests that take half a minute or more, longest first. `tests/run-slow` runs them.
 fn slow_cases() -> Vec<Case> {
     let mut all = cases![
-        cuts::halves_that_held_each_other_dead_for_120_s_heal,
-        scenes::a_minute_of_faults_from_a_seed,
+        cuts::a_partition_of_120_s_heals,
+        scenario_files::a_minute_of_faults_from_a_seed,
     ];
-    all.extend(scenes::of_files());
+    all.extend(scenario_files::cases());
     all.extend(cases![
         reachability::where_only_streams_pass_ten_live,
         reachability::where_only_streams_pass_three_live,
         stalls::a_third_of_all_packets_lost_kills_nobody_and_hides_no_death,
         stalls::pauses_of_two_and_of_four_and_a_half_seconds_kill_nobody,
-        losses::of_a_deaf_node_only_that_node_is_seen_dead,
-        losses::one_deaf_direction_between_two_kills_nobody,
+        losses::a_node_that_cannot_receive_kills_nobody_else,
+        losses::a_one_way_link_kills_nobody,
         losses::blocked_streams_show_and_kill_nobody,
         reachability::blocked_streams_are_named,
         reachability::a_smaller_mtu_is_named,
-        reachability::blocked_datagrams_are_named_and_mended,
-        reachability::one_way_is_told_from_both,
-        cuts::halves_that_held_each_other_dead_for_30_s_heal,
+        reachability::blocked_udp_is_reported_until_repaired,
+        reachability::a_one_way_block_is_reported_by_both_sides,
+        cuts::a_partition_of_30_s_heals,
     ]);
     all
 }
@@ -94,28 +94,28 @@ fn quick_cases() -> Vec<Case> {
         addresses::bind_and_advertise_accept_every_usual_spelling,
         addresses::an_explicit_wildcard_listens_on_its_own_family_only,
         addresses::replies_leave_from_the_address_that_was_contacted,
-        doctoring::a_shared_address_is_found,
+        doctor::a_shared_address_is_found,
         names::a_scoped_name_server_and_unroutable_records_work_with_default_flags,
-        doctoring::blocked_datagrams_are_found_at_once_with_their_direction,
-        doctoring::blocked_streams_are_found_at_once,
-        doctoring::the_largest_datagram_that_passes_is_found,
-        doctoring::an_address_that_nobody_reaches_is_found,
+        doctor::blocked_datagrams_are_found_at_once_with_their_direction,
+        doctor::blocked_streams_are_found_at_once,
+        doctor::the_largest_datagram_that_passes_is_found,
+        doctor::an_address_that_nobody_reaches_is_found,
         restarts::a_restart_on_a_new_address_is_one_restart,
-        restarts::a_full_stop_with_data_ends_whole,
-        restarts::a_full_stop_without_data_ends_whole,
-        restarts::a_full_stop_with_data_and_new_addresses_ends_whole,
-        restarts::a_full_stop_without_data_and_new_addresses_ends_whole,
+        restarts::a_full_restart_with_data_recovers,
+        restarts::a_full_restart_without_data_recovers,
+        restarts::a_full_restart_with_data_and_new_addresses_recovers,
+        restarts::a_full_restart_without_data_and_new_addresses_recovers,
         names::stale_names_heal_without_a_restart,
         names::a_service_name_carries_the_ports,
         names::one_dead_address_of_a_name_hides_no_other,
-        names::nodes_of_ipv6_take_no_harm_from_ipv4_records,
+        names::ipv6_nodes_ignore_ipv4_records,
         addresses::an_advertised_port_may_differ_from_the_bound_one,
-        orders::lists_with_oneself_make_one_cluster_in_every_order,
+        start_order::a_shared_join_list_forms_one_cluster,
         capture::without_a_key_everything_is_seen,
         capture::with_a_key_nothing_is_seen,
-        ways::of_datagrams_are_as_they_are_called,
+        fault_injection::each_datagram_fault_has_its_effect,
         addresses::a_wildcard_is_never_advertised,
-        addresses::any_only_address_is_used,
+        addresses::a_sole_address_of_any_kind_is_used,
         addresses::without_any_address_the_error_names_the_option,
     ]
 }

@@ -13,10 +13,10 @@ const A: u16 = 1;
 const AAAA: u16 = 28;
 const SRV: u16 = 33;
 const NXDOMAIN: u8 = 3;
-/// How soon it ends when the test does.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// Read timeout between checks of the stop flag.
+const READ_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// What a name stands for.
+/// A DNS record.
 #[derive(Clone)]
 pub enum Record {
     /// An A or AAAA record.
@@ -34,10 +34,12 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// On `host`, on the usual port of all its addresses; it knows no name.
+    /// Starts an empty server on port 53 of `host`.
     pub fn on(host: &Host) -> Self {
         let socket = host.inside(|| UdpSocket::bind(("::", 53)).expect("the port is free"));
-        socket.set_read_timeout(Some(PATIENCE)).expect("a length");
+        socket
+            .set_read_timeout(Some(READ_TIMEOUT))
+            .expect("a length");
         let table: Arc<Mutex<BTreeMap<String, Vec<Record>>>> = Arc::default();
         let (asked, stop) = (Arc::<AtomicUsize>::default(), Arc::<AtomicBool>::default());
         let (names, questions, end) = (Arc::clone(&table), Arc::clone(&asked), Arc::clone(&stop));
@@ -50,7 +52,7 @@ impl NameServer {
                 questions.fetch_add(1, Ordering::Relaxed);
                 let table = names.lock().unwrap_or_else(PoisonError::into_inner);
                 if let Some(answer) = answer(&buffer[..bytes], &table) {
-                    // Who asked may have gone.
+                    // The client may be gone.
                     let _ = socket.send_to(&answer, from);
                 }
             }
@@ -63,19 +65,19 @@ impl NameServer {
         }
     }
 
-    /// From now on `name` stands for `records`; for a name without any, that it exists.
+    /// Replaces the records of `name`. An empty list gives NODATA.
     pub fn set(&self, name: &str, records: Vec<Record>) {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         table.insert(name.to_owned(), records);
     }
 
-    /// From now on `name` stands for these addresses.
+    /// Replaces the records of `name` by these addresses.
     pub fn set_addresses(&self, name: &str, addresses: &[IpAddr]) {
         let records = addresses.iter().copied().map(Record::Address);
         self.set(name, records.collect());
     }
 
-    /// How many questions it has had.
+    /// Number of queries received.
     pub fn asked(&self) -> usize {
         self.asked.load(Ordering::Relaxed)
     }

@@ -32,8 +32,8 @@ fn named(agents: usize) -> Named {
     }
 }
 
-/// prometheus/alertmanager#1449, hashicorp/consul#22753, grafana/mimir#10866: names were looked up
-/// once; while they were stale or missing, each node was an island, and ready.
+/// prometheus/alertmanager#1449, hashicorp/consul#22753, grafana/mimir#10866: names were resolved
+/// once, so stale records left each node alone yet ready.
 pub fn stale_names_heal_without_a_restart() {
     let mut named = named(2);
     named.server.set_addresses(SEEDS, &[v4(150), v4(151)]);
@@ -89,7 +89,7 @@ pub fn a_service_name_carries_the_ports() {
 
 /// grafana/dskit#185, hashicorp/consul#6531: the IPv4 addresses of nodes that listen on IPv6 only
 /// timed out one by one, and showed up as members.
-pub fn nodes_of_ipv6_take_no_harm_from_ipv4_records() {
+pub fn ipv6_nodes_ignore_ipv4_records() {
     let mut named = named(3);
     let both: Vec<_> = (1..=3)
         .flat_map(|number| [v4(number), v6(number)])
@@ -112,7 +112,7 @@ pub fn nodes_of_ipv6_take_no_harm_from_ipv4_records() {
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{said}");
     assert!(said.contains("joined") && said.contains("--bind"), "{said}");
-    // Each that timed out would take ten seconds.
+    // Each timeout would add ten seconds.
     assert!(started.elapsed() < Duration::from_secs(20));
 }
 

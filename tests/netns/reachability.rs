@@ -1,4 +1,4 @@
-//! Paths that are broken between members that live: all name them, and nobody dies.
+//! Broken paths between live members must be reported by all agents and cause no death.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,14 +10,14 @@ use crate::cluster::{all_alive, cluster, nobody_dies};
 use crate::host::Host;
 use crate::lab::{Lab, v4};
 
-/// Within this a broken path of datagrams is in the list of every agent, and a mended one in none.
+/// Deadline for listing a broken UDP path, and for clearing a repaired one.
 const LISTED_WITHIN: Duration = Duration::from_secs(60);
-/// The same for paths that are asked about in turn: one member a minute.
+/// The deadline for paths that are probed at one member a minute.
 const LISTED_IN_TURN: Duration = Duration::from_secs(150);
-/// Several times what a death takes.
+/// Several times the detection time.
 const LONG: Duration = Duration::from_secs(30);
 
-/// One pair: observer, subject, and the cause as a word.
+/// Observer, subject and cause.
 pub type Pair = (&'static str, &'static str, &'static str);
 
 /// The pairs that an agent lists.
@@ -53,14 +53,14 @@ fn await_listed(lab: &Lab, within: Duration, expected: &[Pair]) {
     }
 }
 
-/// Drops what arrives at host `at` from host `from`, as far as `what` says.
+/// Drops packets from host `from` to host `at` that match `what`.
 pub fn block(lab: &Lab, at: usize, from: usize, what: &str) {
     let rules = format!("ip saddr {} {what} drop", v4(from));
     lab.hosts[at - 1].filter(&rules);
 }
 
 /// hashicorp/memberlist#234, hashicorp/consul#2200: "UDP failed, TCP works" named no cause.
-pub fn blocked_datagrams_are_named_and_mended() {
+pub fn blocked_udp_is_reported_until_repaired() {
     let lab = cluster(5);
     block(&lab, 1, 2, "meta l4proto udp");
     block(&lab, 2, 1, "meta l4proto udp");
@@ -80,7 +80,7 @@ pub fn blocked_datagrams_are_named_and_mended() {
         (pairs == 2.0).then_some(())
     });
     nobody_dies(&lab);
-    lab.hosts[..2].iter().for_each(Host::mend);
+    lab.hosts[..2].iter().for_each(Host::clear_filter);
     await_listed(&lab, LISTED_WITHIN, &[]);
     poll("no pair is named", || {
         let output = lab.hosts[0].client(&["reachability"]);
@@ -91,8 +91,8 @@ pub fn blocked_datagrams_are_named_and_mended() {
     nobody_dies(&lab);
 }
 
-/// hashicorp/consul#5928: half of a connection was missing, and nobody could say which half.
-pub fn one_way_is_told_from_both() {
+/// hashicorp/consul#5928: operators could not tell which direction was blocked.
+pub fn a_one_way_block_is_reported_by_both_sides() {
     let lab = cluster(5);
     block(&lab, 2, 1, "meta l4proto udp");
     let expected = [("n1", "n2", "one-way"), ("n2", "n1", "one-way")];
@@ -105,7 +105,7 @@ pub fn one_way_is_told_from_both() {
     nobody_dies(&lab);
 }
 
-/// hashicorp/serf#498: streams were blocked for hours, and nothing said so.
+/// hashicorp/serf#498: TCP was blocked for hours without any report.
 pub fn blocked_streams_are_named() {
     let lab = cluster(2);
     block(&lab, 1, 2, "meta l4proto tcp");
@@ -114,7 +114,7 @@ pub fn blocked_streams_are_named() {
     nobody_dies(&lab);
 }
 
-/// A link that loses what is longer than it takes: pings pass, tables and news do not.
+/// A link that silently drops large packets passes pings but not updates.
 pub fn a_smaller_mtu_is_named() {
     let mut lab = Lab::new(2);
     lab.hosts[1].filter("meta l4proto udp meta length > 1000 drop");
@@ -127,31 +127,31 @@ pub fn a_smaller_mtu_is_named() {
     nobody_dies(&lab);
 }
 
-/// Where all datagrams are blocked, between all or to and from one, streams show who lives.
+/// With UDP blocked for all nodes or for one, TCP probes keep members alive.
 fn only_streams(hosts: usize) {
     let lab = cluster(hosts);
     let udp = "iifname \"eth0\" meta l4proto udp drop";
     lab.on_all(|host| host.filter(udp));
     thread::sleep(LONG);
     nobody_dies(&lab);
-    lab.on_all(Host::mend);
-    // Now only one does not hear.
+    lab.on_all(Host::clear_filter);
+    // Now block only one node's input.
     lab.hosts[1].filter(udp);
     thread::sleep(LONG);
     nobody_dies(&lab);
-    lab.hosts[1].mend();
+    lab.hosts[1].clear_filter();
     let from_second = format!("ip saddr {} meta l4proto udp drop", v4(2));
     lab.on_all(|host| host.filter(&from_second));
     thread::sleep(LONG);
     nobody_dies(&lab);
 }
 
-/// An answer over a stream is a proof of life like any other.
+/// An ack over TCP counts like any other.
 pub fn where_only_streams_pass_three_live() {
     only_streams(3);
 }
 
-/// The same in a cluster in which not everybody asks everybody.
+/// The same in a cluster where each node monitors only some members.
 pub fn where_only_streams_pass_ten_live() {
     only_streams(10);
 }

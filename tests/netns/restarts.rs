@@ -1,19 +1,19 @@
-//! Agents that are killed and come back, one or all, in several orders.
+//! Restarts of one agent or of the whole cluster.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::agent::member;
-use crate::chaos::silences::TOLERATED;
+use crate::chaos::outages::TOLERATED;
 use crate::cluster::{all_alive, calm, nobody_dies};
 use crate::dir::Dir;
 use crate::host::status;
 use crate::lab::{Lab, v4};
 use crate::name_server::NameServer;
 
-/// What differs between full stops.
+/// Parameters of a full restart.
 struct Variant {
-    /// In which order the agents start again.
+    /// The start order.
     order: [usize; 4],
     pause: Duration,
     data: bool,
@@ -21,7 +21,7 @@ struct Variant {
 }
 
 /// Kills all agents at once and starts all again.
-fn full_stop(variant: &Variant) {
+fn full_restart(variant: &Variant) {
     let mut lab = Lab::new(5);
     let dir = Dir::new();
     let server_address = v4(5).to_string();
@@ -62,9 +62,9 @@ fn full_stop(variant: &Variant) {
     nobody_dies(&lab);
 }
 
-/// hashicorp/serf#333, rqlite/rqlite#1293: after an outage of all, some stayed out.
-pub fn a_full_stop_without_data_ends_whole() {
-    full_stop(&Variant {
+/// hashicorp/serf#333, rqlite/rqlite#1293: some nodes did not rejoin after a full outage.
+pub fn a_full_restart_without_data_recovers() {
+    full_restart(&Variant {
         order: [3, 1, 4, 2],
         pause: Duration::from_millis(1500),
         data: false,
@@ -72,9 +72,9 @@ pub fn a_full_stop_without_data_ends_whole() {
     });
 }
 
-/// The same, with what the data directories hold.
-pub fn a_full_stop_with_data_ends_whole() {
-    full_stop(&Variant {
+/// The same with data directories.
+pub fn a_full_restart_with_data_recovers() {
+    full_restart(&Variant {
         order: [4, 3, 2, 1],
         pause: Duration::from_secs(3),
         data: true,
@@ -83,8 +83,8 @@ pub fn a_full_stop_with_data_ends_whole() {
 }
 
 /// hashicorp/consul#1271, prometheus/alertmanager#1449: all came back with other addresses.
-pub fn a_full_stop_without_data_and_new_addresses_ends_whole() {
-    full_stop(&Variant {
+pub fn a_full_restart_without_data_and_new_addresses_recovers() {
+    full_restart(&Variant {
         order: [2, 4, 1, 3],
         pause: Duration::ZERO,
         data: false,
@@ -93,8 +93,8 @@ pub fn a_full_stop_without_data_and_new_addresses_ends_whole() {
 }
 
 /// The same, with data directories that hold the old addresses.
-pub fn a_full_stop_with_data_and_new_addresses_ends_whole() {
-    full_stop(&Variant {
+pub fn a_full_restart_with_data_and_new_addresses_recovers() {
+    full_restart(&Variant {
         order: [1, 2, 3, 4],
         pause: Duration::ZERO,
         data: true,
@@ -139,8 +139,8 @@ pub fn a_restart_on_a_new_address_is_one_restart() {
             })
         });
         calm(&lab);
-        // Without the identity of its earlier life it is a stranger, admitted when the holder of the
-        // name has been silent for as long as a death takes: a death may come first.
+        // A node with a new identity is admitted only after the old one has timed out, so a death
+        // may come first.
         let may_die = late || !arguments.contains(&"--data-dir");
         for ((host, before), after) in lab.hosts.iter().zip(&before).zip(&restarts(&lab)) {
             let (deaths, restarts) = (host.events("member-dead"), after - before);

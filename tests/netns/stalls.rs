@@ -1,4 +1,4 @@
-//! Agents that stand still, networks that lose a third of all packets, and who dies in them.
+//! Failure detection under process pauses and heavy packet loss.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::agent::count;
-use crate::chaos::silences::TOLERATED;
+use crate::chaos::outages::TOLERATED;
 use crate::cluster::{calm, cluster};
 use crate::host::{Host, status};
 use crate::lab::Lab;
@@ -16,13 +16,13 @@ use crate::lab::Lab;
 const AGENTS: usize = 20;
 /// Pauses of each length.
 const PAUSES: usize = 6;
-/// Between two pauses, of different agents.
+/// Interval between pauses.
 const BETWEEN: Duration = Duration::from_secs(3);
-/// For how long the lossy network is watched.
+/// Duration of the packet loss.
 const LOSSY: Duration = Duration::from_secs(60);
-/// Most suspicions of all agents together in that time.
+/// Maximum total suspicions during that time.
 const SUSPICIONS_MAX: f64 = 10.0;
-/// Within this an agent that was killed under loss is dead in every table.
+/// Deadline for detecting a killed agent under loss.
 const DEAD_WITHIN: Duration = Duration::from_secs(20);
 
 /// Suspicions that all agents raised.
@@ -37,11 +37,10 @@ fn suspicions(lab: &Lab) -> f64 {
         .sum()
 }
 
-/// hashicorp/consul#1212, #916: a process that stood still for a few seconds
-/// was declared dead.
+/// hashicorp/consul#1212, #916: a process paused for a few seconds was declared dead.
 pub fn pauses_of_two_and_of_four_and_a_half_seconds_kill_nobody() {
     let lab = cluster(AGENTS);
-    // Who stood still for longer than it was to, because this test did too.
+    // Agents that were paused for too long because the test itself stalled.
     let mut excused = BTreeSet::new();
     for length in [Duration::from_secs(2), Duration::from_millis(4500)] {
         for pause in 0..PAUSES {
@@ -66,7 +65,7 @@ pub fn pauses_of_two_and_of_four_and_a_half_seconds_kill_nobody() {
     assert!(excused.len() < PAUSES, "too busy a machine: {excused:?}");
 }
 
-/// Whom the agent of a host has ever held dead.
+/// The members that this host's agent has ever declared dead.
 fn died(host: &Host) -> Vec<String> {
     let log: Value = serde_json::from_str(&host.get("/v1/events?limit=1000").body).expect("JSON");
     let events = log["events"].as_array().expect("a list").iter();
@@ -75,7 +74,7 @@ fn died(host: &Host) -> Vec<String> {
     deaths.map(name).collect()
 }
 
-/// hashicorp/memberlist#145: under packet loss members went up and down for as long as it lasted.
+/// hashicorp/memberlist#145: members flapped for as long as packet loss lasted.
 pub fn a_third_of_all_packets_lost_kills_nobody_and_hides_no_death() {
     let mut lab = cluster(AGENTS);
     let lossy = "iifname \"eth0\" meta l4proto { udp, tcp } numgen random mod 100 < 30 drop";

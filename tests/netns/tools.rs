@@ -56,7 +56,7 @@ pub fn prepare() -> Result<(), String> {
     Err(format!("cannot start `unshare`: {error}"))
 }
 
-/// A command that is also found where administrators' programs are: others' paths may lack those.
+/// A command that is also searched in the sbin directories.
 pub fn command(program: &str) -> Command {
     let path = std::env::var("PATH").unwrap_or_default();
     let mut command = Command::new(program);
@@ -64,8 +64,8 @@ pub fn command(program: &str) -> Command {
     command
 }
 
-/// A process that holds new namespaces of these kinds, once `script` has been run in them. They
-/// last as long as it does, and it as long as the pipe to it.
+/// Creates namespaces of these kinds and runs `script` in them. The returned process holds them
+/// until its stdin closes.
 pub fn hold(kinds: &[&str], script: &str) -> Child {
     let mut holder = command("unshare")
         .args(kinds)
@@ -88,7 +88,7 @@ pub fn hold(kinds: &[&str], script: &str) -> Child {
     holder
 }
 
-/// Runs `program` with `input`; fails the test with what it said.
+/// Runs `program` with `input`, and panics with its stderr on failure.
 pub fn run(program: &str, arguments: &[&str], input: &str) {
     let mut child = command(program)
         .args(arguments)

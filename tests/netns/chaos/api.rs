@@ -1,4 +1,4 @@
-//! The HTTP interface of an agent at its fixed address, asked from inside its namespace.
+//! An HTTP client for use inside an agent's namespace.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// Where every agent serves: each has a loopback interface of its own.
+/// Every agent can use this address, because each has its own loopback interface.
 pub const ADDRESS: &str = "127.0.0.1:7481";
-/// An agent that stands still is not waited for longer.
+/// Request timeout, for paused agents.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Status code and body.
@@ -25,7 +25,7 @@ pub fn json(path: &str) -> Option<Value> {
     (status == 200).then(|| serde_json::from_str(&body).ok())?
 }
 
-/// Whether anything at all is said within a second.
+/// Whether the agent responds within a second.
 pub fn answers_soon() -> bool {
     let soon = Duration::from_secs(1);
     TcpStream::connect(ADDRESS).is_ok_and(|mut stream| {

@@ -1,20 +1,20 @@
-//! Faults on real agents: scenarios from files or drawn from a seed, played on a network of
-//! namespaces, and what must hold meanwhile and afterwards.
+//! Fault injection on real agents. A scenario comes from a file or a seed, runs in network
+//! namespaces, and is checked during and after the run.
 
 mod api;
 mod disk;
+mod exhaustion;
 mod figures;
 pub mod keys;
 mod ledger;
 mod load;
 pub mod network;
 mod node;
+pub mod outages;
 mod outcome;
 pub mod plan;
 pub mod play;
 pub mod relay;
 pub mod scenario;
-pub mod silences;
 mod stage;
-mod strain;
 mod tail;

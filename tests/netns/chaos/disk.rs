@@ -1,4 +1,4 @@
-//! A small disk: a file system in memory, in a mount namespace of its own.
+//! A small tmpfs in its own mount namespace.
 
 use std::fs::File;
 use std::io::Write;
@@ -7,17 +7,17 @@ use std::process::Child;
 use crate::tools;
 
 const SIZE_MIB: usize = 32;
-/// What is written at a time while it is filled; then byte by byte.
+/// Write size for filling the disk. The remainder is filled byte by byte.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// A disk, mounted on a directory. It lasts as long as this does.
+/// A mounted disk, unmounted on drop.
 pub struct Disk {
     holder: Child,
     directory: String,
 }
 
 impl Disk {
-    /// An empty one on `directory`, which exists.
+    /// Mounts an empty disk on the existing `directory`.
     pub fn new(directory: &str) -> Self {
         let script = format!("mount -t tmpfs -o size={SIZE_MIB}m none {directory}");
         let holder = tools::hold(&["--mount"], &script);
@@ -25,7 +25,7 @@ impl Disk {
         Disk { holder, directory }
     }
 
-    /// The command that runs the command after it where the disk is mounted.
+    /// A command prefix that enters the disk's mount namespace.
     pub fn wrapper(&self) -> [String; 3] {
         let mount = format!("--mount=/proc/{}/ns/mnt", self.holder.id());
         ["nsenter".to_owned(), mount, "--".to_owned()]
@@ -39,7 +39,7 @@ impl Disk {
         while file.write_all(&[0]).is_ok() {}
     }
 
-    /// Takes away what filled it.
+    /// Deletes the filler file.
     pub fn free(&self) {
         std::fs::remove_file(self.filler()).expect("it was filled");
     }

@@ -1,10 +1,10 @@
-//! What a node uses and counts.
+//! Resource usage and counters of a node.
 
 use std::time::Duration;
 
 use super::api;
 
-/// What a process uses at one instant.
+/// One sample of a process's resource usage.
 #[derive(Debug, Clone, Copy)]
 pub struct Usage {
     /// Resident memory.
@@ -18,7 +18,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Of this process; `None` when it has ended.
+    /// Returns `None` if the process has exited.
     pub fn of(pid: u32) -> Option<Self> {
         if pid == 0 {
             return None;
@@ -41,21 +41,21 @@ impl Usage {
     }
 }
 
-/// What a node counts, over all its lives.
+/// A node's counters, summed across restarts.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counts {
     /// Probes with any outcome.
     pub probes: u64,
     /// Suspicions that it raised.
     pub suspicions: u64,
-    /// Members it held dead that came back in the same life.
+    /// Members declared dead that returned in the same generation.
     pub false_deaths: u64,
     /// Packets that it refused.
     pub rejected: u64,
 }
 
 impl Counts {
-    /// Of the life that this text of `/metrics` is about.
+    /// Parses the output of `/metrics`.
     pub fn from_metrics(text: &str) -> Self {
         let sum = |name: &str, label: &str| api::metric(text, name, label);
         Counts {
@@ -79,17 +79,17 @@ impl Counts {
 /// All samples of a node.
 #[derive(Default)]
 pub struct Samples {
-    /// How often it was started.
+    /// Number of starts.
     pub lives: u32,
-    /// When the run began.
+    /// The sample at the start of the run.
     pub start: Option<Usage>,
     /// The latest.
     pub last: Option<Usage>,
-    /// The most memory at any time.
+    /// Peak memory.
     pub resident_kib_max: u64,
-    /// The most descriptors at any time.
+    /// Peak number of descriptors.
     pub files_max: u64,
-    /// Answers of `/livez`.
+    /// Response times of `/livez`.
     latencies: Vec<Duration>,
     /// Hundredths of a second of processor time between two samples, which are a second apart.
     ticks: Vec<u64>,
@@ -105,7 +105,7 @@ impl Samples {
         self.this_life = Counts::default();
     }
 
-    /// The run begins: what is used now is the start.
+    /// Takes the current usage as the baseline.
     pub fn begin_run(&mut self) {
         self.start = self.last;
     }
@@ -121,22 +121,22 @@ impl Samples {
         self.latencies.extend(latency);
     }
 
-    /// Notes the counters of this life.
+    /// Records the counters of the current process.
     pub fn count(&mut self, counts: Counts) {
         self.this_life = counts;
     }
 
-    /// The counters of all lives.
+    /// The counters summed across restarts.
     pub fn counts(&self) -> Counts {
         self.earlier_lives.plus(self.this_life)
     }
 
-    /// Processor time in each second, in the mean.
+    /// Mean CPU usage.
     pub fn processor_percent(&self) -> f64 {
         self.ticks.iter().sum::<u64>() as f64 / self.ticks.len().max(1) as f64
     }
 
-    /// All answers of `/livez`.
+    /// Response times of `/livez`.
     pub fn latencies(&self) -> &[Duration] {
         &self.latencies
     }

@@ -1,4 +1,4 @@
-//! The keys of a scenario: made by the program itself, called k1, k2 and so on.
+//! The encryption keys of a scenario, named k1, k2 and so on.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -12,7 +12,7 @@ use super::scenario::{Kind, Scenario};
 pub struct Keys(BTreeMap<String, String>);
 
 impl Keys {
-    /// All that the scenario names.
+    /// Generates every key that the scenario mentions.
     pub fn made_for(scenario: &Scenario) -> Self {
         let commands = scenario.commands.iter().flat_map(|command| &command.run);
         let faults = scenario.faults.iter().flat_map(|fault| match &fault.kind {
@@ -33,12 +33,12 @@ impl Keys {
         Keys(named.map(|name| (name.clone(), new_key())).collect())
     }
 
-    /// The key called `word`; any other word is itself.
+    /// Expands a key name. Other words are returned unchanged.
     pub fn text<'a>(&'a self, word: &'a str) -> &'a str {
         self.0.get(word).map_or(word, String::as_str)
     }
 
-    /// Writes a file of these keys, the one that seals first.
+    /// Writes a key file, primary key first.
     pub fn write(&self, names: &[String], path: &str) {
         let texts: Vec<&str> = names.iter().map(|name| self.text(name)).collect();
         write_keys(&texts, path);
@@ -59,7 +59,7 @@ fn is_key(word: &str) -> bool {
         .is_some_and(|digits| digits.parse::<u32>().is_ok())
 }
 
-/// Has the program make one.
+/// Generates a key with the `rumord` binary.
 pub fn new_key() -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_rumord"))
         .arg("keygen")

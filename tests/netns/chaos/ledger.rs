@@ -1,22 +1,22 @@
-//! The events that clients have sent: which were answered, and by what name all know them.
+//! Records the events that clients sent and the responses they got.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-/// An event on its way to an answer.
+/// An event awaiting a successful response.
 pub struct Job {
     /// Its idempotency key, which is also its payload.
     pub key: String,
-    /// Whether it has been answered before, and must get the same answer again.
+    /// Whether this repeats an accepted request, so that the response must be the same.
     pub again: bool,
 }
 
-/// What was answered about an event.
+/// An accepted event.
 pub struct Answered {
     /// When it was sent for the first time.
     pub sent: Instant,
-    /// Its name everywhere.
+    /// The cluster-wide event id.
     pub uid: String,
 }
 
@@ -26,9 +26,9 @@ struct Book {
     sent: BTreeMap<String, Instant>,
     answered: BTreeMap<String, Answered>,
     waiting: VecDeque<Job>,
-    /// Requests that were answered, those sent again included.
+    /// Successful requests, including repeats.
     answers: u64,
-    /// Requests that got no answer, or one that says to try again.
+    /// Requests with no response or a retryable error.
     failures: u64,
     contradictions: Vec<String>,
 }
@@ -41,11 +41,11 @@ pub struct Ledger(Mutex<Book>);
 pub struct Totals {
     /// Events.
     pub sent: usize,
-    /// Events with an answer.
+    /// Accepted events.
     pub answered: usize,
-    /// Requests with an answer.
+    /// Successful requests.
     pub answers: u64,
-    /// Requests without, or with one that says to try again.
+    /// Requests with no response or a retryable error.
     pub failures: u64,
 }
 
@@ -63,25 +63,25 @@ impl Ledger {
         Job { key, again: false }
     }
 
-    /// One that waits to be sent again.
+    /// The next job to retry.
     pub fn waiting_job(&self) -> Option<Job> {
         self.book().waiting.pop_front()
     }
 
-    /// Puts off a job that got no answer.
-    pub fn put_off(&self, job: Job) {
+    /// Queues a failed job for retry.
+    pub fn retry_later(&self, job: Job) {
         let mut book = self.book();
         book.failures += 1;
         book.waiting.push_back(job);
     }
 
-    /// Has an event that was answered sent once more, whoever takes it.
+    /// Queues an accepted event to be sent again through any node.
     pub fn repeat(&self, job: Job) {
         let job = Job { again: true, ..job };
         self.book().waiting.push_back(job);
     }
 
-    /// Notes an answer, which must be the same at every time.
+    /// Records a response, which must match earlier ones for the same key.
     pub fn answer(&self, job: &Job, uid: String) {
         let mut book = self.book();
         book.answers += 1;
@@ -98,23 +98,23 @@ impl Ledger {
         }
     }
 
-    /// Notes an answer that nobody should get.
+    /// Records an incorrect response.
     pub fn contradict(&self, what: String) {
         self.book().contradictions.push(what);
     }
 
-    /// Whether every event has its answer.
+    /// Whether every event has been accepted.
     pub fn is_settled(&self) -> bool {
         let book = self.book();
         book.answered.len() == book.sent.len() && book.waiting.is_empty()
     }
 
-    /// Does `work` with all events that were answered.
+    /// Calls `work` with all accepted events.
     pub fn with_answered<T>(&self, work: impl FnOnce(&BTreeMap<String, Answered>) -> T) -> T {
         work(&self.book().answered)
     }
 
-    /// Answers that nobody should have got.
+    /// The incorrect responses.
     pub fn contradictions(&self) -> Vec<String> {
         self.book().contradictions.clone()
     }

@@ -1,5 +1,4 @@
-//! A client at each node, which sends events under keys until each is answered: at this node, or at
-//! another one whose client takes over.
+//! One client per node sends events with idempotency keys. Any client may retry a failed request.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -11,22 +10,21 @@ use super::api;
 use super::ledger::{Job, Ledger};
 use super::node::Node;
 
-/// After a request without an answer, and while there is nothing to do.
+/// Delay after a failed request, and while idle.
 const PAUSE: Duration = Duration::from_millis(50);
-/// One event in so many is sent a second time after its answer.
+/// One in this many accepted events is sent again.
 const REPEATED: u64 = 8;
-/// How long the clients may take at the end to get every answer.
+/// Timeout for the remaining retries at the end of a run.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 
-/// When clients send new events, and when they stop.
+/// Controls when the clients stop.
 pub struct Phase {
-    /// No new events: only those without an answer are still sent.
+    /// Set when only retries are still sent.
     closing: AtomicBool,
     over: AtomicBool,
 }
 
 impl Phase {
-    /// The beginning.
     pub fn new() -> Self {
         Phase {
             closing: AtomicBool::new(false),
@@ -34,7 +32,7 @@ impl Phase {
         }
     }
 
-    /// Stops new events, and waits until every one that was sent is answered; whether that was so.
+    /// Stops new events and waits for the retries. Returns whether all were accepted.
     pub fn settle(&self, ledger: &Ledger) -> bool {
         self.closing.store(true, Ordering::Relaxed);
         let begun = Instant::now();
@@ -50,7 +48,7 @@ impl Phase {
     }
 }
 
-/// Sends events at `node`, so many a second, inside its namespace.
+/// Sends events to `node` at the given rate. Call inside its namespace.
 pub fn send(node: &Node, per_second: f64, ledger: &Ledger, phase: &Phase) {
     let (begun, mut made) = (Instant::now(), 0);
     while !phase.over.load(Ordering::Relaxed) {
@@ -63,7 +61,7 @@ pub fn send(node: &Node, per_second: f64, ledger: &Ledger, phase: &Phase) {
         match ledger.waiting_job() {
             Some(job) => attempt(job, ledger),
             None if new => {
-                // What was not sent while it did not answer is not made up for.
+                // Do not catch up on events skipped during an outage.
                 made = due;
                 attempt(ledger.new_job(), ledger);
             }
@@ -90,7 +88,7 @@ fn attempt(job: Job, ledger: &Ledger) {
             }
         }
         None | Some((409 | 429 | 503, _)) => {
-            ledger.put_off(job);
+            ledger.retry_later(job);
             thread::sleep(PAUSE);
         }
         Some((status, body)) => {

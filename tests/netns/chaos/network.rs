@@ -1,4 +1,4 @@
-//! The faults of the network that last at present, and what they make of each host's filter.
+//! Translates the active network faults into each host's packet filter.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,19 +8,19 @@ use std::time::Duration;
 use crate::host::Host;
 use crate::lab::v4;
 
-use super::relay::{Relay, Way};
+use super::relay::{Impairment, Relay};
 use super::scenario::{Kind, Transport, number};
 
 /// The network between hosts.
 pub struct Network<'a> {
     hosts: &'a [Host],
     relays: &'a [Relay],
-    /// Faults that last, by a number of their own.
+    /// Active faults by id.
     faults: Mutex<BTreeMap<usize, Kind>>,
 }
 
 impl<'a> Network<'a> {
-    /// One without a fault, with a relay for each host.
+    /// A fault-free network with one relay per host.
     pub fn new(hosts: &'a [Host], relays: &'a [Relay]) -> Self {
         assert_eq!(hosts.len(), relays.len());
         Network {
@@ -44,7 +44,7 @@ impl<'a> Network<'a> {
         });
     }
 
-    /// Changes the list, and sets the hosts to what it then says, all at the same time.
+    /// Changes the active faults and reconfigures all hosts concurrently.
     fn change(&self, change: impl FnOnce(&mut BTreeMap<usize, Kind>)) {
         let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
         let before: Vec<_> = self.all().map(|host| setting(host, &faults)).collect();
@@ -63,14 +63,17 @@ impl<'a> Network<'a> {
         1..=self.hosts.len()
     }
 
-    /// Sets the host of this number to `after`.
+    /// Applies `after` to one host.
     fn set(&self, host: usize, before: &Setting, after: &Setting) {
         let (place, relay) = (&self.hosts[host - 1], &self.relays[host - 1]);
         if before.rules != after.rules {
             place.filter(&after.rules);
         }
         relay.set(after.way);
-        match (before.way == Way::default(), after.way == Way::default()) {
+        match (
+            before.way == Impairment::default(),
+            after.way == Impairment::default(),
+        ) {
             (true, false) => place.nft(&Relay::rules()),
             (false, true) => place.nft("delete table inet ways\n"),
             _ => {}
@@ -78,18 +81,18 @@ impl<'a> Network<'a> {
     }
 }
 
-/// What a host does with what arrives.
+/// A host's treatment of incoming packets.
 #[derive(PartialEq, Eq)]
 struct Setting {
     rules: String,
-    way: Way,
+    way: Impairment,
 }
 
-/// The setting of host `at` while these faults last.
+/// The setting of host `at` under `faults`.
 fn setting(at: usize, faults: &BTreeMap<usize, Kind>) -> Setting {
     let mut setting = Setting {
         rules: String::new(),
-        way: Way::default(),
+        way: Impairment::default(),
     };
     for fault in faults.values() {
         setting.add(at, fault);
@@ -133,18 +136,18 @@ impl Setting {
         }
     }
 
-    /// Drops what matches.
+    /// Adds a drop rule.
     fn drop(&mut self, matching: &str) {
         let _ = writeln!(self.rules, "{matching} drop");
     }
 }
 
-/// Whether a list of nodes holds that of number `at`; an empty one stands for all.
+/// Whether `nodes` includes node `at`. An empty list means all nodes.
 fn concerns(nodes: &[String], at: usize) -> bool {
     nodes.is_empty() || nodes.iter().any(|name| number(name) == at)
 }
 
-/// The addresses of these nodes as a set of the filter.
+/// The nodes' addresses as an nftables set.
 fn addresses(nodes: &[String]) -> String {
     let all: Vec<_> = nodes
         .iter()

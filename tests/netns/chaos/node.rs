@@ -1,4 +1,4 @@
-//! One node: its process over several lives, its files, and what is read of it meanwhile.
+//! One node of a scenario: its process across restarts, its files and its measurements.
 
 use std::collections::BTreeSet;
 use std::fs::DirEntry;
@@ -22,17 +22,16 @@ use super::figures::{Counts, Samples, Usage};
 use super::relay::GOSSIP;
 use super::tail::Tail;
 
-/// How often it is tried to leave a process no free descriptor, and the pause between.
+/// Attempts to exhaust a process's descriptors, and the delay between them.
 const LIMITING_ATTEMPTS: u32 = 10;
 const SETTLING: Duration = Duration::from_millis(200);
 
 /// A node of a scenario.
 pub struct Node<'a> {
-    /// 3 of n3.
+    /// For example 3 for n3.
     pub number: usize,
-    /// n3.
     pub name: String,
-    /// Whether it keeps nothing over a restart.
+    /// Whether the node has no data directory.
     pub memory: bool,
     host: &'a Host,
     disk: Option<Disk>,
@@ -43,7 +42,7 @@ pub struct Node<'a> {
     agent: Mutex<Option<Agent>>,
     /// The process; 0 when there is none.
     pid: AtomicU32,
-    /// Faults at present because of which it does not answer its clients.
+    /// Number of active faults that keep it from serving clients.
     mute: AtomicUsize,
     /// Whether it is meant to be a member.
     member: AtomicBool,
@@ -51,12 +50,12 @@ pub struct Node<'a> {
     samples: Mutex<Samples>,
     /// Whether it was started and has not yet been seen as a member by all.
     joining: AtomicBool,
-    /// Since when it has been a member without an interruption.
-    whole_since: Mutex<Instant>,
+    /// Start of its uninterrupted membership.
+    member_since: Mutex<Instant>,
 }
 
 impl<'a> Node<'a> {
-    /// One that has not been started.
+    /// Creates the node without starting it.
     pub fn new(host: &'a Host, number: usize, dir: &Dir, arguments: Vec<String>) -> Self {
         Node {
             number,
@@ -74,11 +73,11 @@ impl<'a> Node<'a> {
             tail: Mutex::new(Tail::default()),
             samples: Mutex::new(Samples::default()),
             joining: AtomicBool::new(false),
-            whole_since: Mutex::new(Instant::now()),
+            member_since: Mutex::new(Instant::now()),
         }
     }
 
-    /// The same with a data directory, on a small disk of its own if wished.
+    /// Adds a data directory, optionally on its own small disk.
     pub fn with_data(mut self, directory: &str, own_disk: bool) -> Self {
         std::fs::create_dir_all(directory).expect("the directory is ours");
         self.disk = own_disk.then(|| Disk::new(directory));
@@ -95,7 +94,7 @@ impl<'a> Node<'a> {
             .unwrap_or_else(|| panic!("{} has no disk of its own: name it in `disks`", self.name))
     }
 
-    /// Starts it, with a clock since boot that is ahead by so many seconds.
+    /// Starts the agent, optionally with its boot clock advanced by `uptime_ahead` seconds.
     pub fn start(&self, uptime_ahead: Option<u64>) {
         let mut wrapper: Vec<String> = Vec::new();
         wrapper.extend(self.disk.iter().flat_map(Disk::wrapper));
@@ -122,7 +121,7 @@ impl<'a> Node<'a> {
         }
         arguments.extend(self.arguments.iter().map(String::as_str));
         if self.memory {
-            lock(&self.tail).begin_anew();
+            lock(&self.tail).reset();
         }
         let start = || Starting::spawn_by(&wrapper, &self.name, &arguments).ready();
         let agent = self.host.inside(start);
@@ -136,12 +135,12 @@ impl<'a> Node<'a> {
         self.member.store(true, Ordering::Relaxed);
     }
 
-    /// It runs, and is not to be a member.
-    pub fn cast_out(&self) {
+    /// Marks the running node as one that the cluster must reject.
+    pub fn expect_rejection(&self) {
         self.member.store(false, Ordering::Relaxed);
     }
 
-    /// Runs `rumord` as a client of its agent: the exit code, and what it said.
+    /// Runs a client command. Returns the exit code and output.
     pub fn run(&self, words: &[&str]) -> (Option<i32>, String) {
         let output = self.inside(|| {
             Command::new(env!("CARGO_BIN_EXE_rumord"))
@@ -159,15 +158,15 @@ impl<'a> Node<'a> {
 
     /// Kills it.
     pub fn kill(&self) {
-        self.harvest();
+        self.collect_state();
         self.member.store(false, Ordering::Relaxed);
         self.pid.store(0, Ordering::Relaxed);
         *lock(&self.agent) = None;
     }
 
-    /// Has it leave, and waits for its end; whether it answered and ended well.
+    /// Makes the agent leave. Returns whether it responded and exited successfully.
     pub fn leave(&self) -> bool {
-        self.harvest();
+        self.collect_state();
         self.member.store(false, Ordering::Relaxed);
         let key = format!("leave-{}-{}", self.name, self.pid.load(Ordering::Relaxed));
         let answer = self.host.inside(|| api::post("/v1/leave", "{}", &key));
@@ -187,8 +186,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Lets its process open nothing beyond what it has open; the limit it had, or `None` if it goes
-    /// on taking connections.
+    /// Lowers the descriptor limit to the number in use. Returns the old limit, or `None` if the
+    /// agent still accepts connections.
     pub fn limit_files(&self) -> Option<Rlimit> {
         let mut before = None;
         for _ in 0..LIMITING_ATTEMPTS {
@@ -201,17 +200,17 @@ impl<'a> Node<'a> {
             if !self.inside(api::answers_soon) {
                 return before;
             }
-            // A number that was in use has become free meanwhile.
+            // A descriptor was closed in the meantime.
             thread::sleep(SETTLING);
         }
         before.map(|before| self.allow_files(before));
         None
     }
 
-    /// Changes the limit of its files; the limit it had.
+    /// Sets the descriptor limit and returns the old one.
     pub fn allow_files(&self, limit: Rlimit) -> Option<Rlimit> {
         let pid = i32::try_from(self.pid.load(Ordering::Relaxed)).ok();
-        // Without a process it would be the own limit.
+        // Without a pid this would change the test's own limit.
         let pid = pid.and_then(Pid::from_raw)?;
         Some(prlimit(Some(pid), Resource::Nofile, limit).expect("it is ours and runs"))
     }
@@ -244,8 +243,8 @@ impl<'a> Node<'a> {
         self.inside(|| api::json(path))
     }
 
-    /// Reads what is new in its log of events and its counters, if it answers.
-    pub fn harvest(&self) {
+    /// Reads new events and the counters, if the agent responds.
+    pub fn collect_state(&self) {
         if !self.answers() {
             return;
         }
@@ -271,36 +270,35 @@ impl<'a> Node<'a> {
         lock(&self.samples).take(usage, latency.flatten());
     }
 
-    /// Reads what is new in its log of events, inside its namespace.
+    /// Reads new events. Call inside the namespace.
     pub fn follow(&self) {
         if self.answers() {
             lock(&self.tail).read();
         }
     }
 
-    /// Notes that it is a member in all tables, again or still.
-    pub fn is_whole(&self) {
+    /// Records that all tables list the node.
+    pub fn mark_joined(&self) {
         if self.joining.swap(false, Ordering::Relaxed) {
-            *lock(&self.whole_since) = Instant::now();
+            *lock(&self.member_since) = Instant::now();
         }
     }
 
-    /// Since when it has been a member without an interruption.
-    pub fn whole_since(&self) -> Instant {
-        *lock(&self.whole_since)
+    /// Start of its uninterrupted membership.
+    pub fn member_since(&self) -> Instant {
+        *lock(&self.member_since)
     }
 
-    /// What its log has held.
+    /// The events read so far.
     pub fn tail(&self) -> MutexGuard<'_, Tail> {
         lock(&self.tail)
     }
 
-    /// What was measured of it.
     pub fn samples(&self) -> MutexGuard<'_, Samples> {
         lock(&self.samples)
     }
 
-    /// Bytes that it has logged in all its lives.
+    /// Total log output across restarts.
     pub fn log_bytes(&self) -> u64 {
         std::fs::metadata(&self.log).map_or(0, |log| log.len())
     }
@@ -314,10 +312,10 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The length of a pause between two samples of a node.
+/// Sampling interval.
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
-/// The number that the next file of a process gets.
+/// The lowest unused descriptor of a process.
 fn free_number(pid: u32) -> Option<u64> {
     let entries = std::fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
     let number = |entry: DirEntry| entry.file_name().to_str()?.parse().ok();

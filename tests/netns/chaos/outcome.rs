@@ -1,4 +1,4 @@
-//! What came of a run: figures of each node, and what did not hold.
+//! The result of a run: per-node figures and violated expectations.
 
 use std::fmt;
 use std::sync::PoisonError;
@@ -10,32 +10,31 @@ use super::scenario::number;
 use super::stage::Stage;
 
 const KIB: f64 = 1024.0;
-/// What an event of a client takes in the log, its key and its delivery included.
+/// Memory per logged user event, including its key and delivery state.
 const EVENT_KIB: f64 = 1.25;
-/// Events that a log holds at most.
+/// Capacity of the in-memory event log.
 const EVENTS_MAX: usize = 16_384;
-/// How long `/livez` may take at the 99th percentile on a node with which nothing is wrong, while
-/// everything shares few processors.
+/// Limit for the 99th percentile of `/livez` on a healthy node, on a busy machine.
 const LIVE_WITHIN: Duration = Duration::from_secs(3);
 
 /// The outcome of a run.
 pub struct Outcome {
     table: String,
-    complaints: Vec<String>,
+    violations: Vec<String>,
 }
 
-/// What came of the events that one node should have, and of the deaths it logged.
+/// The event and death totals of one node.
 struct Account {
     held: usize,
     missing: Vec<String>,
     doubled: u64,
     deaths: usize,
-    /// Deaths without a reason.
+    /// Deaths that no fault explains.
     mistakes: Vec<String>,
 }
 
 impl Outcome {
-    /// Reckons up a run.
+    /// Evaluates a run.
     pub fn new(stage: &Stage, ledger: &Ledger) -> Self {
         let accounts: Vec<Account> = stage
             .nodes
@@ -45,9 +44,9 @@ impl Outcome {
         let minutes = stage.seconds() / 60.0;
         let mut outcome = Outcome {
             table: head(),
-            complaints: stage.complaints(),
+            violations: stage.violations(),
         };
-        outcome.complaints.extend(ledger.contradictions());
+        outcome.violations.extend(ledger.contradictions());
         for (node, account) in stage.nodes.iter().zip(&accounts) {
             outcome.table.push_str(&row(node, account, minutes));
             outcome.judge(stage, node, account, minutes);
@@ -63,23 +62,23 @@ impl Outcome {
             .suspicions
             .is_some_and(|most| suspicions > most)
         {
-            outcome.complaints.push(format!("{suspicions} suspicions"));
+            outcome.violations.push(format!("{suspicions} suspicions"));
         }
         outcome.table.push_str(&totals(stage, ledger, &accounts));
         outcome
     }
 
-    /// Whether all held.
+    /// Whether all expectations held.
     pub fn passed(&self) -> bool {
-        self.complaints.is_empty()
+        self.violations.is_empty()
     }
 
-    /// The events that `node` should have and has not.
+    /// The events that `node` is missing.
     pub fn missing(node: &Node, ledger: &Ledger) -> Vec<String> {
         if !node.is_member() {
             return Vec::new();
         }
-        let (tail, since) = (node.tail(), node.whole_since());
+        let (tail, since) = (node.tail(), node.member_since());
         ledger.with_answered(|answered| {
             let due = answered
                 .iter()
@@ -89,10 +88,10 @@ impl Outcome {
         })
     }
 
-    /// Notes what one node has done wrong, or used too much of.
+    /// Records one node's violations and exceeded limits.
     fn judge(&mut self, stage: &Stage, node: &Node, account: &Account, minutes: f64) {
         let (name, bounds, samples) = (&node.name, &stage.scenario.bounds, node.samples());
-        let mut wrong = |what: String| self.complaints.push(format!("{name}: {what}"));
+        let mut wrong = |what: String| self.violations.push(format!("{name}: {what}"));
         if !account.missing.is_empty() {
             let some = &account.missing[..account.missing.len().min(5)];
             wrong(format!("lacks {} events: {some:?}", account.missing.len()));
@@ -137,13 +136,13 @@ impl Outcome {
 impl Account {
     fn new(stage: &Stage, node: &Node, ledger: &Ledger) -> Self {
         let missing = Outcome::missing(node, ledger);
-        let silences = stage.silences.lock();
-        let silences = silences.unwrap_or_else(PoisonError::into_inner);
+        let outages = stage.outages.lock();
+        let outages = outages.unwrap_or_else(PoisonError::into_inner);
         let tail = node.tail();
         let unexcused = tail
             .deaths
             .iter()
-            .filter(|(member, time)| !silences.excuse(node.number, number(member), *time));
+            .filter(|(member, time)| !outages.excuse(node.number, number(member), *time));
         let told = unexcused.map(|(member, time)| {
             let time = humantime::format_rfc3339_millis(*time);
             format!("held {member} dead at {time}, which was not silent for long")
@@ -223,7 +222,7 @@ fn row(node: &Node, account: &Account, minutes: f64) -> String {
     ])
 }
 
-/// What is not about one node.
+/// The cluster-wide totals.
 fn totals(stage: &Stage, ledger: &Ledger, accounts: &[Account]) -> String {
     let events = ledger.totals();
     let agreements = stage.agreements.lock();
@@ -277,11 +276,11 @@ fn percentile(all: &[Duration]) -> Duration {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.table)?;
-        match self.complaints[..] {
+        match self.violations[..] {
             [] => f.write_str("all held"),
             _ => {
-                writeln!(f, "{} did not hold:", self.complaints.len())?;
-                f.write_str(&self.complaints.join("\n"))
+                writeln!(f, "{} did not hold:", self.violations.len())?;
+                f.write_str(&self.violations.join("\n"))
             }
         }
     }

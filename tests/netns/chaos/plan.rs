@@ -1,19 +1,19 @@
-//! A scenario drawn from a seed: faults of every kind that overlap, in rounds with a calm between
-//! them, in which all must agree again.
+//! Generates a scenario from a seed: rounds of overlapping faults, each followed by a quiet period
+//! in which the cluster must converge.
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 
 use super::scenario::{Bounds, Check, Command, Expected, Fault, Kind, Scenario, Transport};
 
-/// A round of faults, and the calm after it. Nothing lasts longer than its round.
+/// Lengths of a round and of the quiet period. No fault outlasts its round.
 const ROUND: f64 = 25.0;
 const CALM: f64 = 5.0;
-/// The keys are rotated in one calm of so many.
+/// Keys are rotated in one of this many quiet periods.
 const ROTATED_EVERY: u32 = 3;
-/// Faults that kill nobody and last through most of a round.
+/// Number of non-fatal faults that last most of a round.
 const BACKGROUND: usize = 3;
-/// As many nodes as have something wrong in one round, each with one thing.
+/// Enough nodes for each to have at most one fault per round.
 pub const NODES_MIN: usize = 7;
 /// Nodes with small disks of their own.
 const DISKS: [usize; 2] = [2, 3];
@@ -22,16 +22,16 @@ const SHORT: std::ops::Range<f64> = 1.0..4.2;
 /// Cuts and absences that outlast it.
 const LONG: std::ops::Range<f64> = 8.0..14.0;
 
-/// Draws faults.
+/// The fault generator.
 struct Draw {
     rng: Xoshiro256PlusPlus,
     nodes: usize,
     faults: Vec<Fault>,
-    /// Nodes with which something is wrong in this round already.
+    /// Nodes that already have a fault in this round.
     taken: Vec<usize>,
 }
 
-/// A scenario of about `minutes` with this many nodes: the same for the same seed.
+/// Generates a scenario of about `minutes`, deterministically from the seed.
 pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Scenario {
     assert!(nodes >= NODES_MIN, "at least {NODES_MIN} nodes");
     let mut draw = Draw {
@@ -50,7 +50,7 @@ pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Scenario {
             .iter()
             .filter_map(|fault| Some(fault.at + fault.length?));
         checks.push(Check {
-            // From the moment on when the last of its faults is over.
+            // Check once the round's last fault has ended.
             at: ends.fold(begin, f64::max),
             within: CALM,
             what: Expected::Agreement,
@@ -80,11 +80,11 @@ pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Scenario {
 }
 
 impl Draw {
-    /// One round: what kills nobody in the background, what takes nodes away in front of it.
+    /// Adds one round of background faults and outages.
     fn round(&mut self, round: u32, begin: f64) {
         self.taken.clear();
         for n in 0..BACKGROUND {
-            // Every kind has its turn.
+            // Cycle through all kinds.
             self.background(round as usize * BACKGROUND + n, begin);
         }
         match round % 4 {
@@ -133,7 +133,7 @@ impl Draw {
         self.add(at, length, kind);
     }
 
-    /// A disk is full of a node that does not have to start meanwhile.
+    /// Fills the disk of a node that does not restart in this round.
     fn disk_full(&mut self) -> Kind {
         let free = DISKS
             .into_iter()
@@ -148,7 +148,7 @@ impl Draw {
         }
     }
 
-    /// One leaves, and one is killed, each for longer than the tolerance.
+    /// One node leaves and one is killed, each for longer than the pause tolerance.
     fn absence(&mut self, begin: f64) {
         let at = begin + self.rng.random_range(1.0..4.0);
         let (leaves, dies) = (self.free_node(), self.free_node());
@@ -166,7 +166,7 @@ impl Draw {
         self.add(at + 2.0, length, killed(nodes, uptime_ahead));
     }
 
-    /// A few are cut off for long.
+    /// A long partition of a few nodes.
     fn partition(&mut self, begin: f64) {
         let at = begin + self.rng.random_range(1.0..4.0);
         let size = self.rng.random_range(1..=self.nodes / 2);
@@ -181,7 +181,7 @@ impl Draw {
         self.add(at, length, Kind::Partition { side });
     }
 
-    /// Several stand still, one after another.
+    /// Pauses several nodes in turn.
     fn pauses(&mut self, begin: f64) {
         for pause in 0..3 {
             let at = begin + 1.0 + 6.0 * f64::from(pause) + self.rng.random_range(0.0..1.0);
@@ -191,7 +191,7 @@ impl Draw {
         }
     }
 
-    /// One is deaf for a short time, and everybody is blocked from datagrams of another.
+    /// Briefly blocks all input to one node, and blocks UDP from another.
     fn blocks(&mut self, begin: f64) {
         let at = begin + self.rng.random_range(1.0..4.0);
         let length = self.rng.random_range(SHORT);
@@ -210,7 +210,7 @@ impl Draw {
         self.add(at + 6.0, length, unheard);
     }
 
-    /// One is killed and comes back at once.
+    /// Kills a node and restarts it at once.
     fn quick_restart(&mut self, begin: f64) {
         let at = begin + self.rng.random_range(18.0..20.0);
         let length = self.rng.random_range(0.0..0.5);
@@ -223,7 +223,7 @@ impl Draw {
         self.rng.random_range(LONG)
     }
 
-    /// A node with which nothing is wrong in this round, as long as there is one.
+    /// Picks a node without a fault in this round, if there is one.
     fn free_node(&mut self) -> String {
         loop {
             let number = self.rng.random_range(1..=self.nodes);
@@ -234,7 +234,7 @@ impl Draw {
         }
     }
 
-    /// Adds a fault, its times to a tenth of a second.
+    /// Adds a fault, with times rounded to 0.1 s.
     fn add(&mut self, at: f64, length: f64, kind: Kind) {
         let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
         self.faults.push(Fault {
@@ -245,7 +245,7 @@ impl Draw {
     }
 }
 
-/// The change from one key to the next, step by step, on three nodes; for who starts later too.
+/// The commands of one key rotation, run on three nodes. It also updates the key files.
 fn rotation(turn: u32, at: f64) -> [Command; 3] {
     let (old, new) = (format!("k{turn}"), format!("k{}", turn + 1));
     let step = |number: u8, op: &str, key: &str| Command {

@@ -1,4 +1,4 @@
-//! Plays a scenario: starts its nodes, has everything happen at its time, and measures.
+//! Runs a scenario: starts the nodes, injects the faults and takes measurements.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,16 +16,16 @@ use super::relay::{Relay, Running};
 use super::scenario::Scenario;
 use super::stage::{Ending, Stage};
 
-/// Nodes through which others join.
-const JOINED_THROUGH: usize = 3;
-/// For how long what nodes use is not yet looked at.
+/// Number of seed nodes.
+const SEEDS: usize = 3;
+/// Delay before the resource baseline is taken.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// How long the first agreement may take.
+/// Timeout for the initial convergence.
 const FORMED_WITHIN: f64 = 30.0;
-/// How long all events may take to be everywhere, once nothing is wrong any more.
+/// Timeout for delivering all events after the last fault.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Plays `scenario`, with progress on stdout.
+/// Runs `scenario` and prints its progress.
 pub fn play(scenario: &Scenario) -> Outcome {
     let (lab, dir) = (Lab::new(scenario.nodes), Dir::new());
     let relays: Vec<Relay> = lab.hosts.iter().map(|_| Relay::new()).collect();
@@ -57,14 +57,14 @@ pub fn play(scenario: &Scenario) -> Outcome {
     })
 }
 
-/// What every agent of the scenario is started with.
+/// The flags common to all agents.
 fn arguments(scenario: &Scenario) -> Vec<String> {
-    let through = (1..=JOINED_THROUGH.min(scenario.nodes)).map(v4);
+    let through = (1..=SEEDS.min(scenario.nodes)).map(v4);
     let joins = through.flat_map(|address| ["--join".to_owned(), address.to_string()]);
     joins.chain(scenario.flags.iter().cloned()).collect()
 }
 
-/// Everything after the start of the nodes.
+/// Runs the scenario on started nodes.
 fn perform(stage: &Stage) -> Outcome {
     let scenario = stage.scenario;
     stage.agree(FORMED_WITHIN);
@@ -89,7 +89,7 @@ fn perform(stage: &Stage) -> Outcome {
         stage.begin();
         thread::scope(|scope| {
             for (fault, id) in scenario.faults.iter().zip(0..) {
-                scope.spawn(move || stage.suffer(id, fault));
+                scope.spawn(move || stage.run_fault(id, fault));
             }
             for command in &scenario.commands {
                 scope.spawn(move || stage.order(command));
@@ -101,17 +101,17 @@ fn perform(stage: &Stage) -> Outcome {
         });
         stage.agree(scenario.bounds.agreement_seconds);
         if !phase.settle(&ledger) {
-            stage.complain("events of clients stayed without an answer".to_owned());
+            stage.report_violation("events of clients stayed without an answer".to_owned());
         }
         await_delivery(stage, &ledger);
         thread::sleep(SAMPLE_EVERY * 2);
-        stage.nodes.iter().for_each(Node::harvest);
+        stage.nodes.iter().for_each(Node::collect_state);
         drop((stopping, ending));
         Outcome::new(stage, &ledger)
     })
 }
 
-/// Ends the clients when it is dropped, also by a panic.
+/// Stops the clients on drop, including after a panic.
 struct Stopping<'a>(&'a Phase);
 
 impl Drop for Stopping<'_> {

@@ -1,8 +1,8 @@
-//! What a network does to datagrams on their way, between a host's interface and its agent: late,
-//! out of order, twice, or with a bit flipped. The kernel's own emulation is not built everywhere.
+//! Delays, reorders, duplicates or corrupts datagrams in user space, because not every kernel has
+//! netem.
 //!
-//! The filter rewrites the port of what arrives; the relay sends it on from the address of its
-//! sender, so that the agent sees nothing of it.
+//! The packet filter redirects incoming datagrams to the relay, which forwards them with the
+//! original source address.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -19,33 +19,32 @@ use socket2::{Domain, Socket, Type};
 pub const GOSSIP: u16 = 7480;
 /// The port of the relay.
 const PORT: u16 = 7999;
-/// For how long it waits for a datagram when nothing is due.
+/// Read timeout while nothing is queued.
 const IDLE: Duration = Duration::from_millis(20);
-/// Datagrams under way at a time; further ones are lost.
+/// Queue capacity. Further datagrams are dropped.
 const HELD_MAX: usize = 10_000;
-/// The largest that there is.
 const DATAGRAM_BYTES_MAX: usize = 65_536;
 
-/// What happens to datagrams.
+/// The impairments to apply.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Way {
-    /// How late they are at least.
+pub struct Impairment {
+    /// Minimum delay.
     pub delay: Duration,
-    /// How much later they may be.
+    /// Maximum additional delay.
     pub jitter: Duration,
-    /// How many of a hundred arrive twice.
+    /// Percentage duplicated.
     pub twice: u8,
-    /// How many of a hundred have a bit flipped.
+    /// Percentage with one flipped bit.
     pub flipped: u8,
 }
 
 /// The relay of one host.
 pub struct Relay {
-    way: Mutex<Way>,
+    way: Mutex<Impairment>,
     over: AtomicBool,
 }
 
-/// Ends relays when it is dropped, also by a panic: a scope of threads waits for them.
+/// Stops the relays on drop, so that a panic does not leave their thread scope waiting.
 pub struct Running<'a>(pub &'a [Relay]);
 
 impl Drop for Running<'_> {
@@ -55,20 +54,18 @@ impl Drop for Running<'_> {
     }
 }
 
-/// A datagram under way: when it is due, a number that makes it the only such one, who sent it and
-/// what.
+/// A queued datagram: due time, sequence number, sender and payload.
 type Held = Reverse<(Instant, u64, SocketAddr, Vec<u8>)>;
 
 impl Relay {
-    /// One that delivers nothing yet.
     pub fn new() -> Self {
         Relay {
-            way: Mutex::new(Way::default()),
+            way: Mutex::new(Impairment::default()),
             over: AtomicBool::new(false),
         }
     }
 
-    /// The rules that lead datagrams through it.
+    /// The nftables rules that redirect datagrams to the relay.
     pub fn rules() -> String {
         format!(
             "table inet ways {{\n}}\ndelete table inet ways\n\
@@ -78,18 +75,16 @@ impl Relay {
         )
     }
 
-    /// Changes what happens to datagrams from now on.
-    pub fn set(&self, way: Way) {
+    pub fn set(&self, way: Impairment) {
         *self.way.lock().unwrap_or_else(PoisonError::into_inner) = way;
     }
 
-    /// Where what arrives for the agent at `address` is led to, inside the host's namespace.
+    /// Binds the relay's socket. Call inside the host's namespace.
     pub fn bind(address: IpAddr) -> UdpSocket {
         UdpSocket::bind((address, PORT)).expect("nobody else has this port")
     }
 
-    /// Delivers what is `arriving` to the agent until [`Running`] ends it, inside the host's
-    /// namespace.
+    /// Forwards datagrams until [`Running`] is dropped. Call inside the host's namespace.
     pub fn run(&self, arriving: &UdpSocket, rng_seed: u64) {
         let address = arriving.local_addr().expect("it is bound").ip();
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(rng_seed);
@@ -124,8 +119,8 @@ impl Relay {
     }
 }
 
-/// What arrives when `datagram` was sent.
-fn pass(way: &Way, datagram: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
+/// The copies of `datagram` to deliver.
+fn pass(way: &Impairment, datagram: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
     let copies = 1 + usize::from(rng.random_range(0..100) < way.twice);
     let mut all = vec![datagram.to_vec(); copies];
     for copy in &mut all {
@@ -137,7 +132,7 @@ fn pass(way: &Way, datagram: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>
     all
 }
 
-/// Sends a datagram to the agent from the address of who sent it, which is no address of this host.
+/// Sends a datagram to the agent with its original, non-local source address.
 fn deliver(
     senders: &mut BTreeMap<SocketAddr, UdpSocket>,
     from: SocketAddr,
@@ -152,6 +147,6 @@ fn deliver(
         socket.bind(&from.into()).expect("nobody else has it");
         socket.into()
     });
-    // Whether it arrives is not promised.
+    // A failed send counts as packet loss.
     let _ = socket.send_to(datagram, (to, GOSSIP));
 }

@@ -1,72 +1,67 @@
-//! Scenarios: nodes, what happens to them and when, and what must hold. Times are in seconds.
+//! The scenario format: nodes, faults, commands and checks. Times are in seconds.
 
 use std::fmt;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// Everything about one run, as a file of `scenarios/` says it.
+/// The contents of a file in `scenarios/`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// What it shows, and the public reports it comes from.
+    /// The scenario's purpose, and the public bug reports behind it.
     pub about: String,
     /// Nodes n1, n2 and so on.
     pub nodes: usize,
     /// Further flags of every agent.
     #[serde(default)]
     pub flags: Vec<String>,
-    /// Nodes without a data directory: they begin anew at each start.
+    /// Nodes without a data directory.
     #[serde(default)]
     pub memory: Vec<String>,
     /// Nodes whose data directory is a small disk of its own, which can be filled.
     #[serde(default)]
     pub disks: Vec<String>,
-    /// At-least-once events that clients send, all nodes together; none when zero.
+    /// Total rate of at-least-once events; zero for none.
     #[serde(default)]
     pub events_per_second: f64,
-    /// Keys of the file that every node begins with, the one that seals first; none for gossip in
-    /// the clear.
+    /// The initial key file, primary key first; empty for no encryption.
     #[serde(default = "one_key")]
     pub keys: Vec<String>,
-    /// What goes wrong.
     #[serde(default)]
     pub faults: Vec<Fault>,
-    /// What an operator does meanwhile.
+    /// Operator commands.
     #[serde(default)]
     pub commands: Vec<Command>,
-    /// What must hold meanwhile.
     #[serde(default)]
     pub checks: Vec<Check>,
-    /// What may be used up, and how long healing may take.
     #[serde(default)]
     pub bounds: Bounds,
 }
 
-/// Something that goes wrong for a while.
+/// A fault and its schedule.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Fault {
-    /// When it begins, counted from the time when all nodes agreed for the first time.
+    /// Start time, counted from the initial convergence.
     pub at: f64,
-    /// How long it lasts; to the end if absent.
+    /// Duration; `None` lasts to the end of the run.
     #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
     pub length: Option<f64>,
-    /// What goes wrong.
     #[serde(flatten)]
     pub kind: Kind,
 }
 
-/// What goes wrong. An empty list of `nodes` means all.
+/// The kinds of fault. An empty list of `nodes` means all nodes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Kind {
-    /// Of what arrives at these nodes, so much is lost.
+    /// Drops a percentage of incoming packets.
     Loss {
         percent: u8,
         #[serde(default)]
         nodes: Vec<String>,
     },
-    /// Datagrams arrive at these nodes late by `ms` and up to `jitter_ms` more, so out of order.
+    /// Delays incoming datagrams by `ms` plus up to `jitter_ms`, which reorders them.
     Delay {
         ms: u64,
         #[serde(default)]
@@ -74,19 +69,19 @@ pub enum Kind {
         #[serde(default)]
         nodes: Vec<String>,
     },
-    /// Of the datagrams that arrive at these nodes, so many arrive twice.
+    /// Duplicates a percentage of incoming datagrams.
     Twice {
         percent: u8,
         #[serde(default)]
         nodes: Vec<String>,
     },
-    /// Of the datagrams that arrive at these nodes, so many have one bit flipped.
+    /// Flips one bit in a percentage of incoming datagrams.
     Flip {
         percent: u8,
         #[serde(default)]
         nodes: Vec<String>,
     },
-    /// What `from` sends does not arrive at `to`: of one transport, or of both.
+    /// Drops traffic from `from` to `to`, on one transport or both.
     Block {
         #[serde(default)]
         from: Vec<String>,
@@ -97,18 +92,18 @@ pub enum Kind {
     },
     /// Nothing passes between these nodes and all others.
     Partition { side: Vec<String> },
-    /// The processes stand still: SIGSTOP, and SIGCONT at the end.
+    /// Pauses the processes with SIGSTOP and resumes them at the end.
     Stop { nodes: Vec<String> },
     /// The processes are killed, and started again at the end.
     Kill {
         nodes: Vec<String>,
-        /// They then have a clock since boot that is ahead by so many seconds.
+        /// Seconds added to the boot clock at the restart.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         uptime_ahead: Option<u64>,
-        /// They then have these keys in their file, if any are given.
+        /// The key file at the restart, if not empty.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         keys: Vec<String>,
-        /// The others must not take them back.
+        /// Whether the cluster must reject the restarted nodes.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         outcast: bool,
     },
@@ -116,11 +111,11 @@ pub enum Kind {
     Leave { nodes: Vec<String> },
     /// The disk of the data directory is full.
     DiskFull { nodes: Vec<String> },
-    /// No port is left to open a connection from.
+    /// Exhausts the ephemeral ports.
     NoPorts { nodes: Vec<String> },
     /// The process may open no further file or socket.
     NoFiles { nodes: Vec<String> },
-    /// So many HTTP clients each send a byte a second of a request that never ends.
+    /// HTTP clients that each send an endless request at one byte a second.
     SlowClients { nodes: Vec<String>, clients: usize },
 }
 
@@ -136,51 +131,50 @@ pub enum Transport {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Command {
-    /// When it is run for the first time.
+    /// Time of the first attempt.
     pub at: f64,
-    /// For how long it is tried again until it does what it should.
+    /// Retry period.
     pub within: f64,
-    /// On which node's host.
+    /// The node to run it on.
     pub on: String,
-    /// Its words; k1 and so on stand for keys.
+    /// The arguments, in which k1, k2 and so on expand to keys.
     pub run: Vec<String>,
     /// The exit code it must have.
     #[serde(default)]
     pub exit: i32,
-    /// What it must say, on stdout or stderr.
+    /// Text expected on stdout or stderr.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub says: Option<String>,
-    /// Once it is done, the key files of all nodes hold these keys, if any are given.
+    /// Keys to write to all key files afterwards, if not empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub key_files: Vec<String>,
 }
 
-/// What must hold at a time.
+/// A condition and its deadline.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Check {
-    /// From when on it is looked for.
+    /// Start of polling.
     pub at: f64,
-    /// How long it may take from then.
+    /// Timeout, counted from `at`.
     pub within: f64,
-    /// What must hold.
     #[serde(flatten)]
     pub what: Expected,
 }
 
-/// What must hold.
+/// The kinds of condition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "check", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Expected {
-    /// All nodes that run agree on one table, in which exactly they are alive.
+    /// All running nodes have converged on a table in which exactly they are alive.
     Agreement,
-    /// The node `on`, or each that runs, shows this status of `member`.
+    /// The node `on`, or every running node, lists `member` with this status.
     Status {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         on: Option<String>,
         member: String,
         status: String,
     },
-    /// `GET path` on a node is answered with a text that holds this.
+    /// The response to `GET path` contains this text.
     Shows {
         on: String,
         path: String,
@@ -188,17 +182,17 @@ pub enum Expected {
     },
 }
 
-/// What may be used up, per node, and how long healing may take.
+/// Per-node resource limits and the recovery deadline.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Bounds {
-    /// Resident memory at the end, above that at the start and what the log of events takes.
+    /// Growth of resident memory, excluding the event log.
     pub memory_growth_mib: f64,
     /// Open files at the end, above those at the start.
     pub files_growth: u64,
     /// Threads at the end, above those at the start.
     pub threads_growth: u64,
-    /// What is logged to stderr.
+    /// Log volume.
     pub log_kib_per_minute: f64,
     /// From the end of the last fault until all agree.
     pub agreement_seconds: f64,
@@ -226,7 +220,7 @@ impl Scenario {
         let text = std::fs::read_to_string(path).expect("the scenario is there");
         let scenario: Scenario =
             toml::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        scenario.require_sense();
+        scenario.validate();
         scenario
     }
 
@@ -241,9 +235,9 @@ impl Scenario {
         faults.chain(checks).chain(commands).fold(0.0, f64::max)
     }
 
-    /// All that are named must be there: a name with a slip would be a fault that nothing has. What
-    /// takes something away must give it back.
-    fn require_sense(&self) {
+    /// Rejects unknown node names, which would silently disable a fault, and outages without an
+    /// end.
+    fn validate(&self) {
         let lists = self.faults.iter().flat_map(|fault| fault.kind.lists());
         for name in lists.chain([&self.memory, &self.disks]).flatten() {
             assert!((1..=self.nodes).contains(&number(name)), "no node {name}");
@@ -292,13 +286,13 @@ fn one_key() -> Vec<String> {
     vec!["k1".to_owned()]
 }
 
-/// The number in a node's name: 3 of n3.
+/// The number in a node's name, such as 3 for n3.
 pub fn number(name: &str) -> usize {
     let digits = name.strip_prefix('n').and_then(|text| text.parse().ok());
     digits.unwrap_or_else(|| panic!("{name:?} is no node: they are called n1, n2 and so on"))
 }
 
-/// As the lines of a file that can be played again.
+/// Formats the scenario as a file that can be replayed.
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "about = {:?}", self.about)?;

@@ -1,4 +1,4 @@
-//! Where a scenario is played: its nodes, their network, and what is noted about the run.
+//! The state of a running scenario.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,43 +9,39 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::api;
+use super::exhaustion::{NoPorts, slow_clients};
 use super::keys::Keys;
 use super::network::Network;
 use super::node::Node;
+use super::outages::Outages;
 use super::scenario::{Check, Command, Expected, Fault, Kind, Scenario, number};
-use super::silences::Silences;
-use super::strain::{NoPorts, slow_clients};
 
-/// How exactly times are kept.
+/// Timer resolution.
 const TICK: Duration = Duration::from_millis(10);
-/// How often what is expected is looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Polling interval of checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The pause before a command is tried again.
-const ORDER_EVERY: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A scenario under way.
 pub struct Stage<'a> {
-    /// What is played.
     pub scenario: &'a Scenario,
-    /// Its keys.
     pub keys: &'a Keys,
     /// Its nodes, n1 first.
     pub nodes: &'a [Node<'a>],
-    /// Between them.
     pub network: Network<'a>,
-    /// When the times of the scenario begin.
+    /// Time zero of the scenario.
     begun: Mutex<Instant>,
-    /// Who could not hear whom.
-    pub silences: Mutex<Silences>,
-    /// What did not hold.
-    complaints: Mutex<Vec<String>>,
-    /// How long agreement took, each time that it was waited for.
+    pub outages: Mutex<Outages>,
+    /// Violated expectations.
+    violations: Mutex<Vec<String>>,
+    /// The measured convergence times.
     pub agreements: Mutex<Vec<Duration>>,
     over: AtomicBool,
 }
 
-/// Ends a stage when it is dropped, also by a panic: threads must not wait for what never comes.
+/// Ends the run on drop, so that no thread keeps waiting after a panic.
 pub struct Ending<'a>(pub &'a Stage<'a>);
 
 impl Drop for Ending<'_> {
@@ -55,7 +51,6 @@ impl Drop for Ending<'_> {
 }
 
 impl<'a> Stage<'a> {
-    /// A stage whose times begin now, unless [`Stage::begin`] says so later.
     pub fn new(
         (scenario, keys): (&'a Scenario, &'a Keys),
         nodes: &'a [Node<'a>],
@@ -67,14 +62,14 @@ impl<'a> Stage<'a> {
             nodes,
             network,
             begun: Mutex::new(Instant::now()),
-            silences: Mutex::new(Silences::new(&scenario.memory)),
-            complaints: Mutex::new(Vec::new()),
+            outages: Mutex::new(Outages::new(&scenario.memory)),
+            violations: Mutex::new(Vec::new()),
             agreements: Mutex::new(Vec::new()),
             over: AtomicBool::new(false),
         }
     }
 
-    /// Begins the times of the scenario.
+    /// Resets time zero to now.
     pub fn begin(&self) {
         *lock(&self.begun) = Instant::now();
         lock(&self.agreements).clear();
@@ -85,15 +80,14 @@ impl<'a> Stage<'a> {
         self.over.load(Ordering::Relaxed)
     }
 
-    /// Notes what did not hold.
-    pub fn complain(&self, what: String) {
+    /// Records a violated expectation.
+    pub fn report_violation(&self, what: String) {
         println!("{:>6.1} s  WRONG: {what}", self.seconds());
-        lock(&self.complaints).push(what);
+        lock(&self.violations).push(what);
     }
 
-    /// What did not hold.
-    pub fn complaints(&self) -> Vec<String> {
-        lock(&self.complaints).clone()
+    pub fn violations(&self) -> Vec<String> {
+        lock(&self.violations).clone()
     }
 
     /// Seconds since the beginning.
@@ -101,29 +95,29 @@ impl<'a> Stage<'a> {
         lock(&self.begun).elapsed().as_secs_f64()
     }
 
-    /// Waits until `at` seconds after the beginning; not longer than the run lasts.
+    /// Sleeps until scenario time `at`, or the end of the run.
     pub fn wait_until(&self, at: f64) {
         while self.seconds() < at && !self.is_over() {
             thread::sleep(TICK);
         }
     }
 
-    /// Has a fault happen, from its beginning to its end.
-    pub fn suffer(&self, id: usize, fault: &Fault) {
+    /// Runs a fault on its schedule.
+    pub fn run_fault(&self, id: usize, fault: &Fault) {
         self.wait_until(fault.at);
         if self.is_over() {
             return;
         }
         println!("{:>6.1} s  {fault}", self.seconds());
-        let place = lock(&self.silences).begin(fault);
-        self.strike(id, fault);
+        let place = lock(&self.outages).begin(fault);
+        self.inject(id, fault);
         if fault.length.is_some() {
-            lock(&self.silences).end(place);
+            lock(&self.outages).end(place);
         }
     }
 
-    /// Makes a fault, and ends it when its time is over.
-    fn strike(&self, id: usize, fault: &Fault) {
+    /// Injects a fault and lifts it when its time is over.
+    fn inject(&self, id: usize, fault: &Fault) {
         match &fault.kind {
             Kind::Stop { nodes } => self.on_each(nodes, |node| self.stop(node, fault)),
             Kind::Kill { nodes, .. } => self.on_each(nodes, |node| {
@@ -132,7 +126,7 @@ impl<'a> Stage<'a> {
             }),
             Kind::Leave { nodes } => self.on_each(nodes, |node| {
                 if !node.leave() {
-                    self.complain(format!("{} did not leave", node.name));
+                    self.report_violation(format!("{} did not leave", node.name));
                 }
                 self.start_again(node, fault);
             }),
@@ -146,14 +140,15 @@ impl<'a> Stage<'a> {
                     node.inside(|| {
                         let ports = NoPorts::take();
                         self.wait_for_end_of(fault);
-                        ports.give_back();
+                        ports.release();
                     });
                 });
             }),
             Kind::NoFiles { nodes } => self.on_each(nodes, |node| {
                 node.while_mute(|| {
                     let Some(before) = node.limit_files() else {
-                        return self.complain(format!("{} still takes connections", node.name));
+                        return self
+                            .report_violation(format!("{} still takes connections", node.name));
                     };
                     self.wait_for_end_of(fault);
                     node.allow_files(before);
@@ -212,11 +207,11 @@ impl<'a> Stage<'a> {
         }
         node.start(*uptime_ahead);
         if *outcast {
-            node.cast_out();
+            node.expect_rejection();
         }
     }
 
-    /// Has an operator run a command until it does what it should.
+    /// Retries a command until it gives the expected result.
     pub fn order(&self, command: &Command) {
         self.wait_until(command.at);
         let words = command.run.iter().map(|word| self.keys.text(word));
@@ -229,13 +224,13 @@ impl<'a> Stage<'a> {
                 return self.write_keys(&command.key_files);
             }
             if self.seconds() > command.at + command.within {
-                return self.complain(format!("{command} ended with {exit:?}: {said}"));
+                return self.report_violation(format!("{command} ended with {exit:?}: {said}"));
             }
-            thread::sleep(ORDER_EVERY);
+            thread::sleep(RETRY_INTERVAL);
         }
     }
 
-    /// Writes the key files of all nodes, unless there are no keys for them.
+    /// Writes all nodes' key files, unless `keys` is empty.
     fn write_keys(&self, keys: &[String]) {
         if !keys.is_empty() {
             let files = self.nodes.iter().map(|node| &node.key_file);
@@ -244,13 +239,13 @@ impl<'a> Stage<'a> {
     }
 
     fn wait_for_end_of(&self, fault: &Fault) {
-        // Nobody waits for one that lasts to the end of the run.
+        // Do not wait for a fault that lasts to the end of the run.
         if let Some(length) = fault.length {
             self.wait_until(fault.at + length);
         }
     }
 
-    /// Looks for what must hold at a time.
+    /// Polls a check until it holds or times out.
     pub fn look(&self, check: &Check) {
         self.wait_until(check.at);
         if matches!(check.what, Expected::Agreement) {
@@ -261,13 +256,13 @@ impl<'a> Stage<'a> {
                 return println!("{:>6.1} s  holds: {check}", self.seconds());
             };
             if self.seconds() > check.at + check.within {
-                return self.complain(format!("{check} never held: {shown}"));
+                return self.report_violation(format!("{check} never held: {shown}"));
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Whether it holds now; else what is shown instead.
+    /// Evaluates a condition. The error describes the actual state.
     fn holds(&self, what: &Expected) -> Result<(), String> {
         match what {
             Expected::Agreement => self.all_agree(),
@@ -296,7 +291,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Waits until all that run agree; complains when that takes longer than `within` seconds.
+    /// Waits for convergence, and records a violation after `within` seconds.
     pub fn agree(&self, within: f64) {
         let begun = Instant::now();
         loop {
@@ -305,21 +300,21 @@ impl<'a> Stage<'a> {
                 Err(wrong) => wrong,
             };
             if begun.elapsed().as_secs_f64() > within {
-                return self.complain(format!("no agreement within {within} s: {wrong}"));
+                return self.report_violation(format!("no agreement within {within} s: {wrong}"));
             }
             if self.is_over() {
                 return;
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         let took = begun.elapsed();
         println!("{:>6.1} s  all agree after {took:.2?}", self.seconds());
         lock(&self.agreements).push(took);
-        self.nodes.iter().for_each(Node::is_whole);
+        self.nodes.iter().for_each(Node::mark_joined);
     }
 
-    /// Whether exactly the nodes that run are alive in the table of each, nobody else is in it but
-    /// nodes that do not run, and each knows that all hold its table.
+    /// Checks that every running node reports convergence, lists exactly the running nodes as
+    /// alive, and lists no unknown member.
     fn all_agree(&self) -> Result<(), String> {
         for node in self.nodes.iter().filter(|node| node.is_member()) {
             let name = &node.name;

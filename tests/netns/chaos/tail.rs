@@ -1,4 +1,4 @@
-//! A reader of a node's log of events, which goes on where it stopped, also after a restart.
+//! Follows a node's event log across restarts.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -7,16 +7,16 @@ use serde_json::Value;
 
 use super::api;
 
-/// Entries asked for at a time.
+/// Entries per request.
 const PAGE: usize = 1000;
 
-/// What a node's log has held so far.
+/// A summary of the entries read so far.
 #[derive(Default)]
 pub struct Tail {
     cursor: u64,
-    /// How often each event of a client was there, in this life of a node without a data directory.
+    /// Occurrences of each user event. Reset when a node without a data directory restarts.
     pub events: BTreeMap<String, u32>,
-    /// Events of clients over all lives that came more than once.
+    /// Total duplicate user events.
     pub doubled: u64,
     /// Members that were declared dead, and when.
     pub deaths: Vec<(String, SystemTime)>,
@@ -25,7 +25,7 @@ pub struct Tail {
 }
 
 impl Tail {
-    /// Reads what is new, inside the node's namespace; whether the node answered.
+    /// Reads new entries and returns whether the node responded. Call inside its namespace.
     pub fn read(&mut self) -> bool {
         loop {
             let path = format!("/v1/events?limit={PAGE}&after={}", self.cursor);
@@ -43,8 +43,8 @@ impl Tail {
         }
     }
 
-    /// Forgets what was delivered: the node begins anew.
-    pub fn begin_anew(&mut self) {
+    /// Resets the delivered events, for a node that restarts without data.
+    pub fn reset(&mut self) {
         self.events.clear();
     }
 

@@ -1,4 +1,4 @@
-//! Join lists that name every node, the node itself included, in all orders of starting.
+//! Join lists that include the node itself, in every start order.
 
 use std::thread;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const ORDERS: [[usize; 3]; 6] = [
     [3, 1, 2],
     [3, 2, 1],
 ];
-/// Pauses between the starts: at once, and long enough for a node to have found nobody.
+/// Delays between starts, from none to longer than a failed join.
 const PAUSES: [Duration; 3] = [
     Duration::ZERO,
     Duration::from_millis(700),
@@ -23,7 +23,7 @@ const PAUSES: [Duration; 3] = [
 
 /// hashicorp/consul#2868, akka/akka#25820, grafana/agent#4465: joining oneself counted as success,
 /// and nodes that started together made two clusters that never met.
-pub fn lists_with_oneself_make_one_cluster_in_every_order() {
+pub fn a_shared_join_list_forms_one_cluster() {
     let lists: Vec<String> = (1..=3).map(|number| v4(number).to_string()).collect();
     let mut arguments = Vec::new();
     lists

@@ -1,4 +1,4 @@
-//! `rumord doctor` on hosts whose network is broken: it names the peer and the cause, at once.
+//! `rumord doctor` on broken networks must name the peer and the cause.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use crate::host::Host;
 use crate::lab::{Lab, v4};
 use crate::reachability::block;
 
-/// What is found at once is found within this, on a machine that is busy with other tests.
+/// A generous timeout for a busy machine.
 const FOUND_WITHIN: Duration = Duration::from_secs(60);
 
-/// What the doctor of a host says, and its exit code.
+/// Runs `doctor`. Returns the exit code and the report.
 fn doctor(host: &Host) -> (Option<i32>, Value) {
     let output = host.client(&["doctor", "--format", "json"]);
     let text = String::from_utf8_lossy(&output.stdout);
@@ -25,7 +25,7 @@ fn doctor(host: &Host) -> (Option<i32>, Value) {
     )
 }
 
-/// The first check that failed for this cause, with its peer: check, peer, cause.
+/// Finds a failure by check, peer and cause.
 fn failure<'a>(report: &'a Value, expected: (&str, &str, &str)) -> Option<&'a Value> {
     let mut checks = report["checks"].as_array().expect("checks").iter();
     checks.find(|check| {
@@ -35,7 +35,7 @@ fn failure<'a>(report: &'a Value, expected: (&str, &str, &str)) -> Option<&'a Va
     })
 }
 
-/// Waits until the doctor of `host` finds exactly what is expected about that peer; what it says.
+/// Waits until `doctor` reports the expected failure, and returns its message.
 fn await_found(host: &Host, expected: (&str, &str, &str)) -> String {
     let begun = Instant::now();
     loop {
@@ -53,8 +53,8 @@ fn await_found(host: &Host, expected: (&str, &str, &str)) -> String {
     }
 }
 
-/// Waits until the doctors of all hosts find nothing wrong.
-fn await_well(lab: &Lab) {
+/// Waits until `doctor` passes on all hosts.
+fn await_healthy(lab: &Lab) {
     for host in lab.hosts.iter().filter(|host| host.runs()) {
         let begun = Instant::now();
         loop {
@@ -69,19 +69,19 @@ fn await_well(lab: &Lab) {
     }
 }
 
-/// hashicorp/consul#5928, hashicorp/memberlist#234: half of a connection was missing, and nobody
-/// could say which half.
+/// hashicorp/consul#5928, hashicorp/memberlist#234: operators could not tell which direction was
+/// blocked.
 pub fn blocked_datagrams_are_found_at_once_with_their_direction() {
     let lab = cluster(3);
-    await_well(&lab);
+    await_healthy(&lab);
     block(&lab, 2, 1, "meta l4proto udp");
     let said = await_found(&lab.hosts[0], ("udp", "n2", "one-way"));
     assert!(said.contains("n1") && said.contains("n2"), "{said}");
     poll("nothing else fails", || {
         (doctor(&lab.hosts[0]).1["failed"] == 1).then_some(())
     });
-    lab.hosts[1].mend();
-    await_well(&lab);
+    lab.hosts[1].clear_filter();
+    await_healthy(&lab);
     block(&lab, 1, 2, "meta l4proto udp");
     block(&lab, 2, 1, "meta l4proto udp");
     let said = await_found(&lab.hosts[0], ("udp", "n2", "udp-blocked"));
@@ -89,7 +89,7 @@ pub fn blocked_datagrams_are_found_at_once_with_their_direction() {
     await_found(&lab.hosts[1], ("udp", "n1", "udp-blocked"));
 }
 
-/// hashicorp/serf#498: streams were blocked for hours, and nothing said so.
+/// hashicorp/serf#498: TCP was blocked for hours without any report.
 pub fn blocked_streams_are_found_at_once() {
     let lab = cluster(2);
     let opening = "tcp flags & (syn | ack) == syn";
@@ -99,14 +99,14 @@ pub fn blocked_streams_are_found_at_once() {
         said.starts_with("TCP connections to 10.77.0.2:7480 fail"),
         "{said}"
     );
-    // The other side learns that it is its own port.
+    // The blocked side is pointed to its own port.
     let said = await_found(&lab.hosts[1], ("tcp", "n1", "tcp-blocked"));
     assert!(
         said.starts_with("TCP connections from n1 to n2 fail"),
         "{said}"
     );
-    lab.hosts[1].mend();
-    await_well(&lab);
+    lab.hosts[1].clear_filter();
+    await_healthy(&lab);
 }
 
 pub fn the_largest_datagram_that_passes_is_found() {
@@ -121,7 +121,7 @@ pub fn the_largest_datagram_that_passes_is_found() {
     );
 }
 
-/// Such a node is alive for itself and dead for all others.
+/// Such a node looks healthy to itself and dead to all others.
 pub fn an_address_that_nobody_reaches_is_found() {
     let mut lab = Lab::new(2);
     let first = v4(1).to_string();

@@ -1,4 +1,4 @@
-//! The scenarios of `scenarios/`, a file each, and a minute of faults drawn from a seed.
+//! Runs the files in `scenarios/`, and one generated scenario.
 
 use std::path::{Path, PathBuf};
 
@@ -7,11 +7,11 @@ use crate::chaos::play::play;
 use crate::chaos::scenario::Scenario;
 use crate::runner::Case;
 
-/// Of the minute that every run of the tests plays.
+/// Seed of the generated scenario.
 const RNG_SEED: u64 = 1;
 
-/// A test for each file, called after it.
-pub fn of_files() -> Vec<Case> {
+/// One test per scenario file.
+pub fn cases() -> Vec<Case> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/netns/scenarios");
     let entries = std::fs::read_dir(&directory).expect("the scenarios are there");
     let files = entries.map(|entry| entry.expect("the directory is ours").path());

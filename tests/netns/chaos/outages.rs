@@ -1,59 +1,58 @@
-//! Who could hear nothing of whom, and when: what makes a verdict of death a mistake or none.
+//! Records outages, to distinguish justified deaths from false ones.
 
 use std::time::{Duration, SystemTime};
 
 use super::scenario::{Fault, Kind, number};
 
-/// How long a node may be silent and must not be declared dead: less than the pause tolerance of the
-/// profile `lan`, by what it takes to stop, to filter and to go on.
+/// The longest outage that must not cause a death: the `lan` pause tolerance minus the time to
+/// inject and lift a fault.
 pub const TOLERATED: Duration = Duration::from_millis(4700);
-/// How long a verdict may come after the end of a silence: a case that is under way, and its news.
+/// Grace period after an outage, for a running suspicion to finish and be gossiped.
 const VERDICT_AFTER: Duration = Duration::from_secs(3);
-/// The same where the process has to be known again: a stranger of the same name is admitted when
-/// the earlier one is dead.
+/// The grace period for a node with a new identity, which is admitted only once its predecessor is
+/// dead.
 const VERDICT_AFTER_RESTART: Duration = Duration::from_secs(12);
-/// Silences with less between them count as one.
-const BREATH: Duration = Duration::from_millis(1500);
-/// From this loss on a node may be put out for it.
-const LOSS_ENDURED: u8 = 35;
+/// Outages closer together than this are merged.
+const MERGE_GAP: Duration = Duration::from_millis(1500);
+/// The packet loss, in percent, from which eviction is allowed.
+const EVICTION_LOSS: u8 = 35;
 
-/// A fault that makes members silent to others, and when it really began and ended.
-struct Silence {
+/// A fault that cuts members off, with its actual start and end.
+struct Outage {
     kind: Kind,
     from: SystemTime,
-    /// Of a fault that lasts to the end of the run: far away.
+    /// Far in the future while the fault lasts.
     to: SystemTime,
 }
 
 /// All silences of a run.
-pub struct Silences {
-    all: Vec<Silence>,
-    /// Nodes that begin anew at each start, as strangers of the same name.
+pub struct Outages {
+    all: Vec<Outage>,
+    /// Nodes that get a new identity at each start.
     memory: Vec<usize>,
 }
 
-/// Silences in a row.
+/// Consecutive outages, merged.
 struct Joined {
     from: SystemTime,
     to: SystemTime,
     verdict_after: Duration,
-    /// Whether it needs not be long to be a death.
+    /// Whether the outage justifies a death regardless of its length.
     ends_life: bool,
 }
 
-impl Silences {
-    /// None yet.
+impl Outages {
     pub fn new(memory: &[String]) -> Self {
-        Silences {
+        Outages {
             all: Vec::new(),
             memory: memory.iter().map(|name| number(name)).collect(),
         }
     }
 
-    /// Notes that `fault` has begun; returns its place.
+    /// Records the start of `fault` and returns its index.
     pub fn begin(&mut self, fault: &Fault) -> usize {
         let from = SystemTime::now();
-        self.all.push(Silence {
+        self.all.push(Outage {
             kind: fault.kind.clone(),
             from,
             to: from + Duration::from_secs(365 * 86_400),
@@ -61,12 +60,12 @@ impl Silences {
         self.all.len() - 1
     }
 
-    /// Notes that the fault at this place has ended.
+    /// Records the end of the fault with this index.
     pub fn end(&mut self, place: usize) {
         self.all[place].to = SystemTime::now();
     }
 
-    /// Whether `observer` had a reason to hold `member` dead at `time`.
+    /// Whether an outage justifies `observer` declaring `member` dead at `time`.
     pub fn excuse(&self, observer: usize, member: usize, time: SystemTime) -> bool {
         self.joined(observer, member).iter().any(|joined| {
             let length = joined.to.duration_since(joined.from).unwrap_or_default();
@@ -75,10 +74,10 @@ impl Silences {
         })
     }
 
-    /// When `observer` could hear nothing of `member`.
+    /// The periods in which `member` was cut off from `observer`.
     fn joined(&self, observer: usize, member: usize) -> Vec<Joined> {
-        let silences = |silence: &&Silence| silence.kind.silences(observer, member);
-        let mut mine: Vec<&Silence> = self.all.iter().filter(silences).collect();
+        let outages = |silence: &&Outage| silence.kind.cuts_off(observer, member);
+        let mut mine: Vec<&Outage> = self.all.iter().filter(outages).collect();
         mine.sort_by_key(|silence| silence.from);
         let mut joined: Vec<Joined> = Vec::new();
         for silence in mine {
@@ -89,7 +88,7 @@ impl Silences {
                 ends_life: silence.kind.ends_life() && self.memory.contains(&member),
             };
             match joined.last_mut() {
-                Some(last) if next.from < last.to + BREATH => {
+                Some(last) if next.from < last.to + MERGE_GAP => {
                     last.to = last.to.max(next.to);
                     last.verdict_after = last.verdict_after.max(next.verdict_after);
                     last.ends_life |= next.ends_life;
@@ -102,16 +101,16 @@ impl Silences {
 }
 
 impl Kind {
-    /// Whether while it lasts `observer` hears nothing of `member`, also through others.
-    fn silences(&self, observer: usize, member: usize) -> bool {
+    /// Whether this fault cuts `member` off from `observer`, including indirect paths.
+    fn cuts_off(&self, observer: usize, member: usize) -> bool {
         let holds = |nodes: &[String], node: usize| nodes.iter().any(|name| number(name) == node);
         match self {
             Kind::Stop { nodes } | Kind::Kill { nodes, .. } | Kind::Leave { nodes } => {
                 holds(nodes, member)
             }
-            Kind::Loss { percent, nodes } => *percent > LOSS_ENDURED && holds(nodes, member),
+            Kind::Loss { percent, nodes } => *percent > EVICTION_LOSS && holds(nodes, member),
             Kind::Partition { side } => holds(side, observer) != holds(side, member),
-            // Deaf, or mute: who cannot answer anybody is as good as gone.
+            // A block in either direction keeps a node from acking any probe.
             Kind::Block {
                 from,
                 to,

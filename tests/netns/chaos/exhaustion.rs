@@ -1,4 +1,4 @@
-//! What runs out on one host: ports to connect from, and patience with slow clients.
+//! Resource exhaustion on one host: ephemeral ports and slow HTTP clients.
 
 use std::io::Write;
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 
 use super::api;
 
-/// The range that is left of the ports to connect from.
+/// The reduced ephemeral port range.
 const RANGE: std::ops::RangeInclusive<u16> = 50_000..=50_007;
-/// How long it may take until all of them are taken.
+/// Timeout for occupying the range.
 const TAKEN_WITHIN: Duration = Duration::from_secs(5);
 const RANGE_FILE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
-/// What slow clients send, a byte at a time: a head that goes on for as long as they live.
+/// The start of an endless request head.
 const HEAD: &[u8] = b"GET /v1/members HTTP/1.1\r\nHost: 127.0.0.1\r\nX-Padding: ";
 const BYTE_EVERY: Duration = Duration::from_secs(1);
-/// How often they look whether it is over.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Polling interval of the stop condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// All ports of a small range, taken, and the range as it was before.
+/// The occupied ports, and the original range to restore.
 pub struct NoPorts {
     before: String,
     streams: Vec<TcpListener>,
@@ -26,7 +26,7 @@ pub struct NoPorts {
 }
 
 impl NoPorts {
-    /// Takes them, inside the host's namespace.
+    /// Occupies all ephemeral ports. Call inside the host's namespace.
     pub fn take() -> Self {
         let before = std::fs::read_to_string(RANGE_FILE).expect("it is there");
         let range = format!("{} {}", RANGE.start(), RANGE.end());
@@ -37,16 +37,16 @@ impl NoPorts {
             datagrams: Vec::new(),
         };
         let begun = Instant::now();
-        // A connection that has one of them may last for a while.
+        // An existing connection may release its port later.
         while TcpStream::connect(api::ADDRESS).is_ok() || taken.streams.is_empty() {
             assert!(begun.elapsed() < TAKEN_WITHIN, "a port is left");
             taken.take_free();
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         taken
     }
 
-    /// Takes those of the range that nobody has.
+    /// Binds the ports that are still free.
     fn take_free(&mut self) {
         let streams = RANGE.filter_map(|port| TcpListener::bind(("0.0.0.0", port)).ok());
         self.streams.extend(streams);
@@ -54,8 +54,8 @@ impl NoPorts {
         self.datagrams.extend(datagrams);
     }
 
-    /// Gives them back, inside the host's namespace.
-    pub fn give_back(self) {
+    /// Releases the ports. Call inside the host's namespace.
+    pub fn release(self) {
         std::fs::write(RANGE_FILE, self.before.trim()).expect("the namespace is ours");
     }
 }
@@ -64,7 +64,7 @@ impl NoPorts {
 pub fn slow_clients(clients: usize, is_over: impl Fn() -> bool) {
     let mut streams: Vec<(TcpStream, usize)> = Vec::new();
     while !is_over() {
-        // What the agent has cut off comes again.
+        // Reconnect the clients that the agent has disconnected.
         while streams.len() < clients {
             match TcpStream::connect(api::ADDRESS) {
                 Ok(stream) => streams.push((stream, 0)),
@@ -78,8 +78,8 @@ pub fn slow_clients(clients: usize, is_over: impl Fn() -> bool) {
         });
         let mut slept = Duration::ZERO;
         while slept < BYTE_EVERY && !is_over() {
-            thread::sleep(LOOK_EVERY);
-            slept += LOOK_EVERY;
+            thread::sleep(POLL_INTERVAL);
+            slept += POLL_INTERVAL;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! That the faults of the network are what they are called, seen by sockets in the place of agents.
+//! Tests the fault injection itself, with plain sockets in place of agents.
 
 use std::net::UdpSocket;
 use std::thread;
@@ -10,23 +10,22 @@ use crate::chaos::scenario::Kind;
 use crate::host::Host;
 use crate::lab::{Lab, v4};
 
-/// Datagrams in each part: as many as a socket keeps for a reader that is held up, also if some
-/// come twice.
+/// Datagrams per case. They fit the receive buffer even with duplicates.
 const DATAGRAMS: u16 = 200;
-/// Longer than any of them is under way, on a machine that is busy with other tests.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Longer than any delay on a busy machine.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A datagram that arrived: what it says, and how long it was under way.
+/// A received payload and its latency.
 type Arrival = (Vec<u8>, Duration);
 
-/// Sends datagrams from the second host to the first; those that arrived, in their order.
+/// Sends datagrams from the second host to the first, and returns them in arrival order.
 fn pass(hosts: &[Host]) -> Vec<Arrival> {
     let [receiver, sender] = [1, 2].map(|number| {
         let bind = move || UdpSocket::bind((v4(number), GOSSIP)).expect("a free port");
         hosts[number - 1].inside(bind)
     });
     receiver
-        .set_read_timeout(Some(PATIENCE))
+        .set_read_timeout(Some(READ_TIMEOUT))
         .expect("it is not zero");
     let begun = Instant::now();
     thread::scope(|scope| {
@@ -56,8 +55,8 @@ fn numbers(arrived: &[Arrival]) -> Vec<u16> {
     arrived.iter().map(number).collect()
 }
 
-/// Each fault alone, and none afterwards.
-pub fn of_datagrams_are_as_they_are_called() {
+/// Applies each fault alone, then checks that the network is clean again.
+pub fn each_datagram_fault_has_its_effect() {
     let lab = Lab::new(2);
     let relays = [Relay::new(), Relay::new()];
     let (host, relay) = (&lab.hosts[0], &relays[0]);
