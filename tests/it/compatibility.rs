@@ -4,6 +4,7 @@
 
 mod interfaces;
 mod mixed_cluster;
+mod rollback;
 mod stored_data;
 
 use serde_json::Value;

@@ -65,17 +65,22 @@ impl Starting {
 
     /// Starts an agent by appending `agent` and its flags to the command line `program`.
     pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
-Self::launch(program, name, arguments, &["--http", "--bind"])
-}
+        Self::launch(program, name, arguments, &["--http", "--bind"])
+    }
 
-/// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.
-#[allow(dead_code, reason = "only the namespace tests use it")]
-pub fn spawn_with_default_bind(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
-Self::launch(&[wrapper, &[PROGRAM]].concat(), name, arguments, &["--http"])
-}
+    /// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.
+    #[allow(dead_code, reason = "only the namespace tests use it")]
+    pub fn spawn_with_default_bind(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
+        Self::launch(
+            &[wrapper, &[PROGRAM]].concat(),
+            name,
+            arguments,
+            &["--http"],
+        )
+    }
 
-/// Each of `address_flags` that is missing from `arguments` gets a unique loopback address.
-fn launch(program: &[&str], name: &str, arguments: &[&str], address_flags: &[&str]) -> Self {
+    /// Each of `address_flags` that is missing from `arguments` gets a unique loopback address.
+    fn launch(program: &[&str], name: &str, arguments: &[&str], address_flags: &[&str]) -> Self {
         let mut command = Command::new(program[0]);
         command.args(&program[1..]);
         for (variable, _) in std::env::vars_os() {
