@@ -168,10 +168,13 @@ pub(crate) async fn run_configured(
     let metrics = telemetry.metrics();
     store.count_in(&metrics);
     store.tell(settings.targets.clone());
-    let node = node::start(Options {
-        observer: telemetry,
-        ..options
-    })
+    let node = node::start_at(
+        settings.gossip.clone(),
+        Options {
+            observer: telemetry,
+            ..options
+        },
+    )
     .await?;
     let state = State {
         node: Arc::new(node.clone()),

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::member::{Attribute, NodeName, Service, Tags};
-use crate::node::DEFAULT_GOSSIP_PORT;
+use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
 
 use super::dns::Zone;
@@ -45,7 +45,7 @@ pub use keys::{Key, Kind, all as keys};
 pub(crate) use metadata::{add_tag, split_tag, tag_list_warning};
 pub use render::default_file;
 pub use security::HttpSecurity;
-pub(crate) use values::{Text, has_possible_port, parse_member_name};
+pub(crate) use values::{Text, parse_member_name};
 
 use sources::RawSettings;
 
@@ -137,7 +137,7 @@ impl Settings {
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Settings, SettingsError> {
-        Ok(AgentConfig::load(Phase::Startup, flags, env)?.settings)
+        addresses::resolve_gossip(AgentConfig::load(Phase::Startup, flags, env)?)
     }
 
     /// Like [`Settings::load`], for reloading a running agent.
@@ -148,7 +148,7 @@ impl Settings {
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Settings, SettingsError> {
-        Ok(AgentConfig::load(Phase::Reload, flags, env)?.settings)
+        addresses::resolve_gossip(AgentConfig::load(Phase::Reload, flags, env)?)
     }
 
     /// Sets the member name. A name too long for the wire is shortened, and gossiped in full as
@@ -170,6 +170,8 @@ impl Settings {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AgentConfig {
     pub(crate) settings: Settings,
+    /// `bind` and `advertise` as written. The node resolves them when it starts.
+    pub(crate) gossip: GossipAddresses,
     /// The size limit of the stored event log. The default depends on the data directory.
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
@@ -191,6 +193,7 @@ pub(crate) enum Phase {
 impl From<Settings> for AgentConfig {
     fn from(settings: Settings) -> Self {
         AgentConfig {
+            gossip: GossipAddresses::literal(settings.bind, settings.advertise),
             settings,
             event_retention_size: None,
             warnings: Vec::new(),
@@ -215,7 +218,9 @@ impl DerefMut for AgentConfig {
 
 impl AgentConfig {
     fn preset(profile: Profile) -> Self {
-        Settings::preset(profile).into()
+        let mut config = AgentConfig::from(Settings::preset(profile));
+        config.gossip.bind = AddressSpec::any(DEFAULT_GOSSIP_PORT);
+        config
     }
 
     /// See [`Settings::load`].

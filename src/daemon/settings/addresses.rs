@@ -1,10 +1,12 @@
-//! The `http`, `dns` and `join` settings, which all use the syntax of [`AddressSpec`].
+//! The address settings, which all use the syntax of [`AddressSpec`].
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
+use super::error::Place;
 use super::sources::RawSettings;
 use super::values::{invalid, normalize_word};
-use super::{Settings, SettingsError};
+use super::{AgentConfig, Settings, SettingsError};
+use crate::member::is_advertisable;
 use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
 
 /// Default port of the HTTP API.
@@ -85,6 +87,46 @@ pub(super) fn resolve_listeners(
         }
     }
     Ok(())
+}
+
+/// Sets `bind`. Until it is resolved, a name or network counts as the wildcard in port conflicts.
+pub(super) fn set_bind(config: &mut AgentConfig, text: &str) -> Result<(), String> {
+    let spec: AddressSpec = text.parse().map_err(|error| describe(text, &error))?;
+    let ip = spec.ip().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+    config.bind = SocketAddr::new(ip, spec.port().unwrap_or(DEFAULT_GOSSIP_PORT));
+    config.gossip.bind = spec;
+    Ok(())
+}
+
+pub(super) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), String> {
+    let spec: AddressSpec = text.parse().map_err(|error| describe(text, &error))?;
+    let port = spec.port().unwrap_or(DEFAULT_GOSSIP_PORT);
+    let literal = spec.ip().map(|ip| SocketAddr::new(ip, port));
+    if port == 0 || literal.is_some_and(|address| !is_advertisable(address)) {
+        return Err(invalid("address", text, "one that other members can reach"));
+    }
+    config.advertise = literal;
+    config.gossip.advertise = Some(spec);
+    Ok(())
+}
+
+/// Resolves `bind` and `advertise` once, because [`Settings`] holds only socket addresses.
+pub(super) fn resolve_gossip(config: AgentConfig) -> Result<Settings, SettingsError> {
+    let resolve = |key: &str, spec: &AddressSpec, port| {
+        let place = Place::Flag(format!("--{key}"));
+        spec.listen_address(port)
+            .map_err(|error| SettingsError::at(&place, describe(&spec.to_string(), &error)))
+    };
+    let bind = resolve("bind", &config.gossip.bind, DEFAULT_GOSSIP_PORT)?;
+    let advertise = config
+        .gossip
+        .advertise
+        .map(|spec| resolve("advertise", &spec, bind.port()));
+    Ok(Settings {
+        bind,
+        advertise: advertise.transpose()?,
+        ..config.settings
+    })
 }
 
 /// Parses one or more join addresses separated by commas or line breaks.

@@ -31,7 +31,7 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "name" => one.name == other.name,
         "data_dir" => one.data_dir == other.data_dir,
         "event_retention_size" => one.event_retention_size == other.event_retention_size,
-        "advertise" => one.advertise == other.advertise,
+        "advertise" => one.gossip.advertise == other.gossip.advertise,
         "join" => one.join == other.join,
         "tag" => one.tags == other.tags,
         "service" => one.services == other.services,

@@ -1,7 +1,6 @@
 //! Parsing and formatting of setting values.
 
 use std::fmt::Debug;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -76,13 +75,6 @@ impl Text for Zone {
     fn read(text: &str) -> Result<Self, String> {
         text.parse()
             .map_err(|error| format!("invalid zone {text:?}: {error}"))
-    }
-}
-
-impl Text for SocketAddr {
-    fn read(text: &str) -> Result<Self, String> {
-        text.parse()
-            .map_err(|_| invalid("address", text, "IP:PORT, such as 192.0.2.7:7480"))
     }
 }
 

@@ -1,6 +1,5 @@
 //! Settings for the agent's identity, listeners, metadata and logging.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::daemon::settings::addresses::{self, join_addresses};
@@ -9,7 +8,7 @@ use crate::daemon::settings::metadata;
 use crate::daemon::settings::values::{
     Text, invalid, log_directives, parse_size, put, write_duration,
 };
-use crate::member::{NodeName, is_advertisable};
+use crate::member::NodeName;
 
 use super::{Key, Kind};
 
@@ -105,30 +104,25 @@ pub(super) static KEYS: &[Key] = &[
     },
     Key {
         name: "bind",
-        value_name: "ADDR:PORT",
+        value_name: "ADDR[:PORT]",
         heading: NETWORK,
-        help: "Address to listen on for gossip (UDP and TCP). Port 0 selects a free port",
+        help: "IP address, interface or network to listen on for gossip (UDP and TCP). :PORT means \
+               all IPv4 and IPv6 addresses. Port 0 selects a free port",
         kind: Kind::Text,
         example: "0.0.0.0:7480",
-        default: |settings| Some(settings.bind.to_string()),
-        set: |settings, text| put(&mut settings.bind, text),
+        default: |settings| Some(settings.gossip.bind.to_string()),
+        set: addresses::set_bind,
     },
     Key {
         name: "advertise",
-        value_name: "ADDR:PORT",
+        value_name: "ADDR[:PORT]",
         heading: NETWORK,
-        help: "Gossip address that other members use to reach this node. Detected by default",
+        help: "IP address, interface (eth1) or network (10.0.0.0/8) at which other members reach \
+               this node. Detected from the routing table by default",
         kind: Kind::Text,
         example: "192.0.2.7:7480",
         default: |_| None,
-        set: |settings, text| {
-            let address = SocketAddr::read(text)?;
-            if !is_advertisable(address) {
-                return Err(invalid("address", text, "one that other members can reach"));
-            }
-            settings.advertise = Some(address);
-            Ok(())
-        },
+        set: addresses::set_advertise,
     },
     Key {
         name: "join",
