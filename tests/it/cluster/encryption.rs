@@ -134,7 +134,7 @@ fn who_does_not_seal_and_who_does_name_each_other() {
     }
     let error = refused(&n2.command(&["keys", "list"]));
     assert!(
-        error.contains("start the members with --key-file"),
+        error.contains("start the agents with --key-file"),
         "{error}"
     );
 }
@@ -169,7 +169,7 @@ fn the_keys_of_a_running_cluster_are_rotated() {
         "{ring}"
     );
     let error = refused(&agents[2].command(&["keys", "remove", &old_id]));
-    assert!(error.contains("in use"), "{error}");
+    assert!(error.contains("is the primary key"), "{error}");
 
     let shown = done(&agents[1].command(&["keys", "use", &new]));
     assert!(shown.contains("3 of 3"), "{shown}");
