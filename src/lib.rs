@@ -101,12 +101,18 @@ pub mod cli;
 pub mod daemon;
 #[cfg(feature = "follower")]
 pub mod follower;
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod member;
 #[cfg(feature = "runtime")]
 pub mod node;
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
+#[deny(clippy::print_stdout, clippy::print_stderr)]
 pub mod protocol;
 #[doc = include_str!("security.md")]
 pub mod security {}
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 mod sorted;
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod time;
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod wire;

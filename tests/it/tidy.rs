@@ -1,39 +1,28 @@
-//! The rules of the architecture, as tests over the text of the sources.
-//!
-//! Comments and the contents of literals are blanked first, `use` lists are spelt out, and what
-//! only tests compile is known, so that plain searching finds what is meant. Every rule has a test
-//! on the sources and a test that it can fail. Documents have a rule, too: their links are alive.
+//! Repository checks that Clippy cannot express: import direction and links between documents.
 
 mod imports;
 mod links;
-mod scan;
-mod source;
-mod words;
 
-use source::Source;
+use std::collections::BTreeMap;
+use std::fs;
 
-/// What a rule finds wrong: `file:line: rule: use X instead`.
-type Offences = Vec<String>;
+use crate::tools::repository;
 
-/// Fails with the list of all offences against `rule` in `src` and `simulations/src`.
-fn hold(rule: fn(&Source) -> Offences) {
-    let sources = source::all();
-    assert!(sources.len() > 10, "the sources were not found");
-    let offences: Offences = sources.iter().flat_map(rule).collect();
-    assert!(offences.is_empty(), "\n{}\n", offences.join("\n"));
-}
+/// File contents by path from the repository's root.
+type Files = BTreeMap<String, String>;
 
-/// Asserts that `rule` finds `text`, as the file at `path`, wrong in `lines` and nowhere else.
-fn offends(rule: fn(&Source) -> Offences, path: &str, text: &str, lines: &[usize]) {
-    let found = rule(&Source::new(path, text));
-    let expected: Vec<_> = lines
-        .iter()
-        .map(|line| format!("{path}:{line}: "))
-        .collect();
-    let same = found.len() == expected.len()
-        && found
-            .iter()
-            .zip(&expected)
-            .all(|(found, start)| found.starts_with(start));
-    assert!(same, "found {found:#?}\nexpected {expected:?} in\n{text}");
+/// Reads the files below `dir` (empty, or ending in a slash) whose names end in `suffix`.
+fn read_files(dir: &str, suffix: &str) -> Files {
+    let mut files = Files::new();
+    for entry in fs::read_dir(repository(dir)).expect("the directory is readable") {
+        let entry = entry.expect("the entry is readable");
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.path().is_dir() && !name.starts_with('.') && name != "target" {
+            files.extend(read_files(&format!("{dir}{name}/"), suffix));
+        } else if name.ends_with(suffix) {
+            let text = fs::read_to_string(entry.path()).expect("the file is readable");
+            files.insert(format!("{dir}{name}"), text);
+        }
+    }
+    files
 }

@@ -1,49 +1,21 @@
-//! Links between documents lead somewhere.
+//! Relative links in Markdown files point to existing files and headings.
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
-use super::Offences;
+use super::{Files, read_files};
 
-/// Texts in Markdown, by their paths from the repository's root.
-type Documents = BTreeMap<String, String>;
-
-/// All documents of the repository.
-fn documents(root: &Path) -> Documents {
-    let mut found = Documents::new();
-    collect(root, "", &mut found);
-    found
-}
-
-fn collect(root: &Path, dir: &str, found: &mut Documents) {
-    for entry in fs::read_dir(root.join(dir)).expect("a directory is readable") {
-        let entry = entry.expect("an entry is readable");
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let path = format!("{dir}{name}");
-        let is_dir = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        if is_dir && !name.starts_with('.') && name != "target" {
-            collect(root, &format!("{path}/"), found);
-        } else if name.ends_with(".md") {
-            let text = fs::read_to_string(entry.path()).expect("a document is readable");
-            found.insert(path, text);
-        }
-    }
-}
-
-/// The links of `documents` to files for which `is_there` is false, and to headings that there are
-/// not.
-fn dead_links(documents: &Documents, is_there: impl Fn(&str) -> bool) -> Offences {
-    let mut offences = Offences::new();
+/// Describes each link to a missing file or heading.
+fn dead_links(documents: &Files, exists: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut offences = Vec::new();
     for (path, text) in documents {
         for (line, link) in links(text).filter(|(_, link)| is_relative(link)) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = resolve(path, file);
-            if !is_there(&target) {
+            if !exists(&target) {
                 offences.push(format!("{path}:{line}: {link}: there is no {target}"));
             } else if !heading.is_empty() && !has_heading(documents.get(&target), heading) {
                 offences.push(format!(
-                    "{path}:{line}: {link}: no heading of {target} is called so"
+                    "{path}:{line}: {link}: {target} has no such heading"
                 ));
             }
         }
@@ -51,12 +23,12 @@ fn dead_links(documents: &Documents, is_there: impl Fn(&str) -> bool) -> Offence
     offences
 }
 
-/// Neither on another site nor an item of the code, which rustdoc checks.
+/// Excludes external URLs, and Rust paths, which rustdoc checks.
 fn is_relative(link: &str) -> bool {
     !link.contains("://") && !link.contains("::")
 }
 
-/// What the links in the prose of `text` lead to, each with its line.
+/// The link targets in `text`, with their line numbers.
 fn links(text: &str) -> impl Iterator<Item = (usize, &str)> {
     prose(text).flat_map(|(number, line)| {
         // Every second part stands between backticks.
@@ -102,7 +74,7 @@ fn has_heading(document: Option<&String>, anchor: &str) -> bool {
     })
 }
 
-/// What a heading is called in links, as GitHub does it.
+/// The anchor that GitHub generates for a heading.
 fn anchor_of(heading: &str) -> String {
     let kept = heading.chars().filter_map(|c| match c {
         ' ' => Some('-'),
@@ -115,7 +87,7 @@ fn anchor_of(heading: &str) -> String {
 #[test]
 fn every_link_leads_somewhere() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let documents = documents(root);
+    let documents = read_files("", ".md");
     assert!(documents.contains_key("README.md"), "{documents:?}");
     let offences = dead_links(&documents, |path| root.join(path).exists());
     assert!(offences.is_empty(), "\n{}\n", offences.join("\n"));
@@ -135,7 +107,7 @@ fn links_to_nowhere_are_found() {
 [web](https://example.org/x), [item](node::Node), [gone](#no-heading)
 ";
     let to = "## Deep down\n[up](../one.md) ![gone](one.svg)\n";
-    let documents = Documents::from([
+    let documents = Files::from([
         ("one.md".to_owned(), from.to_owned()),
         ("b/two.md".to_owned(), to.to_owned()),
     ]);
@@ -143,8 +115,8 @@ fn links_to_nowhere_are_found() {
     let expected = [
         "b/two.md:2: one.svg: there is no b/one.svg",
         "one.md:4: two.md: there is no two.md",
-        "one.md:4: b/two.md#deep: no heading of b/two.md is called so",
-        "one.md:9: #no-heading: no heading of one.md is called so",
+        "one.md:4: b/two.md#deep: b/two.md has no such heading",
+        "one.md:9: #no-heading: one.md has no such heading",
     ];
     assert_eq!(found, expected);
 }
