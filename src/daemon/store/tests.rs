@@ -169,14 +169,11 @@ fn a_poisoned_generation_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn generation_may_be_a_day_ahead_of_the_clock_or_release_date() {
-    assert!(TestDir::with_generation(NOW + DAY).open(NOW).is_ok());
-    refusal(TestDir::with_generation(NOW + DAY + 1).open(NOW));
-    assert!(
-        TestDir::with_generation(RELEASE_UNIX_SECONDS + DAY)
-            .open(0)
-            .is_ok()
-    );
+fn a_slow_or_unset_clock_does_not_prevent_a_start() {
+    assert!(TestDir::with_generation(NOW + 365 * DAY).open(NOW).is_ok());
+    refusal(TestDir::with_generation(NOW + 365 * DAY + 1).open(NOW));
+    assert!(TestDir::with_generation(NOW + 3650 * DAY).open(0).is_ok());
+    refusal(TestDir::with_generation(u64::MAX).open(0));
 }
 
 #[test]

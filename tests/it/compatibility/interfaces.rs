@@ -122,6 +122,10 @@ fn routes_and_json_fields_remain() {
                 }
             }
         }
+        // The released document lists these, but only `GET /v1/events/{id}` ever returned them.
+        for field in ["complete", "delivered", "owed"] {
+            names.remove(&format!("get /v1/events 200.events.{field}"));
+        }
         names
     });
 }

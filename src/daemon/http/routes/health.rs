@@ -24,8 +24,9 @@ const TEXT: [(HeaderName, HeaderValue); 2] = [
 
 const JOINING: &str = "this node has not joined a cluster yet and keeps retrying; check the join \
                        addresses and that an agent is running at one of them";
-const CLOCK_AHEAD: &str = "this node's clock is more than a day ahead of the cluster's, so every \
-                           join was refused; set the clock, then restart";
+const CLOCK_AHEAD: &str = "this node's generation is more than a day ahead of its seed's clock, \
+                           so the join was refused; set the clock that is wrong. If it was this \
+                           host's, restart the agent with an empty data directory";
 const LEAVING: &str = "this node is leaving or has left; start the agent again to rejoin";
 const FORGOTTEN: &str = "this node was removed from the cluster (rumord forget); to rejoin, \
                          restart the agent or run rumord join ADDRESS";

@@ -1,0 +1,92 @@
+//! Agents on hosts whose wall clock is wrong.
+
+use crate::agent::{Agent, Starting, poll};
+use crate::support::{Dir, all_alive, user_events};
+use crate::tools;
+
+fn start_with_clock(setting: &str, name: &str, flags: &[&str]) -> Agent {
+    Starting::spawn_by(&tools::with_fake_clock(setting), name, flags).ready()
+}
+
+fn wait_for_refusal(agent: &Agent) -> String {
+    poll("a readiness error that names the clock", || {
+        let response = agent.get("/readyz")?;
+        (response.status == 503 && response.body.contains("clock")).then_some(response.body)
+    })
+}
+
+#[test]
+fn a_joiner_with_a_slow_clock_sees_the_cluster() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    for clock in ["FAKETIME=-2d", "FAKETIME=@1970-01-02 00:00:00"] {
+        let dir = Dir::new();
+        let seed = Agent::start("seed", &["--service", "web=8080"]);
+        let (address, data) = (seed.gossip.clone(), dir.data("stored"));
+        let join = ["--join", &address];
+        let with_data = ["--join", &address, "--data-dir", &data];
+        // Two of the three joiners have run before, when their clocks were right.
+        for (name, flags) in [("known", &join[..]), ("stored", &with_data)] {
+            let mut earlier = Agent::start(name, flags);
+            earlier.wait_for_status("/readyz", 200);
+            assert!(earlier.command(&["leave"]).status.success());
+            earlier.wait_for_end();
+        }
+        let agents = [
+            seed,
+            start_with_clock(clock, "new", &join),
+            start_with_clock(clock, "known", &join),
+            start_with_clock(clock, "stored", &with_data),
+        ];
+        all_alive(&agents);
+        for agent in &agents {
+            let instances = agent
+                .wait_for_status("/v1/health/service/web?passing", 200)
+                .body;
+            assert!(instances.contains("8080"), "{clock}: {instances}");
+            assert!(agent.command(&["event", "hello"]).status.success());
+        }
+        for agent in &agents {
+            poll("every member's event", || {
+                (user_events(agent).len() == agents.len()).then_some(())
+            });
+        }
+    }
+}
+
+#[test]
+fn the_remedy_for_a_fast_clock_works() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    let dir = Dir::new();
+    let seed = Agent::start("seed", &[]);
+    let flags = ["--join", &seed.gossip, "--data-dir", &dir.data("data")];
+    let remedy = wait_for_refusal(&start_with_clock("FAKETIME=+3d", "fast", &flags));
+    assert!(remedy.contains("empty data directory"), "{remedy}");
+    std::fs::remove_dir_all(dir.data("data")).expect("the agent has stopped");
+    let corrected = Agent::start("fast", &flags);
+    all_alive(&[seed, corrected]);
+}
+
+#[test]
+fn a_join_succeeds_once_the_seeds_clock_is_set() {
+    if !tools::has("faketime", "faketime") {
+        return;
+    }
+    let dir = Dir::new();
+    let offset = dir.data("offset");
+    std::fs::write(&offset, "-3d\n").expect("writable");
+    let setting = format!("FAKETIME_TIMESTAMP_FILE={offset}");
+    let wrapper = [
+        &tools::with_fake_clock(&setting)[..],
+        &["FAKETIME_CACHE_DURATION=1"],
+    ]
+    .concat();
+    let seed = Starting::spawn_by(&wrapper, "seed", &[]).ready();
+    let joiner = Agent::start("joiner", &["--join", &seed.gossip]);
+    wait_for_refusal(&joiner);
+    std::fs::write(&offset, "+0\n").expect("writable");
+    all_alive(&[seed, joiner]);
+}
