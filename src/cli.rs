@@ -67,6 +67,9 @@ Exit codes: 0 success, 1 failure or timeout, 2 invalid usage, 69 agent unreachab
 configuration.";
 
 /// Gossip-based cluster membership, failure detection and events
+///
+/// Run `rumord agent` on every host. Agents discover each other by gossip, detect failures, and
+/// serve the member list over HTTP and DNS. Most other commands are clients of an agent's HTTP API.
 #[derive(Parser, Debug)]
 #[command(
     name = "rumord",

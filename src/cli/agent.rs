@@ -9,13 +9,22 @@ use super::{EXIT_FAILED, Failure};
 use crate::daemon::settings::{AgentConfig, Flags, Phase};
 use crate::daemon::{self, Hangups, RunError, StdinRole};
 
-/// The protocol is one task; the second thread keeps HTTP from standing in its way.
+/// The protocol runs as one task. A second thread keeps HTTP requests from delaying it.
 const WORKER_THREADS: usize = 2;
-/// How long tasks that are still busy may hold up the process's end.
+/// Maximum time to wait for busy tasks at exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
+
+const AFTER_HELP: &str = "\
+Flags override environment variables, which override configuration files. SIGHUP reloads the \
+configuration; SIGINT and SIGTERM leave the cluster gracefully.
+
+Examples:
+  rumord agent --join 10.0.0.1,10.0.0.2 --tag zone=a
+  rumord agent --config /etc/rumord/rumord.toml --config /etc/rumord/conf.d";
 
 /// Arguments of `rumord agent`.
 #[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
 pub(super) struct Arguments {
     #[command(flatten)]
     flags: Flags,
@@ -35,7 +44,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::new(EXIT_FAILED, format!("cannot start threads ({error})")))?;
-    // First of all: a SIGHUP ends who does not listen to it.
+    // Install the handler first, because an unhandled SIGHUP kills the process.
     let hangups = {
         let _inside = runtime.enter();
         Hangups::listen().map_err(RunError::System)?

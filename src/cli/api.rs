@@ -78,10 +78,10 @@ pub(super) struct Maintenance {
 
 /// The agent's own node.
 #[derive(Deserialize, Clone, Debug)]
-pub(super) struct Own {
+pub(super) struct AgentInfo {
     pub(super) name: String,
     pub(super) cluster: String,
-    /// Where the gossip socket is bound.
+    /// The gossip listen address.
     pub(super) bound: String,
     pub(super) readiness: String,
     pub(super) version: String,
@@ -101,7 +101,7 @@ pub(super) struct Counters {
     pub(super) rejected: BTreeMap<String, u64>,
 }
 
-/// How many pairs of members do not reach each other, by transport.
+/// The number of member pairs that cannot reach each other, by transport.
 #[derive(Deserialize, Clone, Copy, Debug)]
 pub(super) struct PairCounts {
     pub(super) datagram: usize,
@@ -115,12 +115,12 @@ pub(super) struct Sealing {
     pub(super) mode: String,
     /// The ID of the primary key.
     pub(super) primary: Option<String>,
-    pub(super) strangers: Vec<Stranger>,
+    pub(super) strangers: Vec<RejectedSource>,
 }
 
 /// A source whose messages are rejected because of an encryption mismatch.
 #[derive(Deserialize, Clone, Debug)]
-pub(super) struct Stranger {
+pub(super) struct RejectedSource {
     pub(super) address: String,
     /// The member at that address, if any.
     pub(super) member: Option<String>,

@@ -368,7 +368,7 @@ impl Answer {
                 format!("unexpected HTTP status {}; {hint}", self.status)
             }
         };
-        super::output::visible(&message)
+        super::output::escape(&message)
     }
 }
 
@@ -383,6 +383,17 @@ fn tls_error(error: &ureq::Error) -> Option<String> {
             .and_then(|inner| inner.downcast_ref::<rustls::Error>())
             .map(ToString::to_string),
         _ => None,
+    }
+}
+
+/// The API path of a member. An empty name would address the whole member list instead.
+pub(super) fn member_path(name: &str) -> Result<String, Failure> {
+    match name.trim() {
+        "" => Err(Failure::new(
+            EXIT_FAILED,
+            "no member name given; `rumord members` lists the names",
+        )),
+        name => Ok(format!("/v1/members/{}", path_segment(name))),
     }
 }
 

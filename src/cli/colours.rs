@@ -16,7 +16,7 @@ pub(super) enum Colour {
 }
 
 /// Whether to colour `stream`: by default only on a terminal.
-pub(super) fn are_wanted(stream: &impl IsTerminal) -> bool {
+pub(super) fn enabled(stream: &impl IsTerminal) -> bool {
     let variable = |name: &str| std::env::var(name).ok();
     decide(variable, stream.is_terminal())
 }

@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueHint};
 
 use crate::daemon::settings::{AgentConfig, default_file};
 
-use super::output::{print_stderr, visible};
+use super::output::{escape, print_stderr};
 use super::{Failure, print};
 
 /// Subcommands of `rumord config`.
@@ -34,7 +34,7 @@ pub fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Check { paths } => {
             for warning in AgentConfig::check(paths)?.warnings {
-                print_stderr(&format!("warning: {}", visible(&warning)));
+                print_stderr(&format!("warning: {}", escape(&warning)));
             }
             paths
                 .iter()

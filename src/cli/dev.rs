@@ -103,7 +103,7 @@ fn start_and_show(
 }
 
 fn members(table: &Table) -> String {
-    table::members(table, colours::are_wanted(&std::io::stdout()))
+    table::members(table, colours::enabled(&std::io::stdout()))
 }
 
 /// Prefixes `text` with a timestamp line.

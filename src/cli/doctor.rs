@@ -43,7 +43,7 @@ enum Format {
 /// Checks everything, and fails if something is wrong.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
-    let facts = Facts::gather(&client, &Progress::begin("probing members"))?;
+    let facts = Facts::gather(&client, &Progress::start("probing members"))?;
     let report = Report {
         node: facts.own.name.clone(),
         checks: checks(&facts),

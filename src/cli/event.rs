@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
 use super::client::{Answer, Client, Target};
-use super::output::{Format, visible};
+use super::output::{Format, escape};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, print};
 use crate::member::EVENT_PAYLOAD_BYTES_MAX;
 
@@ -135,7 +135,7 @@ fn line(name: &str, answer: &Answer) -> String {
     let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
     let text = |field: &str| {
         let text = answer.body.get(field).and_then(Value::as_str);
-        visible(text.unwrap_or_default())
+        escape(text.unwrap_or_default())
     };
     let repeat = match answer.status {
         200 => "already ",
@@ -143,7 +143,7 @@ fn line(name: &str, answer: &Answer) -> String {
     };
     format!(
         "{repeat}published {}: id {}, origin {}, sequence {}, uid {}",
-        visible(name),
+        escape(name),
         number("id"),
         text("origin"),
         number("sequence"),

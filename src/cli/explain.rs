@@ -5,8 +5,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::{Member, read};
-use super::client::{Client, Target, path_segment};
-use super::output::{Format, local_health, visible};
+use super::client::{Client, Target, member_path};
+use super::output::{Format, escape, local_health};
 use super::table::align;
 use super::{Failure, print};
 
@@ -164,16 +164,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn fetch(client: &Client, name: &str) -> Result<Value, Failure> {
-    client.get(&format!("/v1/members/{}/explain", path_segment(name)))
+    client.get(&format!("{}/explain", member_path(name)?))
 }
 
 /// Fetches an explanation and formats it as a summary followed by the evidence.
 pub(super) fn fetch_text(client: &Client, name: &str) -> Result<String, Failure> {
     let body = fetch(client, name)?;
     // A member that is no longer listed may still have an explanation.
-    let member = client
-        .get(&format!("/v1/members/{}", path_segment(name)))
-        .ok();
+    let member = client.get(&member_path(name)?).ok();
     text(&body, member.as_ref())
 }
 
@@ -181,7 +179,7 @@ fn text(body: &Value, member: Option<&Member>) -> Result<String, Failure> {
     let explanation: Explanation = read(body)?;
     let mut text = format!(
         "{}\n\n{}",
-        visible(&explanation.summary),
+        escape(&explanation.summary),
         facts(&explanation, member)
     );
     let decided = explanation.verdict.as_ref();
@@ -213,7 +211,10 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
         ),
         fact(
             "rule",
-            at(&explanation.rule, explanation.rule_time.as_deref()),
+            at(
+                describe(&explanation.rule),
+                explanation.rule_time.as_deref(),
+            ),
         ),
         fact(
             "phi",
@@ -252,8 +253,24 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
     align(&rows)
 }
 
+/// Plain terms for the API's rule, probe and refutation codes.
+fn describe(code: &str) -> &str {
+    match code {
+        "own" => "own (decided by this node)",
+        "told" => "told (reported by another member)",
+        "direct" | "asked-for" => "udp",
+        "stream" => "tcp",
+        "relayed" => "indirect",
+        "answered-relay" => "answered an indirect probe",
+        "answered-witness" => "answered a peer",
+        "answered-as-relay" => "relayed a probe",
+        "incarnation" => "raised its incarnation",
+        other => other,
+    }
+}
+
 fn fact(name: &str, value: String) -> [String; 2] {
-    [name.to_owned(), visible(&value)]
+    [name.to_owned(), escape(&value)]
 }
 
 fn at(what: &str, time: Option<&str>) -> String {
@@ -332,7 +349,7 @@ fn condition(own: &LocalState) -> String {
 }
 
 fn named(name: Option<&str>) -> String {
-    visible(name.unwrap_or("-"))
+    escape(name.unwrap_or("-"))
 }
 
 fn heading<const N: usize>(words: [&str; N]) -> Vec<[String; N]> {
@@ -347,7 +364,7 @@ fn witnesses(report: &Report) -> Vec<[String; 5]> {
             format!("{:.1}", witness.decades),
             witness.answers.to_string(),
             format!("{:.1} %", 100.0 * witness.miss_rate),
-            visible(&witness.time),
+            escape(&witness.time),
         ]
     }));
     rows
@@ -358,13 +375,13 @@ fn probes(probes: &[Probe]) -> Vec<[String; 5]> {
     rows.extend(probes.iter().map(|probe| {
         let requester = probe.asked_by.as_deref();
         let requester = requester.map_or_else(String::new, |requester| {
-            format!(" for {}", visible(requester))
+            format!(" for {}", escape(requester))
         });
         [
-            visible(&probe.kind),
+            escape(describe(&probe.kind)),
             format!("{}{requester}", named(probe.observer.as_deref())),
-            visible(&probe.sent),
-            visible(&probe.outcome),
+            escape(&probe.sent),
+            escape(&probe.outcome),
             probe
                 .rtt_ms
                 .map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms")),
@@ -386,7 +403,7 @@ fn samples(samples: &[Sample]) -> Vec<[String; 7]> {
     rows.extend(samples.iter().map(|sample| {
         [
             format!("{:.1}", sample.phi),
-            visible(&sample.time),
+            escape(&sample.time),
             format!("{:.1}", sample.parts.own_misses),
             format!("{:.1} from {}", sample.parts.witnesses, sample.witnesses),
             format!("{:.1}", sample.parts.heartbeats),
@@ -402,9 +419,9 @@ fn accusers(accusers: &[Accuser]) -> Vec<[String; 4]> {
     rows.extend(accusers.iter().map(|accuser| {
         [
             named(accuser.by.as_deref()),
-            visible(&accuser.status),
+            escape(&accuser.status),
             accuser.incarnation.to_string(),
-            visible(&accuser.time),
+            escape(&accuser.time),
         ]
     }));
     rows
@@ -414,10 +431,10 @@ fn refutations(refutations: &[Refutation]) -> Vec<[String; 4]> {
     let mut rows = heading(["REFUTED", "EVIDENCE", "VIA", "AT"]);
     rows.extend(refutations.iter().map(|refutation| {
         [
-            visible(&refutation.lifted),
-            visible(&refutation.how),
+            escape(&refutation.lifted),
+            escape(describe(&refutation.how)),
             named(refutation.by.as_deref()),
-            visible(&refutation.time),
+            escape(&refutation.time),
         ]
     }));
     rows
@@ -473,7 +490,7 @@ mod tests {
             "local health: degraded (1/8), probe loss 2.0 %",
             "ISOLATED",
             "n\\u{1b}2      2.0  3      1.0 %",
-            "asked-for  n1 for n2",
+            "udp    n1 for n2",
             "10.0 from 3",
         ] {
             assert!(text.contains(part), "{part} in\n{text}");

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::Value;
 
-use super::client::{Answer, Client, Target, path_segment};
-use super::output::{Format, show, visible};
+use super::client::{Answer, Client, Target, member_path};
+use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
 
@@ -43,14 +43,14 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let started = Instant::now();
-    let progress = Progress::begin("contacting members");
+    let progress = Progress::start("contacting members");
     loop {
         let answer = request_removal(&client, &arguments.name)?;
         if !arguments.wait || is_complete(&answer) {
             drop(progress);
             return show(arguments.format, &answer.body, |_| describe(&answer) + "\n");
         }
-        progress.say(describe(&answer));
+        progress.set_message(describe(&answer));
         if started.elapsed() >= arguments.timeout {
             let timeout = humantime::format_duration(arguments.timeout);
             let message = format!("timed out after {timeout}: {}", describe(&answer));
@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn request_removal(client: &Client, name: &str) -> Result<Answer, Failure> {
-    let path = format!("/v1/members/{}", path_segment(name));
+    let path = member_path(name)?;
     client.delete(&path, FORGET_WAIT)?.done()
 }
 
@@ -72,7 +72,7 @@ fn is_complete(answer: &Answer) -> bool {
 fn describe(answer: &Answer) -> String {
     let text = |field: &str| answer.body.get(field).and_then(Value::as_str);
     let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let name = visible(text("name").unwrap_or_default());
+    let name = escape(text("name").unwrap_or_default());
     match text("state") {
         Some("asking") => format!(
             "probing {name}; it will be removed unless it responds within {:.1} s (use --wait to \

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::Value;
 
 use super::client::Target;
-use super::output::{Format, visible};
+use super::output::{Format, escape};
 use super::table::align;
 use super::{Failure, print};
 
@@ -63,10 +63,10 @@ fn flatten(path: &str, value: &Value, rows: &mut Vec<[String; 2]>) {
     }
     let shown = match value {
         Value::Null => "-".into(),
-        Value::String(text) => visible(text),
-        other => visible(&other.to_string()),
+        Value::String(text) => escape(text),
+        other => escape(&other.to_string()),
     };
-    rows.push([visible(path), shown]);
+    rows.push([escape(path), shown]);
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::client::Target;
-use super::output::{Format, show, visible};
+use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::table::align;
 use super::{EXIT_FAILED, Failure};
@@ -45,7 +45,7 @@ struct JoinResult {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = json!({ "addresses": arguments.addresses.concat() });
     let client = arguments.target.client()?;
-    let progress = Progress::begin("contacting members");
+    let progress = Progress::start("contacting members");
     let answer = client.post("/v1/join", &body, JOIN_WAIT)?;
     drop(progress);
     let results = answer.body.get("results").cloned().unwrap_or(Value::Null);
@@ -64,8 +64,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn row(result: &JoinResult) -> [String; 3] {
     let detail = match (result.members, &result.detail) {
         (Some(members), _) => super::output::count(members, "member"),
-        (None, Some(detail)) => visible(detail),
+        (None, Some(detail)) => escape(detail),
         (None, None) => String::new(),
     };
-    [visible(&result.address), visible(&result.outcome), detail]
+    [escape(&result.address), escape(&result.outcome), detail]
 }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::api::read;
 use super::client::{Client, Target};
-use super::output::{ListFormat, print, show, visible};
+use super::output::{ListFormat, escape, print, show};
 use super::table::align;
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, names};
 use crate::daemon::keyring::{KeyTextError, key_name, key_text, new_key, read_key};
@@ -116,7 +116,7 @@ fn text(ring: &Keyring) -> String {
     rows.extend(ring.keys.iter().map(|key| {
         let in_use = if key.primary { "yes" } else { "no" };
         [
-            visible(&key.id),
+            escape(&key.id),
             in_use.to_owned(),
             format!("{} of {}", key.held_by, ring.members),
             format!("{} of {}", key.used_by, ring.members),

@@ -27,7 +27,7 @@ pub(super) struct Arguments {
 /// Leaves the cluster and reports how many members acknowledged.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
-    let progress = Progress::begin("waiting for the members to acknowledge");
+    let progress = Progress::start("waiting for the members to acknowledge");
     let answer = client.post("/v1/leave", &json!({}), LEAVE_WAIT)?.done()?;
     drop(progress);
     let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);

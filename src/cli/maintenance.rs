@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Failure;
 use super::client::Target;
-use super::output::{Format, show, visible};
+use super::output::{Format, escape, show};
 use super::progress::Progress;
 
 /// Request timeout.
@@ -63,12 +63,12 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let client = arguments.target.client()?;
             let answer = client.post(PATH, &body, WAIT)?.done()?;
             // The operator may power off as soon as this returns, so wait for the update to spread.
-            let progress = Progress::begin("waiting for members to confirm");
+            let progress = Progress::start("waiting for members to confirm");
             let known = client.agreement(CONVERGENCE_WAIT).map_err(unconfirmed)?;
             drop(progress);
             show(arguments.format, &answer.body, |body| {
                 let until = body.get("until").and_then(Value::as_str);
-                let until = visible(until.unwrap_or("unknown"));
+                let until = escape(until.unwrap_or("unknown"));
                 let (agree, alive) = (known.agree, known.alive);
                 format!("maintenance until {until}; confirmed by {agree} of {alive} members\n")
             })

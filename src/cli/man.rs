@@ -56,6 +56,10 @@ fn render(command: &Command, prefix: &str, pages: &mut Vec<Page>) -> Result<(), 
             code: 1,
             message: format!("cannot generate the man page ({error}); use --help instead"),
         })?;
+    // clap_mangen's title for the text after the options is not a conventional section name.
+    let text = String::from_utf8_lossy(&text)
+        .replace(".SH EXTRA", ".SH NOTES")
+        .into_bytes();
     let child_prefix = format!("{name}-");
     pages.push(Page { name, text });
     command

@@ -121,7 +121,7 @@ fn render(body: &Value, format: ListFormat) -> Result<String, Failure> {
         ListFormat::Json => Ok(format!("{body:#}\n")),
         ListFormat::Table => {
             let table = api::read(body)?;
-            Ok(table::members(&table, colours::are_wanted(&io::stdout())))
+            Ok(table::members(&table, colours::enabled(&io::stdout())))
         }
     }
 }

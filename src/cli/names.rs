@@ -3,7 +3,51 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::output::visible;
+use serde_json::Value;
+
+use super::api::Member;
+use super::client::{Client, member_path};
+use super::output::escape;
+
+/// Bounds the memory of a long-running command in a cluster with high turnover.
+const CACHED_NAMES_MAX: usize = 4096;
+
+/// Looks up the full names of members in responses that carry only their shortened names.
+#[derive(Default)]
+pub(super) struct FullNames(BTreeMap<String, String>);
+
+impl FullNames {
+    /// Replaces a shortened `name`. It is left as it is if the member is no longer listed.
+    pub(super) fn expand(&mut self, client: &Client, name: &mut String) {
+        let is_hash = |text: &str| text.len() == 12 && u64::from_str_radix(text, 16).is_ok();
+        if !name
+            .rsplit_once('-')
+            .is_some_and(|(_, suffix)| is_hash(suffix))
+        {
+            return;
+        }
+        if let Some(full) = self.0.get(name) {
+            name.clone_from(full);
+        } else if let Ok(member) = member_path(name).and_then(|path| client.get::<Member>(&path)) {
+            if self.0.len() >= CACHED_NAMES_MAX {
+                self.0.clear();
+            }
+            let short = std::mem::replace(name, member.display_name().into());
+            self.0.insert(short, name.clone());
+        }
+    }
+
+    /// Expands the subject or origin of each event.
+    pub(super) fn expand_events(&mut self, client: &Client, events: &mut [Value]) {
+        for event in events {
+            for field in ["member", "origin"] {
+                if let Some(Value::String(name)) = event.get_mut(field) {
+                    self.expand(client, name);
+                }
+            }
+        }
+    }
+}
 
 /// Compares runs of digits by value, so that `n2` sorts before `n10`.
 pub(super) fn natural_order(a: &str, b: &str) -> Ordering {
@@ -27,7 +71,7 @@ pub(super) fn list(names: &[String], limit: usize) -> String {
     let mut sorted: Vec<&str> = names.iter().map(String::as_str).collect();
     sorted.sort_by(|a, b| natural_order(a, b));
     sorted.truncate(limit);
-    let text = visible(&sorted.join(", "));
+    let text = escape(&sorted.join(", "));
     match names.len() - sorted.len() {
         0 => text,
         more => format!("{text} and {more} more"),

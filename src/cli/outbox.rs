@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Failure;
 use super::api::read;
 use super::client::Target;
-use super::output::{Format, print_stderr, show, visible};
+use super::output::{Format, escape, print_stderr, show};
 use super::table::align;
 
 /// Request timeout.
@@ -88,7 +88,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             if let Some(next) = next {
                 print_stderr(&format!(
                     "list truncated; continue with --after {}",
-                    visible(&next)
+                    escape(&next)
                 ));
             }
             Ok(())
@@ -105,7 +105,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let answer = answer.done()?;
             show(*format, &answer.body, |body| {
                 let name = body.get("target").and_then(Value::as_str);
-                let name = visible(name.unwrap_or_default());
+                let name = escape(name.unwrap_or_default());
                 format!("delivery {id} to {name} queued for retry\n")
             })
         }
@@ -115,13 +115,13 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
 fn table(calls: &[Delivery]) -> String {
     let heading = ["ID", "TARGET", "EVENT", "STATE", "ATTEMPTS", "DUE", "ERROR"];
     let mut rows = vec![heading.map(str::to_owned)];
-    let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), visible);
+    let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), escape);
     rows.extend(calls.iter().map(|call| {
         [
             call.id.to_string(),
-            visible(&call.target),
+            escape(&call.target),
             call.event.to_string(),
-            visible(&call.state),
+            escape(&call.state),
             call.attempts.to_string(),
             shown(&call.due),
             shown(&call.error),

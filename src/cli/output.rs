@@ -102,7 +102,7 @@ pub(super) fn local_health(score: u64) -> String {
 }
 
 /// Escapes control characters and bidirectional marks, so that untrusted text is safe to print.
-pub(super) fn visible(text: &str) -> String {
+pub(super) fn escape(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() || reorders(character) {
@@ -127,8 +127,8 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        assert_eq!(visible("zone=a é"), "zone=a é");
-        assert_eq!(visible("\u{1b}[2Jx\n"), "\\u{1b}[2Jx\\u{a}");
-        assert_eq!(visible("\u{202e}x"), "\\u{202e}x");
+        assert_eq!(escape("zone=a é"), "zone=a é");
+        assert_eq!(escape("\u{1b}[2Jx\n"), "\\u{1b}[2Jx\\u{a}");
+        assert_eq!(escape("\u{202e}x"), "\\u{202e}x");
     }
 }

@@ -5,7 +5,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use super::output::visible;
+use super::output::escape;
 
 /// Refresh interval. Operations that finish sooner show no progress.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ pub(super) struct Progress(Option<(Sender<String>, JoinHandle<()>)>);
 
 impl Progress {
     /// Starts with the message `message`.
-    pub(super) fn begin(message: impl Into<String>) -> Self {
+    pub(super) fn start(message: impl Into<String>) -> Self {
         if !io::stderr().is_terminal() {
             return Progress(None);
         }
@@ -50,7 +50,7 @@ impl Progress {
     }
 
     /// Replaces the message.
-    pub(super) fn say(&self, message: impl Into<String>) {
+    pub(super) fn set_message(&self, message: impl Into<String>) {
         if let Some((sender, _)) = &self.0 {
             // Progress is cosmetic, so errors are ignored.
             let _ = sender.send(message.into());
@@ -71,7 +71,7 @@ impl Drop for Progress {
 fn line(message: &str, elapsed: Duration) -> String {
     format!(
         "{CLEAR}rumord: {}, {} s",
-        visible(message),
+        escape(message),
         elapsed.as_secs()
     )
 }

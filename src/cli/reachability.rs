@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::api::read;
 use super::client::Target;
-use super::names::natural_order;
-use super::output::{ListFormat, refresh, show, visible};
+use super::names::{FullNames, natural_order};
+use super::output::{ListFormat, escape, refresh, show};
 use super::reconnect::Reconnect;
 use super::table::align;
 use super::{Failure, print};
@@ -56,9 +56,18 @@ struct Pair {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let fetch = || client.get::<Value>("/v1/reachability");
+    let mut names = FullNames::default();
+    let mut parse = |body: &Value| -> Result<Reachability, Failure> {
+        let mut report: Reachability = read(body)?;
+        for pair in &mut report.pairs {
+            names.expand(&client, &mut pair.observer);
+            names.expand(&client, &mut pair.subject);
+        }
+        Ok(report)
+    };
     if !arguments.watch {
         let body = fetch()?;
-        let report = read(&body)?;
+        let report = parse(&body)?;
         return show(arguments.format, &body, |_| text(&report));
     }
     let (mut shown, mut reconnect) = (Value::Null, Reconnect::default());
@@ -69,7 +78,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         if body != shown {
             match arguments.format {
                 ListFormat::Json => print(&format!("{body}\n"))?,
-                ListFormat::Table => refresh(&text(&read(&body)?))?,
+                ListFormat::Table => refresh(&text(&parse(&body)?))?,
             }
             shown = body;
         }
@@ -94,12 +103,12 @@ fn text(report: &Reachability) -> String {
     });
     rows.extend(pairs.iter().map(|pair| {
         [
-            visible(&pair.observer),
-            visible(&pair.subject),
-            visible(&pair.datagram),
-            visible(&pair.stream),
-            visible(&pair.since),
-            visible(&pair.detail),
+            escape(&pair.observer),
+            escape(&pair.subject),
+            escape(&pair.datagram),
+            escape(&pair.stream),
+            escape(&pair.since),
+            escape(&pair.detail),
         ]
     }));
     align(&rows)

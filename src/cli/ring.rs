@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::api::{Member, read};
 use super::client::{Target, path_segment};
-use super::output::{ListFormat, show, visible};
+use super::output::{ListFormat, escape, show};
 use super::table::{align, maintenance_column};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure};
 
@@ -84,14 +84,14 @@ impl Arguments {
 fn text(ring: &Owners, members: &[Member]) -> String {
     let heading = ["OWNER", "ADDRESS", "SERVICE", "STATUS", "ZONE", ""];
     let mut rows = vec![heading.map(str::to_owned)];
-    let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), visible);
+    let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), escape);
     rows.extend(ring.owners.iter().map(|owner| {
         let member = members.iter().find(|member| member.name == owner.name);
         [
-            visible(member.map_or(&owner.name, Member::display_name)),
+            escape(member.map_or(&owner.name, Member::display_name)),
             shown(&owner.address),
             shown(&owner.service_address),
-            visible(&owner.status),
+            escape(&owner.status),
             shown(&owner.zone),
             member.map(super::table::maintenance).unwrap_or_default(),
         ]

@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 use super::api::{Member, Table};
 use super::colours::Colour;
 use super::names::natural_order;
-use super::output::visible;
+use super::output::escape;
 use crate::member::Attribute;
 
 /// Maximum width of the TAGS column. Tags that do not fit are counted.
@@ -63,7 +63,7 @@ pub(super) fn members(table: &Table, coloured: bool) -> String {
 pub(super) fn maintenance(member: &Member) -> String {
     let window = member.maintenance.as_ref();
     window.map_or_else(String::new, |window| {
-        format!("until {}", visible(&window.until))
+        format!("until {}", escape(&window.until))
     })
 }
 
@@ -81,8 +81,8 @@ pub(super) fn maintenance_column<const N: usize>(rows: &mut [[String; N]]) {
 pub(super) fn tag_labels(tags: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
     let tags = tags.iter().filter(|(key, _)| !Attribute::is_reserved(key));
     tags.map(|(key, value)| match value.contains([',', ' ', '"']) {
-        true => visible(&format!("{key}={value:?}")),
-        false => visible(&format!("{key}={value}")),
+        true => escape(&format!("{key}={value:?}")),
+        false => escape(&format!("{key}={value}")),
     })
 }
 
@@ -121,16 +121,16 @@ fn tags(tags: &BTreeMap<String, String>) -> String {
 
 fn row(member: &Member) -> [String; 10] {
     [
-        visible(member.display_name()),
-        member.address.as_deref().map_or("-".into(), visible),
-        visible(&member.status),
+        escape(member.display_name()),
+        member.address.as_deref().map_or("-".into(), escape),
+        escape(&member.status),
         member.generation.to_string(),
         member.incarnation.to_string(),
         format!("{:.1}", member.phi),
         member
             .rtt_ms
             .map_or("-".into(), |rtt| format!("{rtt:.1}ms")),
-        visible(&member.since),
+        escape(&member.since),
         tags(&member.tags),
         maintenance(member),
     ]

@@ -82,7 +82,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut screen = Screen::enter()?;
     screen::read_keys(&sender)?;
     let feed = Feed::start(&client, &sender)?;
-    let palette = Palette::new(colours::are_wanted(&io::stdout()));
+    let palette = Palette::new(colours::enabled(&io::stdout()));
     show(
         &mut screen,
         &mut model,

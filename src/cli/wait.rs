@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::api::{Agreement, Counts};
 use super::client::{Client, Target};
-use super::output::{Format, show, visible};
+use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
 
@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let deadline = Instant::now() + arguments.timeout.min(TIMEOUT_MAX);
     let mut state = State::default();
-    let progress = Progress::begin("contacting the agent");
+    let progress = Progress::start("contacting the agent");
     let read_wait = if progress.is_shown() {
         PROGRESS_WAIT
     } else {
@@ -80,9 +80,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
                 let text = |_: &Value| state.done(arguments);
                 return show(arguments.format, &state.json(), text);
             }
-            Ok(()) => progress.say(state.missing(arguments)),
+            Ok(()) => progress.set_message(state.missing(arguments)),
             Err(failure) if failure.code == EXIT_UNREACHABLE => {
-                progress.say(failure.message.as_str());
+                progress.set_message(failure.message.as_str());
                 state = State::default();
                 thread::sleep(RETRY_PAUSE.min(left));
             }
@@ -138,7 +138,7 @@ impl State {
         let alive = self.counts.map_or(0, |counts| counts.alive);
         match &self.agreement {
             Some(agreement) if wanted.converged => {
-                let (agree, table) = (agreement.agree, visible(&agreement.fingerprint));
+                let (agree, table) = (agreement.agree, escape(&agreement.fingerprint));
                 match agree {
                     1 => format!("this node is the only alive member (table {table})\n"),
                     _ => format!("{agree} members agree on table {table}\n"),

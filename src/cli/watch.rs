@@ -8,7 +8,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::client::{Client, Target};
-use super::output::{Format, visible};
+use super::names::FullNames;
+use super::output::{Format, escape};
 use super::reconnect::Reconnect;
 use super::{EXIT_FAILED, Failure, print};
 use crate::protocol::EventKind;
@@ -88,9 +89,13 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let name = arguments.name.clone().map(|name| ("name", name));
     let filter: Vec<_> = kinds.chain(name).collect();
     let mut reconnect = Reconnect::default();
+    let mut names = FullNames::default();
     let mut wait = Duration::ZERO;
     loop {
-        if let Some(page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
+        if let Some(mut page) = reconnect.take(read(&client, &filter, after, PAGE, wait))? {
+            if arguments.format == Format::Text {
+                names.expand_events(&client, &mut page.events);
+            }
             print(&format_page(&page, arguments.format)?)?;
             after = page.next;
             wait = READ_WAIT;
@@ -133,7 +138,7 @@ fn format_page(page: &Page, format: Format) -> Result<String, Failure> {
 }
 
 fn reset_line(reason: &str, next: u64, format: Format) -> String {
-    let reason = visible(reason);
+    let reason = escape(reason);
     match format {
         Format::Json => format!(
             "{}\n",
@@ -157,10 +162,10 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         let message = "unexpected event format; check --http";
         return Err(Failure::new(EXIT_FAILED, message));
     };
-    let mut line = format!("{} {id} {:<16}", visible(time), visible(kind));
+    let mut line = format!("{} {id} {:<16}", escape(time), escape(kind));
     for field in ["member", "address"].into_iter().filter_map(text) {
         line.push(' ');
-        line.push_str(&visible(field));
+        line.push_str(&escape(field));
     }
     if let Some(to) = text("to") {
         let from = text("from").unwrap_or("new");
@@ -168,20 +173,20 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
             true => format!(" {to}"),
             false => format!(" {from} -> {to}"),
         };
-        line.push_str(&visible(&change));
+        line.push_str(&escape(&change));
     }
     line.push_str(&user_details(event));
     if let ("gap", Some(origin)) = (kind, text("origin")) {
         let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
         let generation = &event["origin_generation"];
         let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");
-        line.push_str(&visible(&lost));
+        line.push_str(&escape(&lost));
     }
     if let Some(evidence) = event.get("evidence") {
         let rule = evidence["rule"].as_str().unwrap_or("unknown");
-        line.push_str(&format!(" phi={} rule={}", evidence["phi"], visible(rule)));
+        line.push_str(&format!(" phi={} rule={}", evidence["phi"], escape(rule)));
         if let Some(reporter) = evidence["told_by"].as_str() {
-            line.push_str(&format!(" told-by={}", visible(reporter)));
+            line.push_str(&format!(" told-by={}", escape(reporter)));
         }
         if evidence["phase"].is_string() {
             let (witnesses, silence) = (&evidence["witnesses"], &evidence["silence_ms"]);
@@ -217,7 +222,7 @@ fn user_details(event: &Value) -> String {
             user_details.push_str(&format!(": {} bytes", bytes.len() / 4 * 3 - padding));
         }
     }
-    visible(&user_details)
+    escape(&user_details)
 }
 
 #[cfg(test)]

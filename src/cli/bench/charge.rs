@@ -93,7 +93,7 @@ async fn load(
     let keys = Arc::new(Keys::new(arguments)?);
     let before = scrape(endpoint).await.map_err(unreachable)?;
     let seconds = arguments.seconds;
-    let progress = Progress::begin(format!("sending for {seconds} s"));
+    let progress = Progress::start(format!("sending for {seconds} s"));
     let began = Instant::now();
     let end = began + Duration::from_secs(arguments.seconds);
     let tasks: Vec<_> = (0..arguments.connections)
@@ -239,8 +239,8 @@ fn report(
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
-        "{} connections, {seconds:.1} s, {keys}\nresponses        {answers}, {:.0}/s",
-        arguments.connections,
+        "{}, {seconds:.1} s, {keys}\nresponses        {answers}, {:.0}/s",
+        crate::cli::output::count(arguments.connections as usize, "connection"),
         answers as f64 / seconds
     );
     for (status, count) in &tally.statuses {

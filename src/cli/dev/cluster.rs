@@ -107,7 +107,7 @@ impl Cluster {
         }
     }
 
-    /// How many nodes run.
+    /// The number of running nodes.
     pub(super) fn len(&self) -> usize {
         self.nodes.len()
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::super::Failure;
-use super::super::api::{Own, Table};
+use super::super::api::{AgentInfo, Table};
 use super::super::client::Client;
 use super::super::progress::Progress;
 
@@ -21,7 +21,7 @@ pub(super) struct Facts {
     /// The agent's base URL.
     pub(super) url: String,
     /// `/v1/self`, read after the diagnosis.
-    pub(super) own: Own,
+    pub(super) own: AgentInfo,
     /// Messages rejected during the diagnosis, by reason.
     pub(super) newly_rejected: BTreeMap<String, u64>,
     /// The lines of `/readyz?verbose`.
@@ -99,9 +99,9 @@ impl Facts {
     /// # Errors
     /// The agent is unreachable or returned an error.
     pub(super) fn gather(client: &Client, progress: &Progress) -> Result<Self, Failure> {
-        let before: Own = client.get("/v1/self")?;
+        let before: AgentInfo = client.get("/v1/self")?;
         let paths = examine(client, progress)?;
-        let own: Own = client.get("/v1/self")?;
+        let own: AgentInfo = client.get("/v1/self")?;
         let keys = match own.sealing.mode.as_str() {
             "off" => None,
             _ => Some(client.get::<Ring>("/v1/keys")),
@@ -124,7 +124,7 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
     let mut all: BTreeMap<String, Path> = BTreeMap::new();
     let mut examined = 0;
     loop {
-        progress.say(format!("probing members: {} done", all.len()));
+        progress.set_message(format!("probing members: {} done", all.len()));
         let mut paths: Paths = client.get_blocking("/v1/paths", &[], EXAMINATION_WAIT)?;
         examined += 1;
         let asked = std::mem::take(&mut paths.paths);
@@ -138,7 +138,7 @@ fn examine(client: &Client, progress: &Progress) -> Result<Paths, Failure> {
 }
 
 /// The increase of each rejection counter.
-fn new_rejections(before: &Own, after: &Own) -> BTreeMap<String, u64> {
+fn new_rejections(before: &AgentInfo, after: &AgentInfo) -> BTreeMap<String, u64> {
     let count = |reason: &str| before.counters.rejected.get(reason).copied().unwrap_or(0);
     let rejected = after.counters.rejected.iter();
     rejected

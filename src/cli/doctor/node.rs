@@ -1,6 +1,6 @@
 //! Checks of the agent's state, clock, version and keys.
 
-use super::super::api::Stranger;
+use super::super::api::RejectedSource;
 use super::facts::{Facts, Path, Ring};
 use super::report::Check;
 
@@ -227,7 +227,7 @@ fn keys(facts: &Facts) -> Vec<Check> {
     all
 }
 
-fn stranger(stranger: &Stranger) -> Check {
+fn stranger(stranger: &RejectedSource) -> Check {
     let address = &stranger.address;
     let (detail, remedy) = match stranger.reason.as_str() {
         "key" => (

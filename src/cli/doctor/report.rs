@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::super::colours::{self, Colour};
-use super::super::output::visible;
+use super::super::output::escape;
 use super::super::table::align;
 
 /// The result of a check.
@@ -109,7 +109,7 @@ impl Report {
     pub(super) fn text(&self) -> String {
         let rows: Vec<[String; 4]> = self.checks.iter().map(row).collect();
         let text = align(&rows);
-        if !colours::are_wanted(&io::stdout()) {
+        if !colours::enabled(&io::stdout()) {
             return text;
         }
         let lines = text.lines().zip(&self.checks);
@@ -135,8 +135,8 @@ fn row(check: &Check) -> [String; 4] {
     [
         word(check.outcome).to_owned(),
         check.check.to_owned(),
-        check.peer.as_deref().map_or("-".into(), visible),
-        visible(&message),
+        check.peer.as_deref().map_or("-".into(), escape),
+        escape(&message),
     ]
 }
 

@@ -9,7 +9,7 @@ use super::model::Model;
 use super::rows::Order;
 use super::style::Palette;
 use crate::cli::api::Member;
-use crate::cli::output::visible;
+use crate::cli::output::escape;
 use crate::cli::table::tag_labels;
 
 /// Space between columns.
@@ -160,10 +160,10 @@ pub(super) fn cell(
     let text = match column {
         // Highlight the agent that top is connected to.
         Column::Name if member.local => {
-            return Span::styled(visible(name), palette.title()).into();
+            return Span::styled(escape(name), palette.title()).into();
         }
-        Column::Name => visible(name),
-        Column::Address => member.address.as_deref().map_or("-".into(), visible),
+        Column::Name => escape(name),
+        Column::Address => member.address.as_deref().map_or("-".into(), escape),
         Column::Status => {
             let style = palette.status(&member.status);
             return Span::styled(status(member), style).into();
@@ -186,7 +186,7 @@ pub(super) fn cell(
 
 fn status(member: &Member) -> String {
     let suffix = member.maintenance.as_ref().map_or("", |_| " (maint)");
-    visible(&member.status) + suffix
+    escape(&member.status) + suffix
 }
 
 fn labels(member: &Member) -> String {
@@ -196,7 +196,7 @@ fn labels(member: &Member) -> String {
     let services = services.map(|service| format!("{}:{}", service.name, service.port));
     let tags = tag_labels(&member.tags);
     let all: Vec<String> = maintenance.chain(services).chain(tags).collect();
-    visible(&all.join(" "))
+    escape(&all.join(" "))
 }
 
 /// The age of a timestamp, such as `12s`, `4m07s` or `5d03h`, or `-` if it is invalid.

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use super::Message;
 use super::model::Update;
-use crate::cli::api::Own;
+use crate::cli::api::AgentInfo;
 use crate::cli::client::Client;
-use crate::cli::output::visible;
+use crate::cli::names::FullNames;
+use crate::cli::output::escape;
 use crate::cli::{EXIT_FAILED, Failure, explain, watch};
 
 /// The agent refreshes phi and RTT at this interval. Table changes arrive immediately.
@@ -91,11 +92,11 @@ fn follow_table(client: &Client, sender: &Sender<Message>) {
     loop {
         let read = client
             .table(index, SAMPLE_PERIOD)
-            .and_then(|table| Ok((table, client.get::<Own>("/v1/self")?)));
+            .and_then(|table| Ok((table, client.get::<AgentInfo>("/v1/self")?)));
         let (update, pause) = match read {
             Ok((table, own)) => {
                 index = table.index;
-                let update = vec![Update::Own(Box::new(own)), Update::Table(table)];
+                let update = vec![Update::AgentInfo(Box::new(own)), Update::Table(table)];
                 (update, TABLE_PAUSE)
             }
             Err(failure) => (vec![Update::Lost(failure.message)], RETRY_PAUSE),
@@ -112,15 +113,17 @@ fn follow_table(client: &Client, sender: &Sender<Message>) {
 /// Sends recent events, then follows new ones.
 fn follow_events(client: &Client, sender: &Sender<Message>) {
     let mut after = None;
+    let mut names = FullNames::default();
     loop {
         let read = match after {
             None => last_events(client),
             Some(after) => watch::read(client, &[], after, PAGE, EVENTS_WAIT),
         };
-        let Ok(page) = read else {
+        let Ok(mut page) = read else {
             thread::sleep(RETRY_PAUSE);
             continue;
         };
+        names.expand_events(client, &mut page.events);
         let mut lines: Vec<String> = Vec::new();
         if after.is_some() && page.reset.is_some() {
             lines.push("-- some events were missed --".into());
@@ -160,7 +163,7 @@ fn follow_explanation(
             continue;
         };
         let read = explain::fetch_text(client, &member);
-        let text = read.unwrap_or_else(|failure| visible(&failure.message));
+        let text = read.unwrap_or_else(|failure| escape(&failure.message));
         let update = Update::Explained { member, text };
         if sender.send(Message::Update(update)).is_err() {
             return;

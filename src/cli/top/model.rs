@@ -8,7 +8,7 @@ use ratatui::crossterm::event::KeyEvent;
 use super::actions::{self, Action, Move};
 use super::history::Histories;
 use super::rows::{self, Order};
-use crate::cli::api::{Member, Own, Table};
+use crate::cli::api::{AgentInfo, Member, Table};
 
 /// Events kept.
 const EVENTS_MAX: usize = 200;
@@ -21,7 +21,7 @@ pub(super) enum Update {
     /// The member table.
     Table(Table),
     /// The agent's own state.
-    Own(Box<Own>),
+    AgentInfo(Box<AgentInfo>),
     /// Events, a line each.
     Events(Vec<String>),
     /// The explanation of a member's status.
@@ -80,7 +80,7 @@ pub(super) struct Model {
     /// The member table.
     pub(super) table: Option<Table>,
     /// The agent's own node.
-    pub(super) own: Option<Own>,
+    pub(super) own: Option<AgentInfo>,
     /// Set while the agent is unreachable and the data is stale.
     pub(super) lost: Option<Lost>,
     /// Recent phi and RTT samples.
@@ -134,7 +134,7 @@ impl Model {
                 self.lost = None;
                 self.keep_selection();
             }
-            Update::Own(own) => self.own = Some(*own),
+            Update::AgentInfo(own) => self.own = Some(*own),
             Update::Events(lines) => {
                 self.events.extend(lines);
                 let surplus = self.events.len().saturating_sub(EVENTS_MAX);

@@ -14,7 +14,7 @@ use super::panels::{HEIGHT_MIN, Panels, WIDTH_MIN};
 use super::style::Palette;
 use crate::cli::api::Member;
 use crate::cli::names::abbreviate;
-use crate::cli::output::{count, visible};
+use crate::cli::output::{count, escape};
 
 const KEYS: &str =
     "q quit  ? help  / filter  Enter explain  sort: s status  n name  p phi  t RTT  c change";
@@ -125,7 +125,7 @@ fn title(model: &Model, (first, shown, of): (usize, usize, usize)) -> String {
         title.push_str(" (reversed)");
     }
     if !model.filter.is_empty() {
-        title.push_str(&format!(", matching \"{}\"", visible(&model.filter)));
+        title.push_str(&format!(", matching \"{}\"", escape(&model.filter)));
     }
     title
 }
@@ -165,7 +165,7 @@ fn draw_keys(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Palette)
     let line = match model.open.filter {
         true => Line::from(format!(
             "filter: {}_   Enter applies, Esc clears",
-            visible(&model.filter)
+            escape(&model.filter)
         )),
         false => Line::styled(KEYS, palette.dim()),
     };

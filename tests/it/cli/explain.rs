@@ -124,7 +124,7 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
             sentence.starts_with("n3 is dead: this node decided this at"),
             "{text}"
         );
-        for heading in ["CONFIRMED BY", "PROBE", "PHI", "relayed", "nacked"] {
+        for heading in ["CONFIRMED BY", "PROBE", "PHI", "indirect", "nacked"] {
             assert!(text.contains(heading), "{heading} in\n{text}");
         }
         let own = agent.command(&["info"]);

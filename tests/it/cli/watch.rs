@@ -179,3 +179,13 @@ fn watch_filters_by_kind_and_name() {
         assert!(line.contains(expected), "{line}");
     }
 }
+
+#[test]
+fn watch_shows_full_names() {
+    let name = "n".repeat(73);
+    let agent = Agent::start(&name, &[]);
+    assert!(agent.command(&["event", "deploy"]).status.success());
+    let watch = Watch::start(&agent.http, &["--after", "0"]);
+    let line = watch.until("the event", |line| line.contains("deploy"));
+    assert!(line.contains(&name), "{line}");
+}

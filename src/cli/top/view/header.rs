@@ -7,9 +7,9 @@ use ratatui::widgets::Paragraph;
 use super::super::columns::short;
 use super::super::model::{Lost, Model};
 use super::super::style::Palette;
-use crate::cli::api::{Agreement, Own};
+use crate::cli::api::{AgentInfo, Agreement};
 use crate::cli::names;
-use crate::cli::output::{count, local_health, visible};
+use crate::cli::output::{count, escape, local_health};
 
 /// Width of the convergence gauge.
 const GAUGE_WIDTH: usize = 10;
@@ -42,7 +42,7 @@ fn lost_line(lost: &Lost, model: &Model, palette: Palette) -> Line<'static> {
     let ago = short(model.now.elapsed.saturating_sub(lost.since));
     // Omit the remedy, because top retries by itself.
     let reason = lost.reason.split(';').next().unwrap_or_default();
-    let text = format!("DISCONNECTED for {ago}, retrying: {}", visible(reason));
+    let text = format!("DISCONNECTED for {ago}, retrying: {}", escape(reason));
     Line::styled(text, palette.alarm())
 }
 
@@ -50,16 +50,16 @@ fn lost_line(lost: &Lost, model: &Model, palette: Palette) -> Line<'static> {
 fn identity_line(model: &Model, palette: Palette) -> Line<'static> {
     let mut parts = vec![Span::styled("rumord top", palette.title())];
     if let Some(table) = &model.table {
-        parts.push(Span::raw(format!("  cluster {}", visible(&table.cluster))));
+        parts.push(Span::raw(format!("  cluster {}", escape(&table.cluster))));
     }
     if let Some(own) = &model.own {
         let style = match own.readiness.as_str() {
             "ready" => palette.good(),
             _ => palette.alarm(),
         };
-        parts.push(Span::raw(format!("  node {} ", visible(&own.name))));
-        parts.push(Span::styled(visible(&own.readiness), style));
-        parts.push(Span::raw(format!(" {}", visible(&own.version))));
+        parts.push(Span::raw(format!("  node {} ", escape(&own.name))));
+        parts.push(Span::styled(escape(&own.readiness), style));
+        parts.push(Span::raw(format!(" {}", escape(&own.version))));
     }
     parts.push(Span::raw(format!("  {}", model.url)));
     Line::from(parts)
@@ -119,7 +119,7 @@ fn node_line(model: &Model, palette: Palette) -> Line<'static> {
         return Line::default();
     };
     let sealing = match (&own.sealing.primary, own.sealing.mode.as_str()) {
-        (Some(key), mode) => format!("encryption: {} ({})", visible(mode), visible(key)),
+        (Some(key), mode) => format!("encryption: {} ({})", escape(mode), escape(key)),
         (None, _) => "encryption: off".to_owned(),
     };
     let health = own.local_health;
@@ -143,7 +143,7 @@ fn marked(is_problem: bool, palette: Palette) -> ratatui::style::Style {
 }
 
 /// Further status labels, each with whether it indicates a problem.
-fn conditions(own: &Own) -> Vec<(String, bool)> {
+fn conditions(own: &AgentInfo) -> Vec<(String, bool)> {
     let pairs = own.unreached_pairs;
     let pairs = pairs.datagram.max(pairs.stream);
     let mut all = vec![(count(pairs, "unreachable pair"), pairs > 0)];

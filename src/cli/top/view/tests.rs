@@ -42,7 +42,7 @@ fn own() -> Update {
         "unreached_pairs": {"datagram": 2, "stream": 0},
         "sealing": {"mode": "require", "primary": "0123456789abcdef", "strangers": []},
     });
-    Update::Own(serde_json::from_value(own).expect("a node"))
+    Update::AgentInfo(serde_json::from_value(own).expect("a node"))
 }
 
 /// Five members, of which one is suspect and one dead.
