@@ -1,4 +1,4 @@
-//! Tokens: who may change something, and as whom.
+//! Token authentication.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ const EVENT: &str = r#"{"name": "charge", "payload": "5"}"#;
 const ALICE: &str = "Authorization: Bearer alice-secret-0123456789";
 const BOB: &str = "Authorization: Bearer bob-secret-0123456789";
 
-/// A token file of its own, removed when dropped.
+/// A temporary token file.
 struct TokenFile(PathBuf);
 
 impl TokenFile {
@@ -55,7 +55,7 @@ async fn guarded(file: &TokenFile) -> Api {
     Api::serve_authenticated(snapshot(), (Writes::On, credentials), |listener| listener).await
 }
 
-/// On loopback too: another user of the host is not the operator.
+/// This includes loopback, which other users of the host can reach.
 #[tokio::test]
 async fn every_change_needs_a_token_and_no_read_does() {
     let file = both("changes");
@@ -79,7 +79,7 @@ async fn every_change_needs_a_token_and_no_read_does() {
         let with = api.send(method, path, &[JSON, ALICE], body).await;
         assert_ne!(with.status, 401, "{path}: {with:?}");
     }
-    // Whatever the description lists.
+    // Check every route in the OpenAPI document.
     let description = api.get("/openapi.json").await.json();
     let mut changes = 0;
     for (path, methods) in description["paths"].as_object().expect("paths") {
@@ -147,8 +147,8 @@ async fn a_wrong_token_is_refused_and_counted_and_has_no_effect() {
     assert!(!text.contains("secret"), "{text}");
 }
 
-/// josipmusa/idempotency4j#9, arun0009/idempotent PR#217: two callers with one key saw each
-/// other's answer (scenario B127).
+/// Callers that share a key must not see each other's responses (josipmusa/idempotency4j#9,
+/// arun0009/idempotent PR#217).
 #[tokio::test]
 async fn two_principals_with_one_key_are_independent() {
     let file = both("principals");
@@ -200,7 +200,7 @@ async fn two_principals_with_one_key_are_independent() {
             "{tags:?}"
         );
     }
-    // Nobody gets an answer without a proof of who asks.
+    // Replaying a response also needs authentication.
     api.send("POST", "/v1/events", &[JSON, key], EVENT)
         .await
         .problem(401);
@@ -208,7 +208,7 @@ async fn two_principals_with_one_key_are_independent() {
 }
 
 #[tokio::test]
-async fn tokens_are_read_again_and_the_old_ones_stay_where_that_fails() {
+async fn a_failed_reload_keeps_the_old_tokens() {
     let file = both("reload");
     let credentials = Credentials::load(&file.security()).expect("right");
     let holds = |token: &str| {

@@ -1,4 +1,4 @@
-//! TLS of real agents: whom a client believes, and who a client is.
+//! Server and client certificates with real agents.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn url(agent: &Agent) -> String {
 }
 
 #[test]
-fn commands_speak_tls_to_whom_they_believe() {
+fn commands_verify_the_server_certificate() {
     let dir = Dir::new("tls");
     let authority = Authority::new("servers");
     let ca = authority.file(&dir, "ca");
@@ -51,7 +51,7 @@ fn commands_speak_tls_to_whom_they_believe() {
         said.contains("UnknownIssuer") && said.contains("--ca-file"),
         "{said}"
     );
-    // In clear it says nothing.
+    // Plain HTTP gets no response.
     let clear = format!("http://{}", agent.http);
     failed(&program(&["members", "--http", &clear], &[]), 69);
     for (file, expected) in [
@@ -67,7 +67,7 @@ fn commands_speak_tls_to_whom_they_believe() {
 }
 
 #[test]
-fn files_that_do_not_go_together_are_named() {
+fn mismatched_tls_files_are_named() {
     let dir = Dir::new("pairs");
     let authority = Authority::new("servers");
     let [certificate, key] = authority.server(&dir, "server");
@@ -90,7 +90,7 @@ fn files_that_do_not_go_together_are_named() {
         assert!(!said.contains("-----"), "{said}");
     }
     refused(&["--tls-cert", &certificate]);
-    // A client with another's key is told so before it connects.
+    // A mismatched client key is reported before connecting.
     let pair = ["--client-cert", &certificate, "--client-key", &other];
     let said = failed(
         &program(&at(&["members"], "https://127.0.0.1:1", &pair), &[]),
@@ -99,7 +99,7 @@ fn files_that_do_not_go_together_are_named() {
     assert!(said.contains("does not match"), "{said}");
 }
 
-/// What an agent with mutual TLS needs, and what it is shown.
+/// The files for an agent with mutual TLS.
 struct Mutual {
     dir: Dir,
     authority: Authority,
@@ -160,9 +160,9 @@ fn printed(output: &std::process::Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// On an address of all interfaces: a certificate counts as a proof.
+/// Client certificates enable writes on a wildcard address.
 #[test]
-fn a_client_certificate_is_demanded_and_says_who_asks() {
+fn a_client_certificate_is_required_and_identifies_the_principal() {
     let mutual = Mutual::new("mutual");
     let agent = mutual.start(&["--http-writes", "on"]);
     let url = url(&agent);
@@ -179,7 +179,7 @@ fn a_client_certificate_is_demanded_and_says_who_asks() {
     let first = printed(&mutual.charge(&agent, "alice", &mutual.clients));
     let again = printed(&mutual.charge(&agent, "alice", &mutual.clients));
     let other = printed(&mutual.charge(&agent, "bob", &mutual.clients));
-    // With another certificate alice is still alice; bob has keys of his own.
+    // Alice keeps her identity with a new certificate, and Bob's keys are separate.
     assert_eq!(again, format!("already {first}"));
     assert!(!other.contains("already"), "{other}");
 }
@@ -194,13 +194,13 @@ fn certificates_may_be_for_changes_only() {
     let said = failed(&program(&at(&["event", "deploy"], &url, &ca), &[]), 1);
     assert!(said.contains("--client-cert"), "{said}");
     printed(&mutual.charge(&agent, "alice", &mutual.clients));
-    // A wrong one is worse than none.
+    // An invalid certificate is rejected even though none is required.
     let foreign = mutual.charge(&agent, "alice", &mutual.authority);
     assert!(!foreign.status.success(), "{foreign:?}");
 }
 
 #[test]
-fn a_hangup_reads_the_certificates_again() {
+fn sighup_reloads_certificates() {
     let dir = Dir::new("renewed");
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let [certificate, key] = old.server(&dir, "server");
@@ -221,14 +221,14 @@ fn a_hangup_reads_the_certificates_again() {
     assert!(!live(&old));
 }
 
-/// What a webhook's TLS cannot verify is not told.
+/// Nothing is delivered to a webhook whose certificate cannot be verified.
 #[test]
-fn a_webhook_speaks_tls_to_whom_the_system_believes() {
+fn webhooks_use_the_system_trust_store() {
     let dir = Dir::new("webhook");
     let authority = Authority::new("servers");
     let [certificate, key] = authority.server(&dir, "server");
     let target = serve("n2", &[&certificate, &key]);
-    // It refuses what is no event of a client, but hears of it.
+    // The receiver rejects the body, which shows that it arrived.
     let settings = format!(
         "[[webhook]]\nname = \"w\"\nkinds = [\"user\"]\nattempts = 1\nurl = \"{}/v1/events\"\n",
         url(&target)
@@ -255,7 +255,7 @@ fn a_webhook_speaks_tls_to_whom_the_system_believes() {
     }
 }
 
-/// Whoever connects and says nothing, or no TLS, keeps nobody from a handshake.
+/// Idle and non-TLS connections must not block other handshakes.
 #[test]
 fn handshakes_that_are_never_finished_delay_nobody() {
     let dir = Dir::new("handshakes");

@@ -22,7 +22,7 @@ fn uid(body: &str) -> String {
 }
 
 #[test]
-fn commands_change_something_with_a_token_only() {
+fn write_commands_need_a_token() {
     let dir = Dir::new("commands");
     let agent = Agent::start("n1", &["--http-token-file", &token_file(&dir)]);
     let url = format!("http://{}", agent.http);
@@ -62,8 +62,8 @@ fn commands_change_something_with_a_token_only() {
     );
 }
 
-/// josipmusa/idempotency4j#9, arun0009/idempotent PR#217: two callers with one key saw each
-/// other's answer (scenario B127). Here also through two nodes.
+/// Callers that share a key must not see each other's responses, even across nodes
+/// (josipmusa/idempotency4j#9, arun0009/idempotent PR#217).
 #[test]
 fn principals_with_one_key_are_independent_on_every_node() {
     let dir = Dir::new("principals");
@@ -133,7 +133,7 @@ fn an_agent_that_would_be_open_to_the_network_does_not_start() {
 }
 
 #[test]
-fn a_token_file_that_cannot_be_used_is_named_without_what_it_says() {
+fn token_file_errors_do_not_reveal_its_contents() {
     let dir = Dir::new("files");
     let open = dir.file("open", &format!("alice:{ALICE}\n"), 0o644);
     let said = refused(&["--http-token-file", &open]);
@@ -155,7 +155,7 @@ fn a_token_file_that_cannot_be_used_is_named_without_what_it_says() {
 }
 
 #[test]
-fn a_hangup_reads_the_tokens_again_and_keeps_the_old_ones_on_an_error() {
+fn sighup_reloads_tokens_and_keeps_the_old_ones_on_error() {
     let dir = Dir::new("hangup");
     let file = token_file(&dir);
     let agent = Agent::start("n1", &["--http-token-file", &file]);
@@ -167,7 +167,7 @@ fn a_hangup_reads_the_tokens_again_and_keeps_the_old_ones_on_an_error() {
     poll("the new token", || (status(fresh) != 401).then_some(()));
     assert_eq!(status(ALICE), 401);
     assert_eq!(status(BOB), 401);
-    // One that is broken, then a right one: the broken one has changed nothing in between.
+    // An invalid file changes nothing, and a later valid one takes effect.
     dir.secret("tokens", "alice\n");
     agent.signal(Signal::HUP);
     dir.secret("other", &format!("bob:{BOB}\n"));
@@ -179,9 +179,9 @@ fn a_hangup_reads_the_tokens_again_and_keeps_the_old_ones_on_an_error() {
     poll("the third token", || (status(BOB) != 401).then_some(()));
 }
 
-/// What is read, logged and printed is read by more people than may change things.
+/// Responses, logs and printed settings are visible to people without write access.
 #[test]
-fn a_token_is_in_no_answer_no_log_and_no_settings() {
+fn tokens_never_appear_in_responses_logs_or_settings() {
     let dir = Dir::new("hidden");
     let log = dir.path("log");
     let redirect = format!("exec \"$@\" 2>{log}");
