@@ -37,7 +37,7 @@ async fn a_refused_change_names_the_blocking_members() {
         ("use", id.as_str(), 409, "not held by n2"),
         ("remove", id.as_str(), 503, "n2 did not answer"),
         ("use", secret.as_str(), 409, id.as_str()),
-        ("install", id.as_str(), 400, "holds 12 bytes"),
+        ("install", id.as_str(), 400, "decodes to 12 bytes"),
         ("install", "?", 400, "is not base64"),
         ("use", "?", 400, "is not base64"),
         ("rotate", id.as_str(), 400, "must be install, use or remove"),

@@ -17,18 +17,19 @@ fn fails(output: &Output, code: i32, words: &[&str]) {
 fn wrong_addresses_and_zones_say_how_to_write_them() {
     let start = |arguments: &[&str], environment: &[(&str, &str)]| {
         let mut command = rumord();
-        command.args(["agent", "--name", "n1"]).args(arguments);
+        command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
+        command.args(["--http", "off"]).args(arguments);
         command
             .envs(environment.iter().copied())
             .output()
             .expect("it runs")
     };
-    let output = start(&["--dns", "8600"], &[]);
-    fails(&output, 2, &["--dns", "127.0.0.1:8600, or off"]);
+    let output = start(&["--dns", "127.0.0.1:99999"], &[]);
+    fails(&output, 2, &["--dns", "from 0 to 65535"]);
     let output = start(&["--dns-zone", "a..b"], &[]);
     fails(&output, 2, &["--dns-zone", "cluster.example.net."]);
-    let output = start(&[], &[("RUMORD_DNS", "x")]);
-    fails(&output, 78, &["RUMORD_DNS", "127.0.0.1:8600, or off"]);
+    let output = start(&[], &[("RUMORD_DNS", "127.0.0.1:x")]);
+    fails(&output, 78, &["RUMORD_DNS", "from 0 to 65535"]);
     let output = start(&[], &[("RUMORD_DNS_ZONE", ".")]);
     fails(&output, 78, &["RUMORD_DNS_ZONE", "rumord."]);
 }

@@ -219,7 +219,7 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
     );
     let settings = format!(
         "http_token_file = \"{}\"\n[[webhook]]\nname = \"w\"\nurl = \"https://h/\"\n\
-         headers = {{ Authorization = \"Bearer secret-0123\", X = 3 }}\n",
+         headers = {{ Authorization = \"Bearer secret-0123\", X = [3] }}\n",
         dir.path("tokens")
     );
     let wrong = dir.file("wrong.toml", &settings, 0o644);
@@ -228,7 +228,7 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
         said.contains("headers") && !said.contains("secret-0123"),
         "{said}"
     );
-    let right = dir.file("right.toml", &settings.replace(", X = 3", ""), 0o644);
+    let right = dir.file("right.toml", &settings.replace(", X = [3]", ""), 0o644);
     let output = program(&["config", "check", &right], &[]);
     assert!(output.status.success(), "{output:?}");
     let said = format!("{output:?}");
