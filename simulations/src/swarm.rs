@@ -5,6 +5,7 @@
 //! rest stay down, and the core must converge within a time limit.
 
 mod coverage;
+mod crash_loop;
 mod events;
 mod failure;
 mod fault;

@@ -4,9 +4,11 @@
 //! breaking callers. New operations are added to [`Command`] and new results to [`Notification`].
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
+use super::outbox::StreamId;
 use super::{Input, MetadataOutcome, Outbox};
-use crate::member::MetadataError;
+use crate::member::{EventRange, MetadataError, UserEvent};
 
 /// An operation on a node.
 #[derive(Debug)]
@@ -18,6 +20,21 @@ pub enum Command<'a> {
     /// cluster. The node must already receive at the new address. The result is reported as
     /// [`Notification::AddressSet`].
     SetAddress(SocketAddr),
+    /// Declares that the caller stores events. The node then requests events that have left its
+    /// cache with [`Notification::ReadEvents`], and pauses delivery while many events await
+    /// [`Input::Stored`]. From now on, [`Input::Request`] must be passed as a command.
+    AttachEventStore {
+        /// The gaps that earlier runs reported.
+        gaps: &'a [EventRange],
+    },
+    /// Answers a [`Notification::ReadEvents`].
+    EventsRead {
+        /// The stream named in the notification.
+        stream: StreamId,
+        /// The retained events of each range in sequence order, or `None` if the read failed. Each
+        /// range may be cut off after its first retained event.
+        events: Option<&'a [Arc<UserEvent>]>,
+    },
 }
 
 impl<'a> From<Input<'a>> for Command<'a> {
@@ -32,6 +49,13 @@ impl<'a> From<Input<'a>> for Command<'a> {
 pub enum Notification {
     /// The result of [`Command::SetAddress`]. After an error the address is unchanged.
     AddressSet(Result<MetadataOutcome, MetadataError>),
+    /// A peer needs events from the store. Must be answered with [`Command::EventsRead`].
+    ReadEvents {
+        /// The stream on which the peer is waiting.
+        stream: StreamId,
+        /// The events to read.
+        ranges: Vec<EventRange>,
+    },
 }
 
 /// The output of one or more commands. The caller drains the buffer and reuses it.

@@ -58,6 +58,10 @@ impl Subsystems {
         let is_deadline = matches!(command, Command::Input(Input::Deadline));
         match command {
             Command::Input(input) => self.on_input(cx, input),
+            Command::AttachEventStore { gaps } => self.piggyback.events.attach_store(gaps),
+            Command::EventsRead { stream, events } => {
+                self.piggyback.events.on_events_read(cx, stream, events);
+            }
             Command::SetAddress(address) => {
                 let outcome = self
                     .lifecycle

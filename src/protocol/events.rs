@@ -1,242 +1,248 @@
-//! Events that clients send: told to all members, and, where that is promised, until all have them.
+//! User events: reliable broadcast, ordered per origin.
 //!
-//! An event is pushed like news of members, but from a byte budget of its own, so that neither
-//! starves the other. Whoever hears one first tells it on; a copy says nothing more. One too large
-//! for a datagram is announced, pulled from who announced it, and only then announced on: so the
-//! bytes flow along the same links, and nobody is asked by all.
+//! The events that a member (the *origin*) sends in one generation form a *series*, numbered from 1.
+//! Four mechanisms deliver an at-least-once event, each covering the misses of the one before:
+//!
+//! 1. `broadcast` gossips it over UDP, and `acks` aggregates acknowledgements on the way back.
+//! 2. `retry` has the origin contact every alive member that has not acknowledged it.
+//! 3. `anti_entropy` compares heads between any two members, which also works without the origin.
+//! 4. `fetch` requests whatever those reveal as missing over TCP. `serve` answers from the `cache`
+//!    or from the node's store.
+//!
+//! At-most-once events are only broadcast.
+//!
+//! # Order across generations
+//!
+//! Every message that carries the first event of a series also carries its *link*: the last event
+//! of the origin's previous series. A receiver does not start a series before it has reached the
+//! link. Fetching the previous series reveals the next link, so catch-up walks back through any
+//! number of generations and then delivers forwards.
+//!
+//! # Invariants
+//!
+//! - A node delivers each event at most once, in the origin's (generation, sequence) order.
+//! - After joining, a node's head passes another member's event only by delivering it or by
+//!   reporting a gap (`gaps`).
+//! - A node acknowledges an event only when it is durable, and a gap only when the origin has
+//!   confirmed the gap report. An acknowledgement therefore also covers all earlier series.
+//!
+//! Version 1 peers drop links when they forward. While the table lists such a peer, an event that
+//! arrives after a later series has started is delivered late rather than reported as lost.
 
 mod acks;
 mod anti_entropy;
-mod book;
+mod at_most_once;
+mod broadcast;
+mod broadcast_queue;
+mod cache;
 mod fetch;
-mod keep;
-mod owing;
-mod pulls;
+mod fetch_queue;
+mod gaps;
+mod pending_acks;
 mod receive;
 mod restore;
 mod retry;
-mod telling;
+mod sequencer;
+mod series;
+mod serve;
+#[cfg(test)]
+mod tests;
+mod write_window;
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use super::common::{SyncTrigger, TokenBucket};
 use super::config::Config;
 use super::context::{Context, Life, Timer};
-use super::outbox::ExchangeId;
-use super::stats::{EventCount, Queue};
-use crate::member::{Delivery, EventRef, NameHash, NodeName, UserEvent};
+use super::outbox::{ExchangeId, StreamId};
+use super::stats::EventCount;
+use crate::member::{Capability, EventRef, NameHash, NodeName};
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use crate::wire::{self, EventHead, Events, HEADER_BYTES, List, Message, ToldEvent, ToldWhat};
+use crate::wire::{EventHead, EventSpan, HEADER_BYTES};
 use acks::Collection;
-use book::{EventBook, Life as OriginLife};
-use keep::EventKeep;
-use owing::EventOwing;
-use pulls::{EventPulls, Lack};
-use telling::{EventTelling, Telling};
+use at_most_once::AtMostOnce;
+use broadcast_queue::BroadcastQueue;
+use cache::EventCache;
+use fetch_queue::{FetchKey, FetchQueue};
+use gaps::Gaps;
+use pending_acks::PendingAcks;
+use receive::Route;
+use retry::AckRequest;
+use sequencer::{Horizon, Sequencer};
+use series::Series;
+use write_window::WriteWindow;
 
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    acks::COLLECTIONS_MAX, book::LIVES_MAX, keep::KEPT_MAX, pulls::WANTED_MAX,
-    receive::ANNOUNCED_MAX, retry::QUESTIONS_MAX, telling::OWN_MAX, telling::PASSED_ON_MAX,
+    acks::COLLECTIONS_MAX, broadcast_queue::FORWARDED_MAX, broadcast_queue::OWN_MAX,
+    cache::CACHE_MAX, fetch_queue::WANTED_MAX, receive::ANNOUNCED_MAX, retry::ACK_REQUESTS_MAX,
+    sequencer::SERIES_MAX,
 };
 
-/// Upper bound of a message's bytes without its events.
+/// Upper bound of a message's size without its events.
 const EVENTS_FIXED_BYTES: usize = HEADER_BYTES + 40;
-/// Datagrams with events that are told at a time.
-const DATAGRAMS_PER_PUSH: usize = 16;
-/// Events in one datagram.
-const EVENTS_PER_DATAGRAM: usize = 64;
-/// Told straight by the origin, to one member: not to be told on.
+/// The hop count of an event that must not be forwarded.
 const HOP_LAST: u8 = u8::MAX;
-/// How many times the delay of a link an event sent at most once waits for those before it.
+/// How long an at-most-once event waits for its predecessors, in units of `event_link`.
 const HOLD_LINKS: u32 = 25;
-/// Events given to others on demand, in bytes per second and at once.
+/// Rate and burst limit for serving fetches, in bytes.
 const SERVE_RATE: u32 = 8 << 20;
 
-/// How far an event of this node has come.
+/// The delivery progress of an event that this node sent. A member that reported the event as lost
+/// is in neither list; see [`Node::reported_gaps`](super::Node::reported_gaps).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeliveryState {
-    /// Alive members, this one included, that have it.
+    /// Alive members, including this one, that have the event or joined after it.
     pub delivered: Vec<NodeName>,
-    /// Members that are owed it: alive ones that have not acknowledged it yet, and dead ones.
+    /// Alive and dead members that have not acknowledged it.
     pub owed: Vec<NodeName>,
 }
 
-/// Events of this node that have not been told to anybody yet, and whether others lag behind.
+/// The local events that await broadcast, and whether receivers lag behind.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EventBacklog {
-    /// How many.
+    /// The number of events.
     pub events: usize,
-    /// Their payloads, in bytes.
+    /// Their total payload size.
     pub bytes: usize,
-    /// Whether alive members lack so many events that no further ones can be kept for them.
+    /// Whether so many events are unacknowledged by alive members that publishers must wait.
     pub lagging: bool,
 }
 
-/// What a node knows of user events.
+/// The state of the event subsystem.
 #[derive(Clone, Debug)]
 pub struct UserEvents {
-    book: EventBook,
-    keep: EventKeep,
-    telling: EventTelling,
-    owing: EventOwing,
-    pulls: EventPulls,
-    /// Who is known to have the newest events of others that are being collected.
-    collections: SortedMap<OriginLife, Collection>,
-    /// Origins that have asked to be told up to where this node has their events: up to where they
-    /// asked, and whether they were told something since.
-    questions: SortedMap<OriginLife, (u64, bool)>,
-    /// Announced events that have not come yet: who announced them, by how many links, and whether
-    /// it is collected who has them.
-    announced: SortedMap<EventRef, (NameHash, u8, bool)>,
+    sequencer: Sequencer,
+    at_most_once: AtMostOnce,
+    gaps: Gaps,
+    /// Origins that may have left the table, and when their heads may be dropped.
+    retired: BTreeMap<NameHash, Instant>,
+    /// Whether the node has joined before. If not, it skips all events that precede its join.
+    has_joined: bool,
+    /// Present if the caller has attached a store.
+    write_window: Option<WriteWindow>,
+
+    broadcasts: BroadcastQueue,
     budget: TokenBucket,
-    serve_budget: TokenBucket,
-    told_at: Instant,
-    /// From when on members may be asked directly again.
-    ask_at: Instant,
-    /// The state of the table, and of the own events, for which it was looked who is owed some.
+    broadcast_at: Instant,
+    /// Announced events being fetched, to be forwarded on arrival.
+    announced: SortedMap<EventRef, Route>,
+
+    pending_acks: PendingAcks,
+    /// Incremented whenever a member may have become due for a retry.
+    acks_revision: u64,
+    /// The table revision and `acks_revision` at the last search for such members.
     reviewed: Option<(u64, u64)>,
-    /// Counts what may make somebody be owed something.
-    owing_revision: u64,
-    /// How many have acknowledged what is being collected.
+    /// The earliest time for the next batch of retries.
+    retry_at: Instant,
+    /// Acknowledgements received in this node's current collection.
     collected: usize,
+    /// Acknowledgements being aggregated for other origins.
+    collections: SortedMap<Series, Collection>,
+    /// Origins waiting for a direct acknowledgement.
+    ack_requests: SortedMap<Series, AckRequest>,
+
+    fetches: FetchQueue,
+    cache: EventCache,
+    serve_budget: TokenBucket,
+    /// Peers' fetches that are waiting for the store.
+    reads: SortedMap<StreamId, Vec<EventSpan>>,
+
     repair: SyncTrigger,
-    /// With whom heads are being compared, and until when an answer is waited for.
+    /// The peer of the running head comparison, and its deadline.
     comparing: Option<(NameHash, Instant)>,
-    /// The table and the heads of which the sum is known.
+    /// The cached checksum, preceded by the table fingerprint and sequencer revision it is for.
     sum: Option<(u64, u64, u64)>,
-    /// The message being answered said up to where its sender has events.
+    /// The cached horizon and the table revision it is for.
+    horizon: Option<(u64, Horizon)>,
+    /// Whether the ping being answered carried a checksum.
     echo: bool,
-    /// Where the heads begin that a first table came with.
-    first_heads: Option<(ExchangeId, Vec<EventHead>)>,
-    /// Whether this node has a past: then old events are not for it to pass over.
-    begun: bool,
+    /// Heads received so far in a join reply.
+    join_heads: Option<(ExchangeId, Vec<EventHead>)>,
+}
+
+/// The bytes available for events in one datagram.
+fn datagram_room(cx: &Context) -> usize {
+    cx.datagram_budget().saturating_sub(EVENTS_FIXED_BYTES)
+}
+
+/// Whether `member` is known to lack links, gap reports and flow control.
+fn is_v1(cx: &Context, member: NameHash) -> bool {
+    let metadata = cx
+        .table
+        .get(member)
+        .and_then(|entry| entry.record.metadata.as_ref());
+    metadata.is_some_and(|it| !it.wire.supports(Capability::EventGaps))
+}
+
+/// Whether the origin of `series` has moved on to a later generation.
+fn has_ended(cx: &Context, series: Series) -> bool {
+    cx.target(series.origin)
+        .is_some_and(|origin| origin.generation > series.generation)
 }
 
 impl UserEvents {
-    /// No event was heard of.
     pub fn new(config: &Config, now: Instant) -> Self {
         UserEvents {
-            book: EventBook::new(config.event_link * HOLD_LINKS),
-            keep: EventKeep::new(config.event_retention),
-            telling: EventTelling::default(),
-            owing: EventOwing::default(),
-            pulls: EventPulls::default(),
+            sequencer: Sequencer::new(),
+            gaps: Gaps::default(),
+            retired: BTreeMap::new(),
+            write_window: None,
+            reads: SortedMap::new(),
+            horizon: None,
+            at_most_once: AtMostOnce::new(config.event_link * HOLD_LINKS),
+            cache: EventCache::new(config.event_retention),
+            broadcasts: BroadcastQueue::default(),
+            pending_acks: PendingAcks::default(),
+            fetches: FetchQueue::default(),
             collections: SortedMap::new(),
-            questions: SortedMap::new(),
+            ack_requests: SortedMap::new(),
             announced: SortedMap::new(),
             budget: TokenBucket::new(config.event_rate, config.event_burst, now),
             serve_budget: TokenBucket::new(SERVE_RATE, SERVE_RATE, now),
-            told_at: Instant::ORIGIN,
-            ask_at: Instant::ORIGIN,
+            broadcast_at: Instant::ORIGIN,
+            retry_at: Instant::ORIGIN,
             reviewed: None,
-            owing_revision: 0,
+            acks_revision: 0,
             collected: 0,
             repair: SyncTrigger::new(config.mismatch_timeout),
             comparing: None,
             sum: None,
             echo: false,
-            first_heads: None,
-            begun: false,
+            join_heads: None,
+            has_joined: false,
         }
     }
 
-    /// Whether nothing is waited for.
+    /// The horizon that all listed members support.
+    fn horizon(&mut self, cx: &Context) -> Horizon {
+        let revision = cx.table.revision();
+        if let Some((_, horizon)) = self.horizon.filter(|cached| cached.0 == revision) {
+            return horizon;
+        }
+        let mixed = cx
+            .table
+            .iter()
+            .any(|(member, entry)| entry.listed && is_v1(cx, member));
+        let horizon = if mixed { Horizon::V1 } else { Horizon::Full };
+        self.horizon = Some((revision, horizon));
+        horizon
+    }
+
+    /// Whether no timer is needed. This fast path runs after every input.
     fn is_idle(&self) -> bool {
-        self.telling.len() == 0
-            && !self.book.is_waiting()
+        self.broadcasts.len() == 0
+            && !self.at_most_once.is_waiting()
             && self.collections.is_empty()
-            && self.owing.collecting.is_none()
-            && self.owing.asking() == 0
-            && self.pulls.is_empty()
+            && self.pending_acks.collecting.is_none()
+            && self.pending_acks.retries() == 0
+            && self.fetches.is_empty()
             && self.comparing.is_none()
     }
 
-    /// Whether there is nothing to be tidied, as where nobody sends events.
-    fn is_tidy(&self) -> bool {
-        self.keep.holds_nothing()
-            && self.owing.newest().is_none()
-            && self.announced.is_empty()
-            && self.book.gaps().next().is_none()
-    }
-
-    /// Clients sent events through this node.
-    pub fn on_publish(&mut self, cx: &mut Context, events: &[Arc<UserEvent>]) {
-        for event in events {
-            if event.origin.hash() == cx.local.hash {
-                self.publish(cx, event);
-            }
-        }
-        self.settle_if_owing(cx);
-    }
-
-    fn publish(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
-        let head = EventHead::at(&event.event_ref());
-        self.begun = true;
-        self.book.begin_at(&head, cx.now);
-        let large = !self.fits_datagram(cx, event);
-        if event.delivery == Delivery::AtLeastOnce {
-            self.owing.sent(event.generation, event.sequence);
-            self.owing_revision += 1;
-        }
-        if large || event.delivery == Delivery::AtLeastOnce {
-            self.keep.owe(event, cx.now);
-            self.trim_kept_events(cx);
-        }
-        cx.stats.events.add(EventCount::Published, 1);
-        let told = ToldEvent {
-            hop: 1,
-            collects: false,
-            what: self.what_is_told(cx, event),
-        };
-        let due = cx.now + cx.config.push_delay;
-        let telling = Telling::new(told, None, self.event_rounds(cx, event, large), due);
-        if !self.telling.push(telling) {
-            cx.count_dropped(Queue::EventOwn);
-        }
-    }
-
-    /// In how many rounds an event is told: what is not acknowledged is told again to hosts that
-    /// stalled.
-    fn event_rounds(&self, cx: &Context, event: &UserEvent, large: bool) -> usize {
-        match event.delivery {
-            Delivery::AtLeastOnce if !large => 1,
-            _ => cx.push_rounds().len(),
-        }
-    }
-
-    fn what_is_told(&self, cx: &Context, event: &Arc<UserEvent>) -> ToldWhat {
-        if self.fits_datagram(cx, event) {
-            ToldWhat::Whole(Arc::clone(event))
-        } else {
-            ToldWhat::Announced(event.event_ref())
-        }
-    }
-
-    /// Room for events in one datagram.
-    fn events_room(&self, cx: &Context) -> usize {
-        cx.datagram_budget().saturating_sub(EVENTS_FIXED_BYTES)
-    }
-
-    fn fits_datagram(&self, cx: &Context, event: &UserEvent) -> bool {
-        // Hop, mark and form take three bytes.
-        wire::event_bytes(event) + 3 <= self.events_room(cx)
-    }
-
-    fn keep_event(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
-        self.keep.keep(event, cx.now);
-        self.trim_kept_events(cx);
-    }
-
-    fn trim_kept_events(&mut self, cx: &mut Context) {
-        let dropped = self.keep.trim(cx.now);
-        cx.stats.events.add(EventCount::Expired, dropped as u64);
-    }
-
-    /// Sets the timer of events to the earliest instant at which something is due.
+    /// Sets the event timer to the earliest deadline.
     pub fn arm_events(&self, cx: &mut Context) {
         let next = self.next_event_due(cx);
         match next {
@@ -252,162 +258,79 @@ impl UserEvents {
         if self.is_idle() {
             return None;
         }
-        let telling = self.telling.next_due().map(|due| {
-            let window = self.told_at + cx.config.push_window;
-            due.max(window).max(cx.now + self.budget.wait(cx.now))
-        });
-        let dues = [
-            telling.filter(|_| cx.life != Life::Joining),
-            self.book.next_release(),
+        let deadlines = [
+            self.next_broadcast_due(cx),
+            self.at_most_once.next_release(),
             self.next_collection_due(),
-            self.next_ask_due(cx),
-            self.next_pull_due(cx),
+            self.next_retry_due(cx),
+            self.next_fetch_due(cx),
             self.comparing.map(|(_, until)| until),
         ];
-        dues.into_iter().flatten().min()
+        deadlines.into_iter().flatten().min()
     }
 
-    /// Something about events is due.
+    /// Handles the event timer.
     pub fn on_events_due(&mut self, cx: &mut Context) {
-        let released = self.book.release_due(cx.now);
-        self.hand_out(cx, released);
+        let released = self.at_most_once.release_due(cx.now);
+        self.deliver(cx, released);
         if cx.life != Life::Joining {
-            self.tell_events(cx);
+            self.send_broadcasts(cx);
         }
         self.send_sets(cx);
-        self.ask_the_owed(cx);
-        self.end_comparing(cx);
-        self.start_event_pulls(cx);
+        self.send_retries(cx);
+        self.expire_comparison(cx);
+        self.start_fetches(cx);
     }
 
-    /// Tells what is due, as far as the byte budget goes.
-    fn tell_events(&mut self, cx: &mut Context) {
-        let until = cx.now + cx.config.push_window / 2;
-        let due = self.telling.next_due();
-        if due.is_none_or(|due| due > cx.now) {
-            return;
-        }
-        let window = self.told_at + cx.config.push_window;
-        if cx.now < window {
-            return;
-        }
-        self.told_at = cx.now;
-        for _ in 0..DATAGRAMS_PER_PUSH {
-            if !self.budget.wait(cx.now).is_zero() {
-                return;
-            }
-            let room = self.events_room(cx);
-            let batch = self.telling.take(until, room, EVENTS_PER_DATAGRAM);
-            if batch.is_empty() {
-                return;
-            }
-            self.tell_batch(cx, batch);
-        }
-    }
-
-    fn tell_batch(&mut self, cx: &mut Context, mut batch: Vec<Telling>) {
-        let nobody = cx.life != Life::Ready || cx.table.active().is_empty();
-        self.collect_from(cx, &mut batch, nobody);
-        let number = batch.first().map_or(0, |telling| telling.round);
-        let rounds = cx.push_rounds();
-        let (Some(&round), false) = (rounds.get(number).or(rounds.last()), nobody) else {
-            return;
-        };
-        let told: Vec<ToldEvent> = batch.iter().map(|telling| telling.told.clone()).collect();
-        let count = told.len() as u64;
-        let message = Message::Events(Events {
-            sender: cx.sender(),
-            asked: List::default(),
-            told: told.into(),
-        });
-        for peer in cx.push_peers(round) {
-            let knows = |telling: &Telling| {
-                let origin = telling.told.what.event_ref().origin;
-                telling.heard_from == Some(peer) || origin == peer
-            };
-            if batch.iter().all(knows) {
-                continue;
-            }
-            if let Some(to) = cx.address_of(peer) {
-                cx.stats.events.add(EventCount::Told, count);
-                self.send_events(cx, to, &message);
-            }
-        }
-        let gap = cx.config.push_gap;
-        self.telling.told(batch, cx.now, gap);
-    }
-
-    /// Sends a message about events, out of their budget.
-    fn send_events(&mut self, cx: &mut Context, to: SocketAddr, message: &Message) {
-        let bytes = cx.send_measured(to, message);
-        self.budget.take(cx.now, bytes);
-    }
-
-    /// Whether the budget of events allows something to be sent now.
-    fn may_send_events(&self, cx: &Context) -> bool {
-        self.budget.wait(cx.now).is_zero()
-    }
-
-    /// When the budget of events allows something to be sent.
-    fn events_budget_at(&self, cx: &Context) -> Instant {
-        cx.now + self.budget.wait(cx.now)
-    }
-
-    /// Once per period: forgets what is too old, and who is forgotten.
+    /// Expires old state and restarts abandoned fetches. Runs once per probe period.
     pub fn tidy_events(&mut self, cx: &mut Context) {
-        let (book, table) = (&mut self.book, &cx.table);
-        book.sweep(cx.now, |member| table.get(member).is_some());
-        if self.is_tidy() {
+        self.expire_retired(cx);
+        self.announced
+            .retain(|event, _| self.fetches.wanted(&FetchKey::of(event)).is_some());
+        if self.sequencer.is_empty() && self.cache.holds_nothing() {
             return;
         }
-        self.trim_kept_events(cx);
-        let (own, current) = (cx.local.hash, cx.local.generation);
-        let over: Vec<_> = self
-            .owing
-            .lives()
-            .filter(|&life| life != current && self.keep.first_of((own, life)).is_none())
-            .collect();
-        for life in over {
-            self.owing.drop_life(life);
+        self.trim_cache(cx);
+        // After the clock was set back, peers reject the events of a generation yet to come.
+        if let Some((generation, _)) = self.pending_acks.newest()
+            && generation > cx.local.generation
+            && self
+                .cache
+                .first_of(Series::new(cx.local.hash, generation))
+                .is_none()
+        {
+            self.pending_acks.remove_generation(generation);
         }
-        self.announced.retain(|event, _| {
-            let lack = Lack::of(event);
-            self.pulls.wanted(&lack).is_some()
-        });
-        self.want_gaps(cx);
+        for origin in self.sequencer.incomplete_origins() {
+            self.want_oldest(cx, origin, origin);
+        }
+        self.expire_stalls(cx);
         self.settle_events(cx);
     }
 
-    /// What is missing before something that came too early is lacked until it comes or is lost.
-    fn want_gaps(&mut self, cx: &Context) {
-        for ((origin, generation), upto) in self.book.gaps() {
-            let lack = Lack {
-                origin,
-                generation,
-                single: None,
-            };
-            let pulls = &mut self.pulls;
-            if pulls.wanted(&lack).is_none() {
-                pulls.want(lack, upto, origin, cx.now);
-                pulls.note_evidence(&lack);
-            }
-        }
+    fn trim_cache(&mut self, cx: &mut Context) {
+        let dropped = self.cache.trim(cx.now);
+        cx.stats.events.add(EventCount::Expired, dropped as u64);
     }
 
-    /// A member is not remembered any more.
+    /// Drops the state of a member that was removed from the table, except for its heads.
     pub fn forget_events_of(&mut self, cx: &Context, member: NameHash) {
-        self.book.retire(member, self.events_end(cx));
-        self.keep.drop_origin(member);
-        self.pulls.drop_origin(member);
-        self.owing.drop_member(member);
-        self.collections.retain(|life, _| life.0 != member);
-        self.questions.retain(|life, _| life.0 != member);
+        self.sequencer.clear_pending(member);
+        self.at_most_once.clear_pending(member);
+        self.retire(cx, member);
+        self.gaps.remove_member(member);
+        self.cache.drop_origin(member);
+        self.fetches.drop_origin(member);
+        self.pending_acks.drop_member(member);
+        self.collections.retain(|series, _| series.origin != member);
+        self.ack_requests
+            .retain(|series, _| series.origin != member);
     }
 
     /// The local events that have not been sent yet, and whether receivers lag behind.
     pub fn event_backlog(&self) -> EventBacklog {
-        let (events, bytes) = self.telling.backlog();
-        let lagging = self.keep.is_full();
+        let (events, bytes) = self.broadcasts.backlog();
+        let lagging = self.cache.is_full();
         EventBacklog {
             events,
             bytes,
@@ -417,44 +340,45 @@ impl UserEvents {
 
     /// The number of events waiting to be pushed.
     pub fn queued_count(&self) -> usize {
-        self.telling.len()
+        self.broadcasts.len()
     }
 
     /// The number of events retained for other members.
     pub fn retained_count(&self) -> usize {
-        self.keep.len()
+        self.cache.len()
     }
 
     /// The number of events waiting for earlier ones.
     pub fn held_count(&self) -> usize {
-        self.book.held()
+        self.sequencer.buffered() + self.at_most_once.buffered()
     }
 
     /// The number of members being asked directly for an ack.
     pub fn retrying_count(&self) -> usize {
-        self.owing.asking()
+        self.pending_acks.retries()
     }
 
-    /// The number of gaps waiting to be fetched.
+    /// The number of ranges waiting to be fetched.
     pub fn gap_count(&self) -> usize {
-        self.pulls.len()
+        self.fetches.len()
     }
 
     /// Records that the node has joined: from now on it is owed every event.
     pub fn on_ready(&mut self) {
-        self.begun = true;
+        self.has_joined = true;
     }
 
     /// Drops all transfers in progress. Received events stay known.
     pub fn reset(&mut self, cx: &Context) {
-        self.telling.drop_passed_on();
-        self.pulls = EventPulls::default();
+        self.broadcasts.drop_forwarded();
+        self.fetches = FetchQueue::default();
+        self.gaps.clear_stalls();
         self.collections.clear();
-        self.questions.clear();
+        self.ack_requests.clear();
         self.announced.clear();
         self.repair = SyncTrigger::new(cx.config.mismatch_timeout);
         self.comparing = None;
-        self.first_heads = None;
-        self.begun = true;
+        self.join_heads = None;
+        self.has_joined = true;
     }
 }

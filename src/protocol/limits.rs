@@ -25,7 +25,7 @@
 //! | records compared for others in a second | 2,000,000 | no answer | `digest` |
 //! | requests in parts | 256 | only the last part is counted | `adopting` |
 //! | members whose metadata is wanted | 4,096 | told again later | `metadata-pulls` |
-//! | lives whose events are numbered | 8,192 | the oldest goes | |
+//! | lives whose events are numbered | 32,768 | the oldest goes | |
 //! | events kept for others | 16,384 | the settled go, then the oldest: expired | |
 //! | own events to be told | 16,384 | asked for later | `event-own` |
 //! | events to be told on | 8,192 | asked for later | `event-told-on` |
@@ -106,10 +106,10 @@ mod tests {
             "members whose metadata is wanted",
             context::WANTED_MAX as u64,
         ),
-        ("lives whose events are numbered", events::LIVES_MAX as u64),
-        ("events kept for others", events::KEPT_MAX as u64),
+        ("lives whose events are numbered", events::SERIES_MAX as u64),
+        ("events kept for others", events::CACHE_MAX as u64),
         ("own events to be told", events::OWN_MAX as u64),
-        ("events to be told on", events::PASSED_ON_MAX as u64),
+        ("events to be told on", events::FORWARDED_MAX as u64),
         ("events wanted", events::WANTED_MAX as u64),
         (
             "announced events to be told on",
@@ -117,7 +117,7 @@ mod tests {
         ),
         (
             "origins that asked who has theirs",
-            events::QUESTIONS_MAX as u64,
+            events::ACK_REQUESTS_MAX as u64,
         ),
         (
             "origins whose receivers are collected",

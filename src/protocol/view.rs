@@ -13,8 +13,8 @@ use super::outbox::Explanation;
 use super::probe::PeriodStart;
 use super::stats::{Queue, Stats};
 use crate::member::{
-    EventRef, Generation, HeartbeatState, Incarnation, Keyring, Metadata, NameHash, NodeId,
-    NodeName, Record, Remembered, Status, keyed_hash,
+    EventRange, EventRef, Generation, HeartbeatState, Incarnation, Keyring, Metadata, NameHash,
+    NodeId, NodeName, Record, Remembered, Status, keyed_hash,
 };
 use crate::time::Instant;
 
@@ -394,6 +394,12 @@ impl Node {
     #[must_use]
     pub fn delivery(&self, event: &EventRef) -> Option<DeliveryState> {
         self.subsystems.piggyback.events.delivery(&self.cx, event)
+    }
+
+    /// The ranges of this node's events that members have reported as lost, oldest first.
+    #[must_use]
+    pub fn reported_gaps(&self) -> Vec<(NodeName, EventRange)> {
+        self.subsystems.piggyback.events.reported_gaps(&self.cx)
     }
 
     /// The high-water mark of every known event sequence, to be restored in a later run. Events up

@@ -175,6 +175,9 @@ pub struct EventValues {
     pub events: List<Arc<UserEvent>, EVENTS_PER_MESSAGE_MAX>,
     /// In the last frame, the retained range of each requested sequence that the sender knows. An
     /// empty range has `first > last`.
+    ///
+    /// In an earlier frame, each span ends at the last event that an origin sent before a requested
+    /// generation. Version 1 peers ignore these.
     pub kept: List<EventSpan, EVENT_SPANS_MAX>,
     /// Whether this is the last frame.
     pub last: bool,

@@ -2,6 +2,7 @@
 
 use bincode::{Decode, Encode};
 
+use super::event::EventSpan;
 use super::list::List;
 use super::reach::ReachReport;
 use super::{Carrier, codec};
@@ -12,6 +13,8 @@ const REPORTS_MAX: usize = 8;
 pub(super) const EXTENSION_BYTES_MAX: usize = 1024;
 /// Maximum encoding overhead of an extension.
 const HEAD_BYTES: usize = 4;
+
+type GapList = List<EventSpan, { Extension::EVENT_GAPS_MAX }>;
 
 /// A field that other versions may not know.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -47,6 +50,32 @@ impl Extension {
 
     /// Pads a ping without padding its ack.
     pub const FILLING: u16 = 8;
+
+    /// On a push between a member and an origin: events that the member has lost. The origin echoes
+    /// the list as confirmation. Since wire version 2.
+    pub const EVENT_GAPS: u16 = 9;
+
+    /// Maximum ranges in one gap report.
+    pub(crate) const EVENT_GAPS_MAX: usize = 16;
+
+    pub(crate) fn event_gaps(gaps: Vec<EventSpan>) -> Self {
+        let mut bytes = Vec::new();
+        codec::encode_into(&GapList::from(gaps), &mut bytes);
+        Extension {
+            tag: Self::EVENT_GAPS,
+            bytes: bytes.into(),
+        }
+    }
+
+    /// The ranges, if this is a well-formed gap report.
+    pub(crate) fn as_event_gaps(&self) -> Option<Vec<EventSpan>> {
+        if self.tag != Self::EVENT_GAPS {
+            return None;
+        }
+        codec::decode::<GapList>(&self.bytes, Carrier::Datagram)
+            .ok()
+            .map(List::into_vec)
+    }
 
     /// Creates a keyring checksum extension.
     #[must_use]
@@ -205,6 +234,21 @@ mod tests {
             age: Centiseconds(42),
             unreached: (0..subjects).map(unreached).collect::<Vec<_>>().into(),
         }
+    }
+
+    #[test]
+    fn a_gap_report_has_a_fixed_layout() {
+        let gap = EventSpan {
+            origin: NameHash::from_wire([9; 8]),
+            generation: crate::member::Generation(7),
+            delivery: crate::member::Delivery::AtLeastOnce,
+            first: 2,
+            last: 5,
+        };
+        let report = Extension::event_gaps(vec![gap]);
+        assert_eq!(*report.bytes, [1, 9, 9, 9, 9, 9, 9, 9, 9, 7, 1, 2, 5]);
+        assert_eq!((report.tag, report.as_event_gaps()), (9, Some(vec![gap])));
+        assert_eq!(Extension::mark(9).as_event_gaps(), None);
     }
 
     #[test]

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rumord::member::{Delivery, EventRef, Generation, NameHash, UserEvent};
+use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, UserEvent};
 use rumord::protocol::{Event, EventMark};
 
 use crate::engine::process_id::ProcessId;
 
-/// Maximum events restored after a restart.
-const RESTORED_MAX: usize = 16_384;
+/// Maximum events restored into the cache after a restart. It is tiny so that ordinary runs exercise
+/// reads from the store.
+const RESTORED_MAX: usize = 4;
+/// Maximum events read per range.
+const READ_MAX: usize = 4096;
 
 /// One event sequence of one generation of a member.
 pub type Sequence = (NameHash, Generation, Delivery);
@@ -26,8 +29,12 @@ pub struct EventStore {
     at: BTreeMap<EventRef, usize>,
     /// The number of the last event of each sequence.
     last: BTreeMap<Sequence, u64>,
-    /// The number of events reported as missed.
-    missed: u64,
+    /// The generation and send time of the last event from each origin.
+    newest: BTreeMap<(NameHash, Delivery), (Generation, u64)>,
+    /// The ranges reported as lost.
+    gaps: Vec<EventRange>,
+    /// Whether the current process has attached this store to its core.
+    attached: bool,
     /// The processes that wrote it.
     lineage: Vec<ProcessId>,
 }
@@ -37,6 +44,7 @@ impl EventStore {
     pub(crate) fn of(process: ProcessId, left: Option<&EventStore>) -> Self {
         let mut store = left.cloned().unwrap_or_default();
         store.lineage.push(process);
+        store.attached = false;
         store
     }
 
@@ -47,6 +55,10 @@ impl EventStore {
 
     fn put(&mut self, event: &Arc<UserEvent>) {
         let reference = event.event_ref();
+        self.newest.insert(
+            (reference.origin, event.delivery),
+            (event.generation, event.unix_ms),
+        );
         self.at.insert(reference, self.events.len());
         self.events.push(Arc::clone(event));
         self.last.insert(sequence(&reference), reference.sequence);
@@ -69,6 +81,10 @@ impl EventStore {
                 let reference = event.event_ref();
                 let last = self.last.get(&sequence(&reference)).copied();
                 let known = self.at.contains_key(&reference);
+                let newest = self
+                    .newest
+                    .get(&(reference.origin, event.delivery))
+                    .copied();
                 self.put(event);
                 if known {
                     return Err(("an-event-comes-once", format!("{reference:?}")));
@@ -76,6 +92,15 @@ impl EventStore {
                 if last >= Some(reference.sequence) {
                     let detail = format!("{reference:?} after {last:?}");
                     return Err(("events-come-in-order", detail));
+                }
+                // A lower generation that was sent later follows a clock correction.
+                if newest.is_some_and(|(generation, sent)| {
+                    generation > event.generation && sent >= event.unix_ms
+                }) {
+                    return Err((
+                        "generations-come-in-order",
+                        format!("{reference:?} after {newest:?}"),
+                    ));
                 }
                 let gap = last.is_some_and(|last| last + 1 < reference.sequence);
                 if gap && reference.delivery == Delivery::AtLeastOnce {
@@ -89,7 +114,17 @@ impl EventStore {
             }
             Event::UserMissed { first, last } => {
                 let before = self.last.insert(sequence(first), *last).unwrap_or_default();
-                self.missed += last.saturating_sub(first.sequence) + 1;
+                let Some(end) = published.get(&EventRef {
+                    sequence: *last,
+                    ..*first
+                }) else {
+                    return Err(("only-what-was-sent-is-lost", format!("{first:?} to {last}")));
+                };
+                self.gaps.push(EventRange::new(
+                    end.origin.clone(),
+                    first.generation,
+                    first.sequence..=*last,
+                ));
                 if before >= first.sequence {
                     let detail = format!("{first:?} missed after {before}");
                     return Err(("events-come-in-order", detail));
@@ -115,7 +150,35 @@ impl EventStore {
     /// The number of events reported as missed.
     #[must_use]
     pub fn missed(&self) -> u64 {
-        self.missed
+        self.gaps.iter().map(|gap| gap.last - gap.first + 1).sum()
+    }
+
+    /// Whether a reported gap covers `event`.
+    #[must_use]
+    pub fn has_lost(&self, event: &EventRef) -> bool {
+        self.gaps.iter().any(|gap| gap.contains(event))
+    }
+
+    /// Returns the gaps to attach the store with, once per process.
+    pub(crate) fn attach(&mut self) -> Option<&[EventRange]> {
+        (!std::mem::replace(&mut self.attached, true)).then_some(&self.gaps[..])
+    }
+
+    /// The events of `range` that were sent at or after `cutoff_ms`.
+    pub(crate) fn read(&self, range: &EventRange, cutoff_ms: u64) -> Vec<Arc<UserEvent>> {
+        let last = range.last_event();
+        let stored = self.at.range(
+            EventRef {
+                sequence: range.first,
+                ..last
+            }..=last,
+        );
+        let events = stored.map(|(_, &index)| &self.events[index]);
+        events
+            .filter(|event| event.unix_ms >= cutoff_ms)
+            .take(READ_MAX)
+            .cloned()
+            .collect()
     }
 
     /// Whether this store was written by `process` or inherited from it.
@@ -173,6 +236,23 @@ mod tests {
     }
 
     #[test]
+    fn an_event_after_a_later_generation_is_noticed() {
+        let old = event(1, Delivery::AtLeastOnce);
+        let new = Arc::new(UserEvent {
+            generation: Generation(2),
+            ..UserEvent::clone(&old)
+        });
+        let published = [&old, &new].map(|it| (it.event_ref(), it.clone())).into();
+        let mut store = EventStore::default();
+        assert_eq!(store.take(&Event::User(new), &published), Ok(()));
+        let late = store.take(&Event::User(old), &published);
+        assert_eq!(
+            late.map_err(|error| error.0),
+            Err("generations-come-in-order")
+        );
+    }
+
+    #[test]
     fn every_kind_of_violation_is_detected() {
         let durable = Delivery::AtLeastOnce;
         assert_eq!(took(&[4, 5, 6], durable), Ok(()), "after a join");
@@ -187,7 +267,7 @@ mod tests {
     fn reported_gaps_are_allowed() {
         let durable = Delivery::AtLeastOnce;
         let mut store = EventStore::default();
-        let all = [1, 2, 5].map(|number| event(number, durable));
+        let all = [1, 2, 5, 4].map(|number| event(number, durable));
         let published: Published = all.iter().map(|e| (e.event_ref(), e.clone())).collect();
         let missed = Event::UserMissed {
             first: event(3, durable).event_ref(),

@@ -21,7 +21,9 @@ use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::member::EventRef;
-use rumord::protocol::{Config, Event, EventCount, Input, Node, Outbox, RELEASE_UNIX_SECONDS};
+use rumord::protocol::{
+    Command, Config, Effects, Event, EventCount, Input, Node, Notification, RELEASE_UNIX_SECONDS,
+};
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
@@ -143,7 +145,7 @@ pub struct World {
     connections: Connections,
     processes: Vec<Process>,
     listeners: BTreeMap<SocketAddr, ProcessId>,
-    outbox: Outbox,
+    effects: Effects,
     checker: Checker,
     /// Every event that clients sent.
     published: Published,
@@ -174,7 +176,7 @@ impl World {
             connections: Connections::default(),
             processes: Vec::new(),
             listeners: BTreeMap::new(),
-            outbox: Outbox::new(),
+            effects: Effects::new(),
             checker: Checker::default(),
             published: Published::new(),
             watches: Vec::new(),
@@ -288,15 +290,29 @@ impl World {
 
     /// Passes one input to a core and applies the effects.
     fn feed(&mut self, id: ProcessId, input: Input<'_>) {
+        self.execute(id, input.into());
+    }
+
+    fn execute(&mut self, id: ProcessId, command: Command<'_>) {
         let process = &mut self.processes[id.0];
         let revision = process.node.revision();
         let acks = acks_of(&process.node);
         let local = process.clock.local(self.now);
-        process.node.handle(local, input, &mut self.outbox);
-        if let Some(digest) = &mut self.digest {
-            digest.add_step(&process.node, &self.outbox);
+        if let Some(gaps) = process.store.attach() {
+            process.node.handle_command(
+                local,
+                Command::AttachEventStore { gaps },
+                &mut self.effects,
+            );
         }
-        let told = !self.outbox.events.is_empty();
+        process
+            .node
+            .handle_command(local, command, &mut self.effects);
+        let notifications = std::mem::take(&mut self.effects.notifications);
+        if let Some(digest) = &mut self.digest {
+            digest.add_step(&process.node, &self.effects.outbox);
+        }
+        let told = !self.effects.outbox.events.is_empty();
         let stored = self.take_events(id);
         self.take_transmits(id);
         let node = &self.processes[id.0].node;
@@ -315,28 +331,33 @@ impl World {
         if !stored.is_empty() {
             self.feed(id, Input::Stored { events: &stored });
         }
+        for notification in notifications {
+            if let Notification::ReadEvents { stream, ranges } = notification {
+                self.read_events(id, stream, &ranges);
+            }
+        }
     }
 
     /// Records a core's events and stores its user events.
     fn take_events(&mut self, id: ProcessId) -> Vec<EventRef> {
-        if self.outbox.events.iter().all(is_noise) {
-            self.outbox.events.clear();
+        if self.effects.outbox.events.iter().all(is_noise) {
+            self.effects.outbox.events.clear();
             return Vec::new();
         }
-        let mut events = std::mem::take(&mut self.outbox.events);
+        let mut events = std::mem::take(&mut self.effects.outbox.events);
         let stored = events.iter().filter_map(user_event).collect();
         events.retain(|event| !is_noise(event));
         for event in events.drain(..) {
             self.on_event(id, event);
         }
-        self.outbox.events = events;
+        self.effects.outbox.events = events;
         stored
     }
 
     /// Sends what a core wants sent, in its order.
     fn take_transmits(&mut self, id: ProcessId) {
-        self.outbox.transmits.reverse();
-        while let Some(transmit) = self.outbox.transmits.pop() {
+        self.effects.outbox.transmits.reverse();
+        while let Some(transmit) = self.effects.outbox.transmits.pop() {
             self.transmit(id, transmit);
         }
     }

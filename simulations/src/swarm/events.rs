@@ -16,8 +16,6 @@ use crate::rng::{Consumer, fork};
 const BATCHES_MAX: usize = 8;
 /// Maximum events per batch.
 const EVENTS_MAX: usize = 6;
-/// The generations per member whose events are tracked.
-const GENERATIONS_MAX: usize = 4;
 
 /// A batch of events to publish.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,7 +106,10 @@ impl Sent {
     /// `events` were sent through `sender` just now.
     #[must_use]
     pub fn now(world: &World, sender: ProcessId, events: Vec<EventRef>) -> Self {
-        let ready = world.up().filter(|process| process.node.state().ready);
+        // A member that is down is owed the events too.
+        let ready = world
+            .processes()
+            .filter(|process| process.node.state().ready);
         Sent {
             sender,
             events,
@@ -117,29 +118,37 @@ impl Sent {
     }
 }
 
-/// Checks delivery within the core. If any node has an event, so must every node that was ready at
-/// publication or inherited such a node's data, and the sender must have their acks.
+/// Checks delivery within the core. If any node has an event, every node that was ready at
+/// publication, or inherited such a node's data, must have it or a justified gap. The sender must
+/// know which of the two.
 ///
 /// # Errors
 /// Describes the unmet condition.
 pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), String> {
     for sending in sent {
         for event in &sending.events {
-            if is_tracked(sent, event) {
-                all_have(world, core, sending, event)?;
-                sender_knows(world, core, sending, event)?;
-            }
+            all_have(
+                world,
+                core,
+                sending,
+                event,
+                may_be_lost(world, sent, sending, event),
+            )?;
+            sender_knows(world, core, sending, event)?;
         }
     }
     Ok(())
 }
 
-/// Whether the event belongs to one of its origin's tracked generations.
-fn is_tracked(sent: &[Sent], event: &EventRef) -> bool {
-    let events = sent.iter().flat_map(|sending| &sending.events);
-    let later = events.filter(|it| it.origin == event.origin && it.generation > event.generation);
-    let lives: BTreeSet<_> = later.map(|it| it.generation).collect();
-    lives.len() < GENERATIONS_MAX
+/// Whether a gap may stand in for `event`: it has expired, or its origin lost its data directory
+/// and went on to send events that can overtake it.
+fn may_be_lost(world: &World, sent: &[Sent], sending: &Sent, event: &EventRef) -> bool {
+    let overtakes = |other: &Sent| {
+        let later = |it: &EventRef| it.origin == event.origin && it.generation > event.generation;
+        other.events.iter().any(later)
+            && !world.process(other.sender).store.continues(sending.sender)
+    };
+    world.has_expired(event) || sent.iter().any(overtakes)
 }
 
 fn all_have(
@@ -147,6 +156,7 @@ fn all_have(
     core: &[ProcessId],
     sending: &Sent,
     event: &EventRef,
+    may_be_lost: bool,
 ) -> Result<(), String> {
     let origin = &world.process(sending.sender).name;
     let core = || core.iter().map(|&id| world.process(id));
@@ -159,9 +169,12 @@ fn all_have(
             let record = process.node.record_of(origin);
             record.is_some_and(|record| record.standing.generation >= event.generation)
         };
-        if obliged && listed(process) && listed(holder) && !process.store.has(event) {
+        let lost = process.store.has_lost(event);
+        let covered = process.store.has(event) || (lost && may_be_lost);
+        if obliged && listed(process) && listed(holder) && !covered {
+            let verb = if lost { "gave up on" } else { "lacks" };
             return Err(format!(
-                "{} lacks {event:?} of {origin}, which {} has",
+                "{} {verb} {event:?} of {origin}, which {} has",
                 process.name, holder.name
             ));
         }
@@ -187,6 +200,14 @@ fn sender_knows(
     let Some(state) = sender.node.delivery(event) else {
         return Err(format!("{name} knows nothing of its {event:?}"));
     };
+    if let Some(process) =
+        core().find(|it| it.store.has_lost(event) && state.delivered.contains(&it.name))
+    {
+        return Err(format!(
+            "{name} does not know that {} lost {event:?}",
+            process.name
+        ));
+    }
     match core().find(|process| state.owed.contains(&process.name)) {
         Some(owed) => Err(format!(
             "{name} does not know that {} has {event:?}",

@@ -9,6 +9,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom;
 use rumord::protocol::{Config, Schedule};
 
+use super::crash_loop;
 use super::events::{Sending, draw_event_batches};
 use super::fault::{Planned, Slot, name};
 use super::generate::draw_faults;
@@ -91,7 +92,7 @@ impl Plan {
         let last = faults.last().map_or(begin, |planned| planned.at);
         let rest = Duration::from_millis(rng.random_range(100..20_000));
         let ends = last.max(Duration::from_millis(STARTS_WITHIN_MS)) + rest;
-        Plan {
+        let mut plan = Plan {
             seed,
             profile,
             config,
@@ -104,7 +105,15 @@ impl Plan {
             reportings: draw_reports(seed, nodes, ends),
             ends,
             core: draw_core(nodes, &mut rng),
+        };
+        if let Some(crash_loop) = crash_loop::draw(seed, nodes, ends) {
+            plan.faults.extend(crash_loop.faults);
+            plan.sendings.extend(crash_loop.sendings);
+            plan.ends = crash_loop.ends;
+            plan.config.event_retention =
+                crash_loop.retention.unwrap_or(plan.config.event_retention);
         }
+        plan
     }
 
     /// The same with these faults only, by their numbers from 0.

@@ -1,4 +1,5 @@
 //! User events.
 
+mod catch_up;
 mod delivery;
 mod scenarios;

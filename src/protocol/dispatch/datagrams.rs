@@ -89,5 +89,6 @@ impl Subsystems {
             .gossip
             .on_fingerprint(cx, &news.sender, &news.gossip);
         self.piggyback.gossip.answer_holders(cx, news);
+        self.piggyback.events.on_gap_report(cx, news);
     }
 }

@@ -1,14 +1,13 @@
-//! Who has an event: said by those that have it, gathered on the way back, and asked for where
-//! nothing is heard.
+//! Aggregates acknowledgements on their way back to the origin.
 //!
-//! An acknowledgement is a number: all events of that life of the origin up to it are durable at
-//! the member that says so, in its present life. Sets of such members flow back along the first two
-//! links by which the event came, the farthest first, so that the origin hears few messages of many
-//! members. Nothing rests on them: whoever is in none is asked directly, again and again, until it
-//! has acknowledged, is dead or has left. A dead one is asked when it returns.
+//! An acknowledgement is cumulative: the series is durable at that member up to a sequence number.
+//! In a *collection*, sets of acknowledging members flow back along the first two paths by which the
+//! event arrived, farthest nodes first, so the origin receives few messages however large the
+//! cluster is. Collections are only an optimisation: `retry` covers every member that they miss.
 
-use super::UserEvents;
-use super::book::Life as OriginLife;
+use super::receive::accept_sender;
+use super::series::Series;
+use super::{UserEvents, datagram_room};
 use crate::member::{Delivery, EventRef, Generation, NameHash};
 use crate::protocol::common::{HolderSet, Implausible};
 use crate::protocol::context::{Context, Life};
@@ -19,28 +18,28 @@ use crate::wire::{
     self, AckHolders, AckSet, EventAcks, EventHead, Fingerprint, GenerationLow, List, Message,
 };
 
-/// Members to whom who has an event is said: with one, a lost message loses all behind it.
+/// Parents per collection. With only one, a lost datagram would lose a whole subtree.
 const PARENTS_MAX: usize = 2;
-/// Collections that this node takes part in at a time.
+/// Maximum concurrent collections.
 pub const COLLECTIONS_MAX: usize = 64;
-/// For how many delays of a link it does.
+/// The lifetime of a collection, in units of `event_link`.
 const COLLECTION_LINKS: u32 = 500;
 
-/// Who is known to have all events of one life of a member up to one of them.
+/// The members known to have a series up to `upto`.
 #[derive(Clone, Debug)]
 pub(super) struct Collection {
     upto: u64,
-    /// One bit for each member that the own table calls alive.
+    /// One bit per alive member of the local table.
     bits: HolderSet,
-    /// Who told this node, and how many bits each was told.
+    /// The peers that sent the event, and the size of the set last sent to each.
     parents: Vec<(NameHash, usize)>,
     due: Option<Instant>,
-    over: Instant,
+    expires: Instant,
 }
 
 impl UserEvents {
-    /// Links between the two members that are farthest apart, and two more.
-    pub(super) fn event_depth(&self, cx: &Context) -> u32 {
+    /// The expected depth of the broadcast tree, plus two.
+    pub(super) fn tree_depth(&self, cx: &Context) -> u32 {
         let (mut reached, mut links) = (1, 0);
         while reached < cx.table.size() {
             reached *= 5;
@@ -49,30 +48,37 @@ impl UserEvents {
         links + 2
     }
 
-    /// Events are durable here.
+    /// Handles the store's confirmation that `events` are durable.
     pub fn on_stored(&mut self, cx: &mut Context, events: &[EventRef]) {
-        for event in events {
-            self.book.stored(event);
+        let mut advanced = Vec::new();
+        for event in events
+            .iter()
+            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+        {
+            self.sequencer.confirm(Series::of(event), event.sequence);
+            if let Some(window) = &mut self.write_window {
+                window.confirm(event);
+            }
+            advanced.push(Series::of(event));
         }
-        let mut lives: Vec<OriginLife> =
-            events.iter().map(|it| (it.origin, it.generation)).collect();
-        lives.sort_unstable();
-        lives.dedup();
-        for life in lives {
-            self.note_own_bit(cx, life);
+        advanced.sort_unstable();
+        advanced.dedup();
+        for series in advanced {
+            self.note_own_bit(cx, series);
         }
-        self.answer_questions(cx);
+        self.answer_ack_requests(cx);
     }
 
-    /// Sets the own bit where all that is collected is durable here.
-    fn note_own_bit(&mut self, cx: &Context, life: OriginLife) {
+    /// Adds this node to a collection once it may acknowledge the collected events.
+    fn note_own_bit(&mut self, cx: &Context, series: Series) {
         let Some(own) = cx.index_of(cx.local.hash) else {
             return;
         };
-        let stored = self.book.stored_upto(life).unwrap_or_default();
+        let stored = self.sequencer.stored(series);
         let late = cx.now + cx.config.event_link / 2;
-        if let Some(collection) = self.collections.get_mut(&life)
+        if let Some(collection) = self.collections.get_mut(&series)
             && stored >= collection.upto
+            && self.gaps.may_acknowledge(cx, series.origin)
             && !collection.bits.holds(own)
         {
             collection.bits.note(own);
@@ -80,8 +86,8 @@ impl UserEvents {
         }
     }
 
-    /// An event was told by `sender`, `hop` links away from its origin, which collects who has it.
-    /// Whether that is news.
+    /// Joins the collection for `event` with `sender` as a parent, at depth `hop`. Returns whether
+    /// the collection is new.
     pub(super) fn join_collection(
         &mut self,
         cx: &mut Context,
@@ -89,12 +95,12 @@ impl UserEvents {
         sender: NameHash,
         hop: u8,
     ) -> bool {
-        let life = (event.origin, event.generation);
+        let series = Series::of(event);
         if event.delivery != Delivery::AtLeastOnce {
             return false;
         }
         let late = cx.now + cx.config.event_link / 2;
-        if let Some(held) = self.collections.get_mut(&life)
+        if let Some(held) = self.collections.get_mut(&series)
             && held.upto >= event.sequence
         {
             let same = held.upto == event.sequence;
@@ -105,7 +111,7 @@ impl UserEvents {
             }
             return false;
         }
-        let links = self.event_depth(cx).saturating_sub(hop.into());
+        let links = self.tree_depth(cx).saturating_sub(hop.into());
         let mut bits = HolderSet::default();
         bits.begin(cx.table.fingerprint(), cx.table.alive(), None);
         let collection = Collection {
@@ -113,42 +119,46 @@ impl UserEvents {
             bits,
             parents: vec![(sender, 0)],
             due: Some(cx.now + cx.config.event_link * links),
-            over: cx.now + cx.config.event_link * COLLECTION_LINKS,
+            expires: cx.now + cx.config.event_link * COLLECTION_LINKS,
         };
-        if self.collections.len() >= COLLECTIONS_MAX && !self.collections.contains_key(&life) {
-            let oldest = self.collections.iter().min_by_key(|(_, it)| it.over);
-            if let Some(oldest) = oldest.map(|(&life, _)| life) {
+        if self.collections.len() >= COLLECTIONS_MAX && !self.collections.contains_key(&series) {
+            let oldest = self.collections.iter().min_by_key(|(_, it)| it.expires);
+            if let Some(oldest) = oldest.map(|(&series, _)| series) {
                 self.collections.remove(&oldest);
                 cx.count_dropped(Queue::EventCollections);
             }
         }
-        self.collections.insert(life, collection);
-        self.note_own_bit(cx, life);
+        self.collections.insert(series, collection);
+        self.note_own_bit(cx, series);
         true
     }
 
     pub(super) fn next_collection_due(&self) -> Option<Instant> {
-        let collecting = self.owing.collecting.map(|it| it.until);
+        let collecting = self.pending_acks.collecting.map(|it| it.until);
         let collections = self.collections.values();
-        let due = collections.map(|it| it.due.unwrap_or(it.over));
+        let due = collections.map(|it| it.due.unwrap_or(it.expires));
         due.chain(collecting).min()
     }
 
-    /// Says who has what to those that are due to hear it, and ends what is over.
+    /// Sends the sets that are due and ends expired collections.
     pub(super) fn send_sets(&mut self, cx: &mut Context) {
-        if self.owing.collecting.is_some_and(|it| it.until <= cx.now) {
+        if self
+            .pending_acks
+            .collecting
+            .is_some_and(|it| it.until <= cx.now)
+        {
             self.end_collection(cx);
         }
         let (now, table) = (cx.now, cx.table.fingerprint());
-        self.collections.retain(|_, it| it.over > now);
+        self.collections.retain(|_, it| it.expires > now);
         let due = |it: &Collection| it.due.is_some_and(|due| due <= now);
         let due = self.collections.iter().filter(|(_, it)| due(it));
-        let due: Vec<OriginLife> = due.map(|(&life, _)| life).collect();
+        let due: Vec<Series> = due.map(|(&series, _)| series).collect();
         let mut sets: SortedMap<NameHash, Vec<AckSet>> = SortedMap::new();
-        for life in due {
-            self.follow_table_of(cx, life, table);
-            let set = self.ack_set(cx, life);
-            let Some(collection) = self.collections.get_mut(&life) else {
+        for series in due {
+            self.rebase_collection(cx, series, table);
+            let set = self.ack_set(cx, series);
+            let Some(collection) = self.collections.get_mut(&series) else {
                 continue;
             };
             collection.due = None;
@@ -169,21 +179,21 @@ impl UserEvents {
         }
     }
 
-    /// The bits are about members of another table by now: nothing is known but of this node.
-    fn follow_table_of(&mut self, cx: &Context, life: OriginLife, table: u64) {
+    /// Restarts a collection if the table that its bits refer to has changed.
+    fn rebase_collection(&mut self, cx: &Context, series: Series, table: u64) {
         let alive = cx.table.alive();
-        if let Some(collection) = self.collections.get_mut(&life)
+        if let Some(collection) = self.collections.get_mut(&series)
             && !collection.bits.is_about(table)
         {
             collection.bits.begin(table, alive, None);
             collection.parents.iter_mut().for_each(|it| it.1 = 0);
-            self.note_own_bit(cx, life);
+            self.note_own_bit(cx, series);
         }
     }
 
-    /// Who is known to have the events of a collection; `None` where that is nobody.
-    fn ack_set(&self, cx: &Context, (origin, generation): OriginLife) -> Option<AckSet> {
-        let collection = self.collections.get(&(origin, generation))?;
+    /// Encodes a collection, unless it is empty.
+    fn ack_set(&self, cx: &Context, series: Series) -> Option<AckSet> {
+        let collection = self.collections.get(&series)?;
         let bits = &collection.bits;
         if bits.held() == 0 {
             return None;
@@ -193,19 +203,14 @@ impl UserEvents {
         let who = if settled || !few {
             AckHolders::Places {
                 table: Fingerprint(cx.table.fingerprint()),
-                holders: bits.told(cx.now, self.events_room(cx) / 2),
+                holders: bits.told(cx.now, datagram_room(cx) / 2),
             }
         } else {
             let members = bits.places().filter_map(|place| cx.member_at(place));
-            let names = members.map(|(member, life)| (member, GenerationLow::of(life)));
+            let names = members.map(|(member, generation)| (member, GenerationLow::of(generation)));
             AckHolders::Names(names.collect::<Vec<_>>().into())
         };
-        let head = EventHead {
-            origin,
-            generation,
-            delivery: Delivery::AtLeastOnce,
-            upto: collection.upto,
-        };
+        let head = series.head(collection.upto);
         Some(AckSet { head, who })
     }
 
@@ -220,7 +225,7 @@ impl UserEvents {
         let Some(address) = cx.address_of(to) else {
             return;
         };
-        let (mut part, mut room) = (Vec::new(), self.events_room(cx));
+        let (mut part, mut room) = (Vec::new(), datagram_room(cx));
         let mut own = own;
         let sender = cx.sender();
         let message = |own: Vec<EventHead>, sets: Vec<AckSet>| {
@@ -235,36 +240,41 @@ impl UserEvents {
             let bytes = wire::ack_set_bytes(&set);
             if bytes > room || part.len() >= List::<AckSet, 16>::MAX {
                 let full = message(std::mem::take(&mut own), std::mem::take(&mut part));
-                self.send_events(cx, address, &full);
-                room = self.events_room(cx);
+                self.send_datagram(cx, address, &full);
+                room = datagram_room(cx);
             }
             room = room.saturating_sub(bytes);
             part.push(set);
         }
         if !own.is_empty() || !part.is_empty() {
-            self.send_events(cx, address, &message(own, part));
+            self.send_datagram(cx, address, &message(own, part));
         }
     }
 
-    /// Somebody says who has events of this node, or of others that told it.
+    /// Handles direct acknowledgements and aggregated sets.
     pub fn on_event_acks(&mut self, cx: &mut Context, acks: &EventAcks) {
-        if !self.hears_events_of(cx, &acks.sender) {
+        if !accept_sender(cx, &acks.sender) {
             return;
         }
         cx.stats.events.add(EventCount::Acks, 1);
         let by = (acks.sender.member, acks.sender.generation);
         for head in acks.own.iter() {
             if head.origin == cx.local.hash && head.delivery == Delivery::AtLeastOnce {
-                self.note_acknowledged(cx, (head.generation, head.upto), by);
+                // A node restored from a backup knows less of its past than its peers do.
+                let upto = match head.generation < cx.local.generation {
+                    true => head.upto.min(self.pending_acks.head(head.generation)),
+                    false => head.upto,
+                };
+                self.note_acknowledged(cx, (head.generation, upto), by);
             } else {
                 cx.reject(Rejection::Event);
             }
         }
         for set in acks.sets.iter() {
-            self.hear_set(cx, set);
+            self.on_ack_set(cx, set);
         }
         self.end_if_collected(cx);
-        self.settle_if_owing(cx);
+        self.settle_if_needed(cx);
     }
 
     fn note_acknowledged(
@@ -273,12 +283,12 @@ impl UserEvents {
         own: (Generation, u64),
         by: (NameHash, Generation),
     ) {
-        let before = self.owing.acked(own.0, by);
-        match self.owing.acknowledged(own, by) {
+        let before = self.pending_acks.acked(own.0, by);
+        match self.pending_acks.acknowledged(own, by) {
             None => cx.reject(Rejection::Event),
             Some(false) => {}
             Some(true) => {
-                let collecting = self.owing.collecting;
+                let collecting = self.pending_acks.collecting;
                 let counts = collecting.is_some_and(|it| {
                     it.generation == own.0 && before < it.upto && own.1 >= it.upto
                 });
@@ -287,24 +297,24 @@ impl UserEvents {
         }
     }
 
-    fn hear_set(&mut self, cx: &mut Context, set: &AckSet) {
-        let life = (set.head.origin, set.head.generation);
-        let own = life.0 == cx.local.hash;
+    fn on_ack_set(&mut self, cx: &mut Context, set: &AckSet) {
+        let series = Series::of_head(&set.head);
+        let own = series.origin == cx.local.hash;
         let Ok(told) = self.read_set(cx, &set.who) else {
             return cx.reject(Rejection::Event);
         };
-        // Of another table nothing can be read.
+        // Indexes into a different table are meaningless.
         let Some(told) = told else { return };
         if own {
             let members: Vec<_> = told.places().filter_map(|it| cx.member_at(it)).collect();
             for by in members {
-                self.note_acknowledged(cx, (life.1, set.head.upto), by);
+                self.note_acknowledged(cx, (series.generation, set.head.upto), by);
             }
             return;
         }
-        self.follow_table_of(cx, life, cx.table.fingerprint());
+        self.rebase_collection(cx, series, cx.table.fingerprint());
         let late = cx.now + cx.config.event_link / 2;
-        if let Some(collection) = self.collections.get_mut(&life)
+        if let Some(collection) = self.collections.get_mut(&series)
             && set.head.upto >= collection.upto
         {
             let before = collection.bits.held();
@@ -315,7 +325,7 @@ impl UserEvents {
         }
     }
 
-    /// The members of a set as bits of the own table; `None` where they are places in another one.
+    /// Decodes a set against the local table. Returns `None` if it refers to a different table.
     fn read_set(&self, cx: &Context, who: &AckHolders) -> Result<Option<HolderSet>, Implausible> {
         let mut bits = HolderSet::default();
         let own = cx.table.fingerprint();
@@ -324,9 +334,9 @@ impl UserEvents {
             AckHolders::Places { table, .. } if table.0 != own => return Ok(None),
             AckHolders::Places { holders, .. } => bits.merge(holders)?,
             AckHolders::Names(names) => {
-                for &(member, life) in names.iter() {
+                for &(member, low) in names.iter() {
                     let target = cx.target(member);
-                    let same = target.is_some_and(|it| GenerationLow::of(it.generation) == life);
+                    let same = target.is_some_and(|it| GenerationLow::of(it.generation) == low);
                     if let Some(place) = cx.index_of(member).filter(|_| same) {
                         bits.note(place);
                     }

@@ -1,33 +1,40 @@
-//! Finding events that this node lacks, and getting them from whoever keeps them, also when their
-//! origin is gone.
+//! Finds missing events by comparing heads with peers, which works even when the origin is gone.
 //!
-//! A sum over the heads of all events that are sent at least once rides on ping and ack while any
-//! are kept. Where it differs though both sides were quiet, the two compare their heads, and each
-//! pulls what the other has more.
+//! Pings and acks carry a checksum of the at-least-once heads. If two checksums differ although both
+//! nodes are quiet, the nodes exchange their heads and each fetches what it lacks. A join reply
+//! carries the heads as well.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::pulls::Lack;
-use super::{EVENTS_FIXED_BYTES, UserEvents};
-use crate::member::{Delivery, EventRef, NameHash};
+use super::receive::{accept_sender, is_plausible};
+use super::sequencer::Horizon;
+use super::series::{SEQUENCE_MAX, Series};
+use super::{EVENTS_FIXED_BYTES, UserEvents, datagram_room};
+use crate::member::{Delivery, EventRef, NameHash, keyed_hash};
 use crate::protocol::common::Comparison;
 use crate::protocol::context::{Context, Exchange, Life, RequestSource};
 use crate::protocol::outbox::ExchangeId;
-use crate::protocol::stats::{EventCount, Queue, Rejection};
+use crate::protocol::stats::{EventCount, Rejection};
 use crate::wire::{self, EVENT_HEADS_MAX, EventHead, EventHeads, Extension, Gossip, Message};
 
-/// How long an answer to a comparison is waited for.
+/// Timeout for the reply to a comparison.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long after a table change the checksum is sent even with an empty cache, so that a returning
+/// member learns of events that have expired everywhere.
+const AFTER_CHANGE: Duration = Duration::from_secs(60);
+const CHECKSUM_DOMAIN: u64 = 6;
 
 impl UserEvents {
-    /// Up to where this node has events, for a message with `room`; none while nobody keeps any.
+    /// The checksum to piggyback, if one is needed and fits into `room`.
     pub fn load_events(&mut self, cx: &Context, room: &mut usize) -> Option<Extension> {
         let echo = std::mem::take(&mut self.echo);
-        if self.keep.is_empty() && !echo {
+        let changed =
+            !self.sequencer.is_empty() && cx.now.since(cx.table.changed_at()) < AFTER_CHANGE;
+        if self.cache.is_empty() && !echo && !changed {
             return None;
         }
-        let extension = Extension::events(self.event_sum(cx), self.events_are_quiet(cx));
+        let extension = Extension::events(self.checksum(cx), self.is_quiet(cx));
         let bytes = extension.encoded_bytes();
         if bytes > *room {
             return None;
@@ -36,45 +43,44 @@ impl UserEvents {
         Some(extension)
     }
 
-    /// The sum of the heads of all members that are listed: with equal tables it is equal for equal
-    /// heads.
-    fn event_sum(&mut self, cx: &Context) -> u64 {
-        let (table, heads) = (cx.table.fingerprint(), self.book.revision());
+    /// The checksum of the heads of all listed members. It is comparable only between equal tables.
+    fn checksum(&mut self, cx: &Context) -> u64 {
+        let (table, heads) = (cx.table.fingerprint(), self.sequencer.revision());
         if let Some((_, _, sum)) = self
             .sum
             .filter(|&(of_table, of_heads, _)| (of_table, of_heads) == (table, heads))
         {
             return sum;
         }
-        let sum = self.book.sum(|origin| self.is_listed(cx, origin));
+        let sum = self
+            .listed_heads(cx)
+            .iter()
+            .map(head_hash)
+            .fold(0, u64::wrapping_add);
         self.sum = Some((table, heads, sum));
         sum
     }
 
-    fn is_listed(&self, cx: &Context, member: NameHash) -> bool {
-        cx.table.get(member).is_some_and(|entry| entry.listed)
+    fn is_quiet(&self, cx: &Context) -> bool {
+        // A node with pending fetches already knows why its heads differ.
+        self.fetches.is_empty() && cx.now.since(self.sequencer.changed_at()) >= cx.config.quiet
     }
 
-    fn events_are_quiet(&self, cx: &Context) -> bool {
-        // Who waits for events knows why its heads differ.
-        self.pulls.is_empty() && cx.now.since(self.book.changed_at()) >= cx.config.quiet
-    }
-
-    /// A ping has come that is about to be answered: the answer says what the question said.
+    /// Notes whether a ping carries a checksum, in which case the ack carries one too.
     pub fn note_event_sum(&mut self, gossip: &Gossip) {
         self.echo = gossip.extensions.iter().any(|it| it.as_events().is_some());
     }
 
-    /// An ack has come: compares up to where the two have events.
+    /// Compares the checksum in an ack, and starts an exchange of heads if needed.
     pub fn compare_events(&mut self, cx: &mut Context, member: NameHash, gossip: &Gossip) {
-        let told = gossip.extensions.iter().find_map(Extension::as_events);
-        let Some((sum, quiet)) = told else { return };
+        let received = gossip.extensions.iter().find_map(Extension::as_events);
+        let Some((sum, quiet)) = received else { return };
         if gossip.fingerprint.0 != cx.table.fingerprint() {
             return;
         }
-        let comparison = if sum == self.event_sum(cx) {
+        let comparison = if sum == self.checksum(cx) {
             Comparison::Equal
-        } else if quiet && self.events_are_quiet(cx) {
+        } else if quiet && self.is_quiet(cx) {
             Comparison::Missed
         } else {
             Comparison::Unsettled
@@ -84,7 +90,7 @@ impl UserEvents {
         }
     }
 
-    /// Asks `member` up to where it has events.
+    /// Starts an exchange of heads with `member`.
     fn send_heads(&mut self, cx: &mut Context, member: NameHash) {
         let Some(to) = cx.address_of(member) else {
             return self.repair.ended(cx.now, 0);
@@ -98,32 +104,44 @@ impl UserEvents {
             asks: true,
         });
         self.comparing = Some((member, cx.now + COMPARE_TIMEOUT));
-        if bytes <= self.events_room(cx) {
-            return self.send_events(cx, to, &message);
+        if bytes <= datagram_room(cx) {
+            return self.send_datagram(cx, to, &message);
         }
         let exchange = cx.new_exchange_id();
         let purpose = Exchange::EventHeads { member };
         cx.open_exchange(exchange, purpose, to, &[message], COMPARE_TIMEOUT);
     }
 
-    fn listed_heads(&self, cx: &Context) -> Vec<EventHead> {
-        let heads = self.book.heads();
-        let listed = heads.filter(|head| self.is_listed(cx, head.origin));
-        listed.take(EVENT_HEADS_MAX).collect()
+    /// The heads to compare. If they do not fit into one message, the horizon is narrowed.
+    fn listed_heads(&mut self, cx: &Context) -> Vec<EventHead> {
+        let horizon = self.horizon(cx);
+        let within = |horizon| -> Vec<EventHead> {
+            let listed = |head: &EventHead| cx.table.get(head.origin).is_some_and(|it| it.listed);
+            self.sequencer
+                .heads(horizon)
+                .filter(listed)
+                .take(EVENT_HEADS_MAX)
+                .collect()
+        };
+        let heads = within(horizon);
+        if heads.len() < EVENT_HEADS_MAX {
+            heads
+        } else {
+            within(Horizon::V1)
+        }
     }
 
-    /// Nothing has been answered for too long.
-    pub(super) fn end_comparing(&mut self, cx: &Context) {
+    /// Ends an exchange that has timed out.
+    pub(super) fn expire_comparison(&mut self, cx: &Context) {
         if self.comparing.is_some_and(|(_, until)| until <= cx.now) {
             self.comparing = None;
             self.repair.ended(cx.now, 0);
         }
     }
 
-    /// Somebody tells up to where it has events: what it has more is pulled, and where this node
-    /// has more, the answer says so.
+    /// Handles a peer's heads: fetches where the peer is ahead and replies where this node is.
     pub fn on_event_heads(&mut self, cx: &mut Context, asked: RequestSource, heads: &EventHeads) {
-        if !self.hears_events_of(cx, &heads.sender) {
+        if !accept_sender(cx, &heads.sender) {
             if let RequestSource::Stream(stream) = asked {
                 cx.answer(stream, &[]);
             }
@@ -151,7 +169,7 @@ impl UserEvents {
                 cx.answer(stream, &[answer]);
             }
             RequestSource::Datagram { from, bytes } => {
-                // As many as the asker may be sent; the rest shows when sums are next compared.
+                // Heads beyond the reply budget are found by the next comparison.
                 let mut room = cx.reply_budget(&heads.sender, from, bytes);
                 room = room.saturating_sub(EVENTS_FIXED_BYTES);
                 mine.retain(|head| {
@@ -161,10 +179,10 @@ impl UserEvents {
                     fits
                 });
                 let answer = self.heads_answer(cx, mine);
-                self.send_events(cx, from, &answer);
+                self.send_datagram(cx, from, &answer);
             }
         }
-        self.start_event_pulls(cx);
+        self.start_fetches(cx);
     }
 
     fn heads_answer(&self, cx: &Context, heads: Vec<EventHead>) -> Message {
@@ -182,80 +200,83 @@ impl UserEvents {
         self.comparing = None;
         let wanted = self.want_heads(cx, member, &heads.heads);
         self.repair.ended(cx.now, wanted);
-        self.start_event_pulls(cx);
+        self.start_fetches(cx);
     }
 
-    /// The answer to a comparison over a stream.
+    /// Handles heads received as a reply over TCP.
     pub fn on_heads_reply(&mut self, cx: &mut Context, exchange: ExchangeId, heads: &EventHeads) {
         cx.close_exchange(exchange);
-        if self.hears_events_of(cx, &heads.sender) {
+        if accept_sender(cx, &heads.sender) {
             self.on_heads_answer(cx, heads.sender.member, heads);
         }
     }
 
-    /// `member` has events up to these heads; how many of them are beyond what is here.
+    /// Schedules fetches from `member`. Returns the number of series in which it is ahead.
     fn want_heads(&mut self, cx: &mut Context, member: NameHash, heads: &[EventHead]) -> usize {
         let mut wanted = 0;
-        for head in heads {
-            let life = (head.origin, head.generation);
-            let event = EventRef {
-                origin: head.origin,
-                generation: head.generation,
-                delivery: head.delivery,
-                sequence: head.upto,
-            };
-            let possible = head.delivery == Delivery::AtLeastOnce
-                && self.may_be_of(cx, head.origin, head.generation)
-                && !self.is_own(cx, &event);
-            let lacks = self.book.upto(life) < head.upto;
-            if possible && lacks && !self.book.is_too_old(life) {
-                let (lack, now) = (Lack::of(&event), cx.now);
-                if self.pulls.want(lack, head.upto, member, now) {
-                    wanted += 1;
-                } else {
-                    cx.count_dropped(Queue::EventPulls);
-                }
-            }
+        for head in heads
+            .iter()
+            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+        {
+            let event = Series::of_head(head).event(head.upto);
+            wanted += usize::from(self.want(cx, &event, member, Duration::ZERO));
         }
         wanted
     }
 
-    /// What goes before the table that a joiner is told: up to where there were events before it.
+    /// The frames of heads that precede the table in a join reply.
     pub fn heads_for_joiner(&self, cx: &Context) -> Vec<Message> {
-        let book = &self.book;
-        let heads: Vec<EventHead> = book.heads().chain(book.fleeting_heads()).collect();
+        let at_most_once = self.at_most_once.marks().map(|mark| EventHead::at(&mark));
+        let heads: Vec<_> = self
+            .sequencer
+            .heads(Horizon::Full)
+            .chain(at_most_once)
+            .collect();
         let parts = heads.chunks(EVENT_HEADS_MAX);
         parts
             .map(|part| self.heads_answer(cx, part.to_vec()))
             .collect()
     }
 
-    /// The same, as it is told to this node.
+    /// Buffers the heads of a join reply.
     pub fn on_join_heads(&mut self, exchange: ExchangeId, heads: &EventHeads) {
-        let held = self.first_heads.take();
+        let held = self.join_heads.take();
         let mut held = held
             .filter(|it| it.0 == exchange)
             .unwrap_or((exchange, Vec::new()));
-        let room = (4 * EVENT_HEADS_MAX).saturating_sub(held.1.len());
+        let room = (5 * EVENT_HEADS_MAX).saturating_sub(held.1.len());
         held.1.extend(heads.heads.iter().take(room));
-        self.first_heads = Some(held);
+        self.join_heads = Some(held);
     }
 
-    /// A table has come in full. What was sent before it is not for a node without a past; to one
-    /// that has one it is what it lacks.
+    /// Applies the heads of a complete join reply. A new member starts after them, and a returning
+    /// one fetches up to them.
     pub fn begin_events(&mut self, cx: &mut Context, exchange: ExchangeId, member: NameHash) {
-        let told = self.first_heads.take();
-        let heads = told.filter(|it| it.0 == exchange).map(|it| it.1);
+        let received = self.join_heads.take();
+        let heads = received.filter(|it| it.0 == exchange).map(|it| it.1);
         let heads = heads.unwrap_or_default();
-        if self.begun || cx.life != Life::Joining {
+        if self.has_joined || cx.life != Life::Joining {
             self.want_heads(cx, member, &heads);
             return;
         }
-        self.begun = true;
+        self.has_joined = true;
         for head in heads {
-            if self.may_be_of(cx, head.origin, head.generation) && head.upto < u64::MAX / 2 {
-                self.book.begin_at(&head, cx.now);
+            let series = Series::of_head(&head);
+            if is_plausible(cx, series) && head.upto < SEQUENCE_MAX {
+                let event = EventRef {
+                    delivery: head.delivery,
+                    ..series.event(head.upto)
+                };
+                self.start_after(cx, &event);
             }
         }
     }
+}
+
+fn head_hash(head: &EventHead) -> u64 {
+    let mut bytes = [0; 24];
+    bytes[..8].copy_from_slice(&head.origin.to_wire());
+    bytes[8..16].copy_from_slice(&head.generation.0.to_be_bytes());
+    bytes[16..].copy_from_slice(&head.upto.to_be_bytes());
+    keyed_hash(CHECKSUM_DOMAIN, &bytes)
 }

@@ -1,200 +1,242 @@
-//! Events that come: whether they are believed, which come out, and which are told on.
+//! Validates, delivers and forwards received events.
 
 use std::sync::Arc;
 
-use super::book::Taken;
-use super::pulls::Lack;
-use super::telling::Telling;
-use super::{HOP_LAST, UserEvents};
+use super::broadcast::fits_datagram;
+use super::broadcast_queue::Broadcast;
+use super::series::{Offered, SEQUENCE_MAX, Series};
+use super::write_window::WriteWindow;
+use super::{HOP_LAST, UserEvents, has_ended};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
 use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::wire::{Events, Sender, ToldEvent, ToldWhat};
 
-/// Announced events that are remembered until they have come.
+/// Maximum announced events waiting to be forwarded.
 pub const ANNOUNCED_MAX: usize = 256;
-/// How many times the delay of a link a gap is waited for before others are asked to fill it.
-const GAP_LINKS: u32 = 50;
+/// How long to wait for reordered datagrams before fetching, in units of `event_link`.
+const REORDER_LINKS: u32 = 50;
+
+/// The path by which an event reached this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    sender: NameHash,
+    hop: u8,
+    /// Whether the origin collects acknowledgements along this path.
+    collects: bool,
+}
+
+/// Accepts event messages only from the current generation of an active member, and only while
+/// this node is in the cluster. Counts a rejection otherwise.
+pub fn accept_sender(cx: &mut Context, sender: &Sender) -> bool {
+    let current = cx
+        .target(sender.member)
+        .is_some_and(|it| it.generation == sender.generation);
+    let accepted = current
+        && cx.table.is_active(sender.member)
+        && matches!(cx.life, Life::Ready | Life::Leaving);
+    if accepted {
+        cx.observe_sender(sender);
+    } else {
+        cx.reject(Rejection::Event);
+    }
+    accepted
+}
+
+/// Whether the origin of `series` is a listed member that has reached that generation.
+pub fn is_plausible(cx: &Context, series: Series) -> bool {
+    let entry = cx.table.get(series.origin);
+    entry.is_some_and(|it| it.listed && series.generation <= it.record.standing.generation)
+}
+
+/// Whether `series` is the one that this node is publishing.
+pub fn is_local(cx: &Context, series: Series) -> bool {
+    series == Series::new(cx.local.hash, cx.local.generation)
+}
 
 impl UserEvents {
-    /// Whether a message about events comes from a member in its present life, to one that takes
-    /// part: nothing else is believed.
-    pub(super) fn hears_events_of(&self, cx: &mut Context, sender: &Sender) -> bool {
-        let known = cx
-            .target(sender.member)
-            .is_some_and(|target| target.generation == sender.generation)
-            && cx.table.is_active(sender.member);
-        let takes_part = matches!(cx.life, Life::Ready | Life::Leaving);
-        if known && takes_part {
-            cx.observe_sender(sender);
-            return true;
-        }
-        cx.reject(Rejection::Event);
-        false
-    }
-
-    /// Events have come in a datagram.
+    /// Handles a datagram of events.
     pub fn on_events(&mut self, cx: &mut Context, events: &Events) {
-        if !self.hears_events_of(cx, &events.sender) {
+        if !accept_sender(cx, &events.sender) {
             return;
         }
+        // Requests come first because they name earlier series, which a version 1 origin does not
+        // link to.
+        self.on_ack_requests(cx, events);
         for told in events.told.iter() {
-            self.hear_event(cx, events.sender.member, told);
+            self.on_event(cx, events.sender.member, told);
         }
-        self.hear_questions(cx, events);
+        if !events.asked.is_empty() {
+            self.send_gap_report(cx, events.sender.member);
+            self.answer_ack_requests(cx);
+        }
     }
 
-    /// Whether an event can be one of `origin`: it is a member, and has begun that life.
-    pub(super) fn may_be_of(
-        &self,
-        cx: &Context,
-        origin: NameHash,
-        generation: crate::member::Generation,
-    ) -> bool {
-        let entry = cx.table.get(origin);
-        entry.is_some_and(|entry| entry.listed && generation <= entry.record.standing.generation)
-    }
-
-    /// Whether this node sent it itself, as far as it remembers.
-    pub(super) fn is_own(&self, cx: &Context, event: &EventRef) -> bool {
-        event.origin == cx.local.hash
-            && (event.generation == cx.local.generation || self.owing.knows(event.generation))
-    }
-
-    fn hear_event(&mut self, cx: &mut Context, sender: NameHash, told: &ToldEvent) {
+    fn on_event(&mut self, cx: &mut Context, sender: NameHash, told: &ToldEvent) {
         let event = told.what.event_ref();
-        if !self.may_be_of(cx, event.origin, event.generation) || event.sequence == 0 {
+        if !is_plausible(cx, Series::of(&event)) || event.sequence == 0 {
             return cx.reject(Rejection::Event);
         }
-        if self.is_own(cx, &event) {
+        if is_local(cx, Series::of(&event)) {
             return cx.stats.events.add(EventCount::Duplicate, 1);
         }
-        let how = (sender, told.hop, told.collects);
+        let route = Route {
+            sender,
+            hop: told.hop,
+            collects: told.collects,
+        };
         match &told.what {
             ToldWhat::Whole(whole) => {
-                let fresh = self.take_event(cx, whole, sender);
-                self.follow_event(cx, &event, fresh.then_some(whole), how);
+                let new = self.accept(cx, whole, sender);
+                self.forward(cx, &event, new.then_some(whole), route);
             }
-            ToldWhat::Announced(_) if self.book.has(&event) => {
-                self.follow_event(cx, &event, None, how);
-            }
-            ToldWhat::Announced(_) => self.note_announced(cx, &event, how),
+            ToldWhat::Announced(_) if self.has(&event) => self.forward(cx, &event, None, route),
+            ToldWhat::Announced(_) => self.on_announcement(cx, &event, route),
         }
     }
 
-    /// Somebody has an event that it does not send by itself.
-    fn note_announced(&mut self, cx: &mut Context, event: &EventRef, how: (NameHash, u8, bool)) {
-        let due = cx.now + cx.config.event_link;
-        let pulls = &mut self.pulls;
-        let noted = pulls.want(Lack::of(event), event.sequence, how.0, due);
-        if !noted {
-            cx.count_dropped(Queue::EventPulls);
-        } else if self.announced.len() < ANNOUNCED_MAX {
-            self.announced.get_or_insert_with(*event, || how);
+    /// Whether `event` was delivered, skipped or buffered.
+    pub(super) fn has(&self, event: &EventRef) -> bool {
+        match event.delivery {
+            Delivery::AtLeastOnce => self.sequencer.has(event),
+            Delivery::AtMostOnce => self.at_most_once.has(event),
+        }
+    }
+
+    fn on_announcement(&mut self, cx: &mut Context, event: &EventRef, route: Route) {
+        let delay = cx.config.event_link;
+        if !self.want(cx, event, route.sender, delay) || route.hop == HOP_LAST {
+            return;
+        }
+        if self.announced.len() < ANNOUNCED_MAX {
+            self.announced.get_or_insert_with(*event, || route);
         } else {
             cx.count_dropped(Queue::EventAnnounced);
         }
     }
 
-    /// An announced event has come at last.
-    pub(super) fn follow_announced(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
+    /// Forwards a fetched event if it was announced to this node.
+    pub(super) fn forward_announced(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
         let reference = event.event_ref();
-        if let Some(how) = self.announced.remove(&reference) {
-            self.follow_event(cx, &reference, Some(event), how);
+        if let Some(route) = self.announced.remove(&reference) {
+            self.forward(cx, &reference, Some(event), route);
         }
     }
 
-    /// An event that is here was told by a member, so many links away from its origin: it is told
-    /// on where it is `fresh`, and it is said who has it where that is collected.
-    fn follow_event(
+    /// Forwards an event if it is `new`, or if its collection is new to this node.
+    fn forward(
         &mut self,
         cx: &mut Context,
         event: &EventRef,
-        fresh: Option<&Arc<UserEvent>>,
-        (sender, hop, collects): (NameHash, u8, bool),
+        new: Option<&Arc<UserEvent>>,
+        route: Route,
     ) {
+        let Route {
+            sender,
+            hop,
+            collects,
+        } = route;
         let joined = collects && self.join_collection(cx, event, sender, hop);
-        if !(joined || fresh.is_some()) || hop >= HOP_LAST - 1 {
+        if !(joined || new.is_some()) || hop >= HOP_LAST - 1 {
             return;
         }
-        let (what, rounds) = match fresh {
-            Some(whole) => {
-                let large = !self.fits_datagram(cx, whole);
-                (
-                    self.what_is_told(cx, whole),
-                    self.event_rounds(cx, whole, large),
-                )
+        let hop = hop + 1;
+        let mut broadcast = match new {
+            Some(whole) => self.broadcast_of(cx, whole, hop, Some(sender)),
+            // Most members have the event already, so only the collection is forwarded.
+            None => {
+                let told = ToldEvent {
+                    hop,
+                    collects,
+                    what: ToldWhat::Announced(*event),
+                };
+                Broadcast::new(told, Some(sender), 1, cx.now + cx.config.push_delay)
             }
-            // Most have it: only the question goes on.
-            None => (ToldWhat::Announced(*event), 1),
         };
-        let told = ToldEvent {
-            hop: hop + 1,
-            collects,
-            what,
-        };
-        let due = cx.now + cx.config.push_delay;
-        let telling = Telling::new(told, Some(sender), rounds, due);
-        if !self.telling.push(telling) {
+        broadcast.told.collects = collects;
+        if !self.broadcasts.push(broadcast) {
             cx.count_dropped(Queue::EventToldOn);
         }
     }
 
-    /// An event has come; whether it is the first copy. What comes out goes to the outbox.
-    pub(super) fn take_event(
+    /// Delivers or buffers `event`. Returns whether it was new.
+    pub(super) fn accept(
         &mut self,
         cx: &mut Context,
         event: &Arc<UserEvent>,
         sender: NameHash,
     ) -> bool {
-        let durable = event.delivery == Delivery::AtLeastOnce;
-        self.begun = true;
-        let taken = self.book.take(event, cx.now);
-        let count = match &taken {
-            Taken::New(ready) if ready.is_empty() => Some(EventCount::Held),
-            Taken::New(_) => None,
-            Taken::Duplicate => Some(EventCount::Duplicate),
-            Taken::Late => Some(EventCount::Late),
-            Taken::Beyond => Some(EventCount::Beyond),
-            Taken::Old => Some(EventCount::Old),
+        self.has_joined = true;
+        let reference = event.event_ref();
+        let reliable = event.delivery == Delivery::AtLeastOnce;
+        let offered = self.offer(cx, event, &reference);
+        let count = match &offered {
+            Offered::New(ready) if ready.is_empty() => Some(EventCount::Held),
+            Offered::New(_) => None,
+            Offered::Duplicate => Some(EventCount::Duplicate),
+            Offered::Late => Some(EventCount::Late),
+            Offered::Refused => Some(EventCount::Beyond),
+            Offered::Obsolete => Some(EventCount::Old),
         };
-        let gap = matches!(count, Some(EventCount::Held | EventCount::Beyond));
-        if gap && durable {
-            self.lack_before(cx, &event.event_ref(), sender);
-        }
         if let Some(count) = count {
             cx.stats.events.add(count, 1);
+            if reliable && count != EventCount::Duplicate {
+                let delay = cx.config.event_link * REORDER_LINKS;
+                self.want(cx, &reference, sender, delay);
+            }
+        } else if reliable {
+            self.gaps.note_progress(Series::of(&reference));
         }
-        let Taken::New(ready) = taken else {
+        let Offered::New(ready) = offered else {
             return false;
         };
-        if !durable && !self.fits_datagram(cx, event) {
-            self.keep_event(cx, event);
+        if !reliable && !fits_datagram(cx, event) {
+            self.cache.insert(event, cx.now);
         }
-        self.hand_out(cx, ready);
+        self.deliver(cx, ready);
         true
     }
 
-    /// Others between the last event that came out and this one have not come: after a while they
-    /// are asked for.
-    fn lack_before(&mut self, cx: &mut Context, event: &EventRef, sender: NameHash) {
-        let due = cx.now + cx.config.event_link * GAP_LINKS;
-        let lack = Lack::of(event);
-        if !self.pulls.want(lack, event.sequence, sender, due) {
-            cx.count_dropped(Queue::EventPulls);
-        }
-        if self.book.has_gap((lack.origin, lack.generation)) {
-            self.pulls.note_evidence(&lack);
+    fn offer(&mut self, cx: &Context, event: &Arc<UserEvent>, reference: &EventRef) -> Offered {
+        let series = Series::of(reference);
+        if event.sequence > SEQUENCE_MAX {
+            Offered::Refused
+        } else if event.delivery == Delivery::AtMostOnce {
+            self.at_most_once
+                .offer(event, has_ended(cx, series), cx.now)
+        } else if self.sequencer.has(reference) {
+            Offered::Duplicate
+        } else if self.is_obsolete(cx, series) {
+            Offered::Obsolete
+        } else if self.is_overtaken(cx, series) {
+            Offered::Late
+        } else if self.write_window.as_ref().is_some_and(WriteWindow::is_full) {
+            Offered::Refused
+        } else {
+            self.sequencer.offer(event, cx.now)
         }
     }
 
-    /// These events come out, in order.
-    pub(super) fn hand_out(&mut self, cx: &mut Context, ready: Vec<Arc<UserEvent>>) {
-        for event in ready {
+    /// Whether `series` has ended and is too old to be tracked.
+    pub(super) fn is_obsolete(&mut self, cx: &Context, series: Series) -> bool {
+        if !has_ended(cx, series) {
+            return false;
+        }
+        let horizon = self.horizon(cx);
+        self.sequencer.is_obsolete(series, horizon)
+    }
+
+    /// Emits events to the caller and caches them for peers.
+    pub(super) fn deliver(&mut self, cx: &mut Context, events: Vec<Arc<UserEvent>>) {
+        for event in events {
             cx.stats.events.add(EventCount::Delivered, 1);
             if event.delivery == Delivery::AtLeastOnce {
-                self.keep_event(cx, &event);
+                self.cache.insert(&event, cx.now);
+                self.trim_cache(cx);
+                if let Some(window) = &mut self.write_window {
+                    window.insert(&event);
+                }
             }
             cx.emit(Event::User(event));
         }

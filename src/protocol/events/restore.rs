@@ -1,61 +1,90 @@
-//! Events from one run of a node to the next: what it knew, and what a later one is given back.
+//! State that outlives a process or a membership.
 
 use std::sync::Arc;
 
 use super::UserEvents;
-use crate::member::{Delivery, EventRef, UserEvent};
+use super::sequencer::SERIES_MAX;
+use super::series::{SEQUENCE_MAX, Series};
+use crate::member::{Delivery, EventRange, EventRef, NameHash, UserEvent};
 use crate::protocol::context::Context;
 use crate::protocol::input::EventMark;
-use crate::time::Instant;
-use crate::wire::EventHead;
 
 impl UserEvents {
-    /// What an earlier run knew.
+    /// Restores the heads and the cache of an earlier run.
     pub fn on_restore_events(
         &mut self,
         cx: &mut Context,
         events: &[Arc<UserEvent>],
         marks: &[EventMark],
     ) {
-        self.begun = true;
-        let end = self.events_end(cx);
-        for mark in marks {
-            let book = &mut self.book;
-            book.begin_at(&EventHead::at(&mark.upto), cx.now);
-            book.know_until(mark.upto.origin, end);
+        self.has_joined = true;
+        for EventMark { upto } in marks {
+            self.restore_head(cx, upto);
+            self.retire(cx, upto.origin);
         }
-        for event in events {
-            if event.delivery == Delivery::AtMostOnce {
-                continue;
-            }
-            let reference = event.event_ref();
-            self.book.begin_at(&EventHead::at(&reference), cx.now);
-            if reference.origin == cx.local.hash {
-                let owing = &mut self.owing;
-                owing.restore(event.generation, event.sequence);
-                self.owing_revision += 1;
-            }
-            self.keep_event(cx, event);
+        for event in events
+            .iter()
+            .filter(|it| it.delivery == Delivery::AtLeastOnce)
+        {
+            self.restore_head(cx, &event.event_ref());
+            self.cache.insert(event, cx.now);
+        }
+        self.trim_cache(cx);
+    }
+
+    fn restore_head(&mut self, cx: &mut Context, event: &EventRef) {
+        self.start_after(cx, event);
+        if event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce {
+            self.pending_acks.restore(event.generation, event.sequence);
+            self.acks_revision += 1;
         }
     }
 
-    /// When nobody can tell of an event any more that has been sent by now: what a node has kept
-    /// for the usual time it can be given back at its next start.
-    pub(super) fn events_end(&self, cx: &Context) -> Instant {
-        cx.now + 2 * cx.config.event_retention
+    /// Enables flow control and reads from the store, and restores the gaps of earlier runs.
+    pub fn attach_store(&mut self, gaps: &[EventRange]) {
+        self.write_window.get_or_insert_default();
+        for gap in gaps {
+            self.gaps
+                .insert_local(Series::of(&gap.last_event()).span(gap.first, gap.last));
+        }
     }
 
-    /// The high-water mark of every known event sequence, to be restored in a later run.
+    /// Moves a head to `event` without reporting a gap: the node has those events or is not owed
+    /// them.
+    pub(super) fn start_after(&mut self, cx: &mut Context, event: &EventRef) {
+        let (series, sequence) = (Series::of(event), event.sequence.min(SEQUENCE_MAX));
+        if event.delivery == Delivery::AtMostOnce {
+            self.at_most_once.start_after(series, sequence);
+        } else if let Some(skipped) = self.sequencer.skip_to(series, sequence, cx.now) {
+            self.deliver(cx, skipped.released);
+        }
+    }
+
+    /// Keeps the heads of `origin` for as long as its events may be offered again, even if it is not
+    /// a member. That is twice the retention, because a restart renews the cache.
+    pub(super) fn retire(&mut self, cx: &Context, origin: NameHash) {
+        let has_heads =
+            self.sequencer.knows_origin(origin) || self.at_most_once.knows_origin(origin);
+        // Without room here, the heads stay until they are evicted.
+        if has_heads && (self.retired.len() < SERIES_MAX || self.retired.contains_key(&origin)) {
+            self.retired
+                .insert(origin, cx.now + 2 * cx.config.event_retention);
+        }
+    }
+
+    pub(super) fn expire_retired(&mut self, cx: &Context) {
+        self.retired.retain(|&origin, &mut until| {
+            if until <= cx.now && cx.table.get(origin).is_none() {
+                self.sequencer.remove_origin(origin);
+                self.at_most_once.remove_origin(origin);
+            }
+            until > cx.now
+        });
+    }
+
+    /// The high-water mark of every known series, to be restored in a later run.
     pub fn event_marks(&self) -> impl Iterator<Item = EventMark> {
-        let book = &self.book;
-        let heads = book.stored_heads().chain(book.fleeting_heads());
-        heads.map(|head| EventMark {
-            upto: EventRef {
-                origin: head.origin,
-                generation: head.generation,
-                delivery: head.delivery,
-                sequence: head.upto,
-            },
-        })
+        let marks = self.sequencer.marks().chain(self.at_most_once.marks());
+        marks.map(|upto| EventMark { upto })
     }
 }

@@ -1,68 +1,79 @@
-//! Asking members directly for what they have not acknowledged, and answering such questions.
+//! Direct retries from an origin to the members that have not acknowledged its events.
 //!
-//! The origin of events collects who has the last of them; when that is over, it asks whom it has
-//! not heard of, again and again, until all alive members have acknowledged.
+//! When a collection ends, the origin sends each remaining alive member an acknowledgement request,
+//! with the events if they are few. It repeats this until the member acknowledges, dies or leaves,
+//! and resumes when a dead member returns.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::owing::{Collecting, Owed};
-use super::pulls::Lack;
-use super::telling::Telling;
-use super::{DeliveryState, HOP_LAST, UserEvents};
+use super::broadcast_queue::Broadcast;
+use super::pending_acks::{Collecting, Unacked};
+use super::series::Series;
+use super::{DeliveryState, HOP_LAST, UserEvents, datagram_room};
 use crate::member::{Delivery, EventRef, Generation, NameHash, NodeName, Status};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{EventCount, Queue, Rejection};
 use crate::sorted::SortedMap;
 use crate::time::Instant;
-use crate::wire::{self, EventHead, EventSpan, Events, List, Message, ToldEvent, ToldWhat};
+use crate::wire::{self, EventHead, Events, List, Message, ToldEvent, ToldWhat};
 
-/// Members that are asked directly at a time, and how long after the last ones: 2,000 a second.
-const ASKED_AT_ONCE: usize = 10;
-const ASK_PAUSE: Duration = Duration::from_millis(5);
-/// Questions of origins that wait for events to become durable here.
-pub const QUESTIONS_MAX: usize = 1024;
-/// Events that come with a question, at most.
-const TOLD_WITH_QUESTION_MAX: u64 = 32;
+/// Retries per batch and the pause between batches: 2,000 per second.
+const RETRY_BATCH: usize = 10;
+const RETRY_BATCH_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum unanswered acknowledgement requests.
+pub const ACK_REQUESTS_MAX: usize = 1024;
+/// Maximum events per series attached to a retry.
+const ATTACHED_MAX: u64 = 32;
+
+/// An origin's request to acknowledge a series.
+#[derive(Clone, Copy, Debug)]
+pub struct AckRequest {
+    upto: u64,
+    /// Whether a partial acknowledgement was sent.
+    answered: bool,
+    /// Whether the series is too old to be tracked, and so counts as complete.
+    obsolete: bool,
+}
 
 impl UserEvents {
-    /// From the own events of a batch that is about to be told, the last is collected, if none is.
-    pub(super) fn collect_from(&mut self, cx: &Context, batch: &mut [Telling], nobody: bool) {
-        let newest = self.owing.newest();
-        if self.owing.collecting.is_some() || !self.owing.is_ahead() {
+    /// Starts a collection for the last local event in `batch`, unless one is running.
+    pub(super) fn start_collection(&mut self, cx: &Context, batch: &mut [Broadcast], alone: bool) {
+        let newest = self.pending_acks.newest();
+        if self.pending_acks.collecting.is_some() || !self.pending_acks.is_ahead() {
             return;
         }
-        let of_newest = |telling: &&mut Telling| {
-            let event = telling.told.what.event_ref();
+        let of_newest = |broadcast: &&mut Broadcast| {
+            let event = broadcast.told.what.event_ref();
             let newest = newest.is_some_and(|it| it.0 == event.generation);
-            telling.own && event.delivery == Delivery::AtLeastOnce && newest
+            broadcast.own && event.delivery == Delivery::AtLeastOnce && newest
         };
         let Some(last) = batch.iter_mut().rfind(of_newest) else {
             return;
         };
         let event = last.told.what.event_ref();
         last.told.collects = true;
-        let links = cx.config.event_link * self.event_depth(cx);
+        let links = cx.config.event_link * self.tree_depth(cx);
         self.collected = 0;
-        self.owing.collecting = Some(Collecting {
+        self.pending_acks.collecting = Some(Collecting {
             generation: event.generation,
             upto: event.sequence,
             until: cx.now + links + cx.config.event_patience,
         });
-        if nobody {
+        if alone {
             self.end_collection(cx);
         }
     }
 
-    /// The collection is over, be it complete or not: who lacks something is asked; and what was
-    /// sent since is collected next.
+    /// Ends the collection, enables retries for it, and queues the next one if events were sent
+    /// since.
     pub(super) fn end_collection(&mut self, cx: &Context) {
-        self.owing.end_collection();
-        self.owing_revision += 1;
-        if !self.owing.is_ahead() || self.telling.has_own_durable() {
+        self.pending_acks.end_collection();
+        self.acks_revision += 1;
+        if !self.pending_acks.is_ahead() || self.broadcasts.has_local_at_least_once() {
             return;
         }
-        if let Some((generation, sequence)) = self.owing.newest() {
+        if let Some((generation, sequence)) = self.pending_acks.newest() {
             let event = EventRef {
                 origin: cx.local.hash,
                 generation,
@@ -75,12 +86,12 @@ impl UserEvents {
                 what: ToldWhat::Announced(event),
             };
             let due = cx.now + cx.config.event_link;
-            self.telling.push(Telling::new(told, None, 1, due));
+            self.broadcasts.push(Broadcast::new(told, None, 1, due));
         }
     }
 
     pub(super) fn end_if_collected(&mut self, cx: &Context) {
-        let Some(collecting) = self.owing.collecting else {
+        let Some(collecting) = self.pending_acks.collecting else {
             return;
         };
         if self.collected >= cx.table.active().len()
@@ -90,7 +101,7 @@ impl UserEvents {
         }
     }
 
-    /// Up to where all alive members that are `awaited` have the events of a life of this node.
+    /// The sequence number that all `awaited` active members have acknowledged in `generation`.
     fn acked_by(
         &self,
         cx: &Context,
@@ -99,37 +110,38 @@ impl UserEvents {
     ) -> u64 {
         let members = cx.table.active().iter().copied();
         let awaited = members.filter(|&member| awaited(member));
-        let lives = awaited.filter_map(|member| cx.target(member));
-        let lives = lives.map(|it| (it.member, it.generation));
-        self.owing.acked_by_all(generation, lives)
+        let generations = awaited.filter_map(|member| cx.target(member));
+        let generations = generations.map(|it| (it.member, it.generation));
+        self.pending_acks.acked_by_all(generation, generations)
     }
 
-    /// Events that all have may be dropped before others.
+    /// Marks fully acknowledged events for early eviction, which releases backpressure.
     pub(super) fn settle_events(&mut self, cx: &Context) {
-        let owing = &self.owing;
-        let awaited = |member| !owing.is_given_up(member);
-        let upto = |life| (life, self.acked_by(cx, life, awaited));
-        let settled: Vec<_> = owing.lives().map(upto).collect();
+        let pending_acks = &self.pending_acks;
+        let awaited = |member| !pending_acks.is_unresponsive(member);
+        let upto = |generation| (generation, self.acked_by(cx, generation, awaited));
+        let settled: Vec<_> = pending_acks.generations().map(upto).collect();
         for (generation, upto) in settled {
-            self.keep.settle((cx.local.hash, generation), upto);
+            self.cache
+                .settle(Series::new(cx.local.hash, generation), upto);
         }
     }
 
-    /// The same at once, where so much is owed that further events may have to wait.
-    pub(super) fn settle_if_owing(&mut self, cx: &Context) {
-        if self.keep.is_owing() {
+    /// Settles immediately if backpressure is near.
+    pub(super) fn settle_if_needed(&mut self, cx: &Context) {
+        if self.cache.is_half_full() {
             self.settle_events(cx);
         }
     }
 
-    /// Looks who is owed something, if that may have changed.
+    /// Schedules retries after a change to the table or to the local events.
     pub fn review_owed(&mut self, cx: &Context) {
-        let state = (cx.table.revision(), self.owing_revision);
+        let state = (cx.table.revision(), self.acks_revision);
         if cx.life != Life::Ready || self.reviewed == Some(state) {
             return;
         }
         self.reviewed = Some(state);
-        if self.owing.newest().is_none() {
+        if self.pending_acks.newest().is_none() {
             return;
         }
         let members: Vec<NameHash> = cx.table.active().to_vec();
@@ -137,50 +149,49 @@ impl UserEvents {
             let Some(target) = cx.target(member) else {
                 continue;
             };
-            let owed = self.owing.owed(member, target.generation).next();
+            let owed = self.pending_acks.owed(member, target.generation).next();
             if owed.is_some() {
-                self.owing.ask(member, cx.now);
+                self.pending_acks.schedule_retry(member, cx.now);
             }
         }
     }
 
-    pub(super) fn next_ask_due(&self, cx: &Context) -> Option<Instant> {
-        let due = self.owing.next_due()?;
-        let allowed = self.ask_at.max(self.events_budget_at(cx));
+    pub(super) fn next_retry_due(&self, cx: &Context) -> Option<Instant> {
+        let due = self.pending_acks.next_due()?;
+        let allowed = self.retry_at.max(self.budget_ready_at(cx));
         Some(due.max(allowed))
     }
 
-    /// Asks members directly that have not acknowledged.
-    pub(super) fn ask_the_owed(&mut self, cx: &mut Context) {
-        if cx.now < self.ask_at || !self.may_send_events(cx) {
+    /// Sends the retries that are due.
+    pub(super) fn send_retries(&mut self, cx: &mut Context) {
+        if cx.now < self.retry_at || !self.may_send(cx) {
             return;
         }
         let pause = cx.config.event_patience;
-        let due = self.owing.take_due(cx.now, ASKED_AT_ONCE, pause);
+        let due = self.pending_acks.take_due(cx.now, RETRY_BATCH, pause);
         if !due.is_empty() {
-            self.ask_at = cx.now + ASK_PAUSE;
+            self.retry_at = cx.now + RETRY_BATCH_PAUSE;
         }
         for member in due {
             let target = cx.target(member).filter(|_| cx.table.is_active(member));
             let to = cx.address_of(member);
-            let owed: Vec<Owed> = target
-                .map(|it| self.owing.owed(member, it.generation).collect())
+            let owed: Vec<Unacked> = target
+                .map(|it| self.pending_acks.owed(member, it.generation).collect())
                 .unwrap_or_default();
             match to {
                 Some(to) if !owed.is_empty() && cx.life == Life::Ready => {
                     cx.stats.events.add(EventCount::Asked, 1);
-                    let message = self.direct_question(cx, &owed);
-                    self.send_events(cx, to, &message);
+                    let message = self.retry_message(cx, &owed);
+                    self.send_datagram(cx, to, &message);
                 }
-                _ => self.owing.stop_asking(member),
+                _ => self.pending_acks.cancel_retries(member),
             }
         }
     }
 
-    /// What is owed, with the question whether it is there; where it is much, only the question:
-    /// who lacks it then pulls it.
-    fn direct_question(&self, cx: &Context, owed: &[Owed]) -> Message {
-        let mut room = self.events_room(cx);
+    /// Builds a retry. The receiver fetches any events that do not fit.
+    fn retry_message(&self, cx: &Context, owed: &[Unacked]) -> Message {
+        let mut room = datagram_room(cx);
         let (mut asked, mut told) = (Vec::new(), Vec::new());
         for it in owed.iter().rev().take(List::<EventHead, 4>::MAX) {
             let head = EventHead {
@@ -192,8 +203,8 @@ impl UserEvents {
             room = room.saturating_sub(wire::event_head_bytes(&head));
             asked.push(head);
         }
-        for it in owed.iter().rev() {
-            let events = self.whole_events(cx, it);
+        for it in owed {
+            let events = self.attached_events(cx, it);
             let bytes: usize = events.iter().map(wire::told_event_bytes).sum();
             if bytes <= room {
                 room -= bytes;
@@ -207,86 +218,72 @@ impl UserEvents {
         })
     }
 
-    /// The events that a member likely lacks, as far as they can be few.
-    fn whole_events(&self, cx: &Context, owed: &Owed) -> Vec<ToldEvent> {
+    /// The events that a member probably lacks, if they are few.
+    fn attached_events(&self, cx: &Context, owed: &Unacked) -> Vec<ToldEvent> {
         let first = owed.acked.max(owed.before) + 1;
         let count = (owed.upto + 1).saturating_sub(first);
-        if count == 0 || count > TOLD_WITH_QUESTION_MAX {
-            return Vec::new();
+        let mut items = Vec::new();
+        if (1..=ATTACHED_MAX).contains(&count) {
+            let span = Series::new(cx.local.hash, owed.generation).span(first, owed.upto);
+            for event in self.cache.span(&span) {
+                items.extend(self.link_before(event));
+                items.push(ToldEvent {
+                    hop: HOP_LAST,
+                    collects: false,
+                    what: ToldWhat::Whole(Arc::clone(event)),
+                });
+            }
         }
-        let span = EventSpan {
-            origin: cx.local.hash,
-            generation: owed.generation,
-            delivery: Delivery::AtLeastOnce,
-            first,
-            last: owed.upto,
-        };
-        let whole = self.keep.span(&span).map(|event| ToldEvent {
-            hop: HOP_LAST,
-            collects: false,
-            what: ToldWhat::Whole(Arc::clone(event)),
-        });
-        whole.collect()
+        items
     }
 
-    /// An origin asks up to where this node has its events.
-    pub(super) fn hear_questions(&mut self, cx: &mut Context, events: &Events) {
+    /// Records an origin's acknowledgement requests and schedules fetches for missing events.
+    pub(super) fn on_ack_requests(&mut self, cx: &mut Context, events: &Events) {
         let sender = &events.sender;
         for head in events.asked.iter() {
-            let life = (head.origin, head.generation);
             let own = head.origin == sender.member && head.generation <= sender.generation;
             if !own || head.delivery != Delivery::AtLeastOnce || head.origin == cx.local.hash {
                 cx.reject(Rejection::Event);
                 continue;
             }
-            if self.questions.len() >= QUESTIONS_MAX {
-                self.questions.pop_first();
+            if self.ack_requests.len() >= ACK_REQUESTS_MAX {
+                self.ack_requests.pop_first();
                 cx.count_dropped(Queue::EventQuestions);
             }
-            self.questions.insert(life, (head.upto, false));
-            if self.book.upto(life) < head.upto && !self.book.is_too_old(life) {
-                let lack = Lack {
-                    origin: life.0,
-                    generation: life.1,
-                    single: None,
-                };
-                let due = cx.now + cx.config.event_link;
-                self.pulls.want(lack, head.upto, sender.member, due);
-            }
-        }
-        if !events.asked.is_empty() {
-            self.answer_questions(cx);
+            let (series, delay) = (Series::of_head(head), cx.config.event_link);
+            self.want(cx, &series.event(head.upto), sender.member, delay);
+            let request = AckRequest {
+                upto: head.upto,
+                answered: false,
+                obsolete: self.is_obsolete(cx, series),
+            };
+            self.ack_requests.insert(series, request);
         }
     }
 
-    /// Answers those that asked, once all that has come out is durable; those that asked for more
-    /// than is here are answered again when it has come.
-    pub(super) fn answer_questions(&mut self, cx: &mut Context) {
+    /// Answers each request once the delivered events are durable. A request for more than has
+    /// arrived is answered again when it is fulfilled.
+    pub(super) fn answer_ack_requests(&mut self, cx: &mut Context) {
         if cx.life != Life::Ready {
             return;
         }
         let mut answers: SortedMap<NameHash, Vec<EventHead>> = SortedMap::new();
-        let book = &self.book;
-        self.questions.retain(|&life, (asked, answered)| {
-            let mut upto = book.stored_upto(life).unwrap_or_default();
-            let waits = upto < book.upto(life) || (*answered && upto < *asked);
-            if waits {
+        self.ack_requests.retain(|&series, request| {
+            let upto = if request.obsolete {
+                request.upto
+            } else {
+                self.sequencer.stored(series)
+            };
+            let partial = upto < request.upto;
+            let wait = partial && (request.answered || upto < self.sequencer.head(series));
+            if wait || !self.gaps.may_acknowledge(cx, series.origin) {
                 return true;
             }
-            *answered = true;
-            // What is too old to be told apart need not come.
-            if book.is_too_old(life) {
-                upto = *asked;
-            }
+            request.answered = true;
             answers
-                .get_or_insert_with(life.0, Default::default)
-                .push(EventHead {
-                    origin: life.0,
-                    generation: life.1,
-                    delivery: Delivery::AtLeastOnce,
-                    upto,
-                });
-            upto < *asked
+                .get_or_insert_with(series.origin, Vec::new)
+                .push(series.head(upto));
+            partial
         });
         for (origin, mut heads) in answers {
             heads.truncate(List::<EventHead, 8>::MAX);
@@ -296,9 +293,11 @@ impl UserEvents {
 
     /// The delivery progress of an event that this node sent, in this or an earlier generation.
     pub fn delivery(&self, cx: &Context, event: &EventRef) -> Option<DeliveryState> {
-        let kept = self.keep.get(event);
         let own = event.origin == cx.local.hash && event.delivery == Delivery::AtLeastOnce;
-        kept.filter(|_| own && self.owing.knows(event.generation))?;
+        if !own || !self.sequencer.has(event) {
+            return None;
+        }
+        let missing = self.gaps.members_missing(event);
         let mut delivered = vec![cx.local.name.clone()];
         let mut owed: Vec<NodeName> = Vec::new();
         for (member, entry) in cx.table.iter() {
@@ -306,9 +305,15 @@ impl UserEvents {
             if member == cx.local.hash || !entry.listed || standing.status == Status::Left {
                 continue;
             }
+            if missing.contains(&member) {
+                continue;
+            }
             let by = (member, standing.generation);
             let name = entry.record.name.clone();
-            if self.owing.acked(event.generation, by) < event.sequence {
+            if !self
+                .pending_acks
+                .covers((event.generation, event.sequence), by)?
+            {
                 owed.push(name);
             } else if standing.status.is_active() {
                 delivered.push(name);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use rumord::member::{Delivery, EventName, EventRef, UserEvent};
-use rumord::protocol::Input;
+use rumord::member::{Delivery, EventName, EventRange, EventRef, UserEvent};
+use rumord::protocol::{Command, Input, StreamId};
 
 use super::World;
 use crate::engine::process::{Process, ProcessId};
@@ -65,6 +65,34 @@ impl World {
         self.processes[id.0].store = own;
         let (events, marks) = (&events[..], &marks[..]);
         self.feed(id, Input::RestoreEvents { events, marks });
+    }
+
+    /// Answers a core's read from its store.
+    pub(super) fn read_events(&mut self, id: ProcessId, stream: StreamId, ranges: &[EventRange]) {
+        let (store, cutoff) = (&self.processes[id.0].store, self.retention_cutoff_ms());
+        let events: Vec<_> = ranges
+            .iter()
+            .flat_map(|range| store.read(range, cutoff))
+            .collect();
+        self.execute(
+            id,
+            Command::EventsRead {
+                stream,
+                events: Some(&events),
+            },
+        );
+    }
+
+    /// Whether `event` is older than the retention period.
+    pub(crate) fn has_expired(&self, event: &EventRef) -> bool {
+        self.published
+            .get(event)
+            .is_some_and(|it| it.unix_ms < self.retention_cutoff_ms())
+    }
+
+    fn retention_cutoff_ms(&self) -> u64 {
+        let retention = self.options.config.event_retention.as_millis() as u64;
+        (self.now.as_nanos() / 1_000_000).saturating_sub(retention)
     }
 
     /// Whether every process that is up and of the same cluster has `event`.

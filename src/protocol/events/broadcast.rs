@@ -1,0 +1,190 @@
+//! Publishes events and spreads them by gossip over UDP.
+//!
+//! Events have their own byte budget, so they and membership updates cannot starve each other. A
+//! node forwards an event the first time it sees it. An event too large for a datagram is announced,
+//! fetched from the announcer and only then announced onwards, which spreads the load of serving it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::broadcast_queue::Broadcast;
+use super::series::Series;
+use super::{HOP_LAST, UserEvents, datagram_room};
+use crate::member::{Delivery, NameHash, UserEvent};
+use crate::protocol::context::{Context, Life};
+use crate::protocol::stats::{EventCount, Queue};
+use crate::time::Instant;
+use crate::wire::{self, Events, List, Message, ToldEvent, ToldWhat};
+
+/// Maximum batches per push.
+const DATAGRAMS_PER_PUSH: usize = 16;
+/// Maximum events per datagram.
+const EVENTS_PER_DATAGRAM: usize = 64;
+/// Bytes around an event in a datagram.
+const ENVELOPE_BYTES: usize = 3;
+/// Upper bound of an encoded link.
+const LINK_BYTES: usize = 32;
+
+/// Whether `event` fits into a datagram, together with its link if it may have one.
+pub fn fits_datagram(cx: &Context, event: &UserEvent) -> bool {
+    let link = if starts_series(event) { LINK_BYTES } else { 0 };
+    wire::event_bytes(event) + ENVELOPE_BYTES + link <= datagram_room(cx)
+}
+
+fn starts_series(event: &UserEvent) -> bool {
+    event.delivery == Delivery::AtLeastOnce && event.sequence == 1
+}
+
+impl UserEvents {
+    /// Publishes durable local events.
+    pub fn on_publish(&mut self, cx: &mut Context, events: &[Arc<UserEvent>]) {
+        for event in events {
+            if event.origin.hash() == cx.local.hash {
+                self.publish(cx, event);
+            }
+        }
+        self.settle_if_needed(cx);
+    }
+
+    fn publish(&mut self, cx: &mut Context, event: &Arc<UserEvent>) {
+        self.has_joined = true;
+        self.start_after(cx, &event.event_ref());
+        let acknowledged = event.delivery == Delivery::AtLeastOnce;
+        if acknowledged {
+            self.pending_acks.sent(event.generation, event.sequence);
+            self.acks_revision += 1;
+        }
+        if acknowledged || !fits_datagram(cx, event) {
+            self.cache.insert_local(event, cx.now);
+            self.trim_cache(cx);
+        }
+        cx.stats.events.add(EventCount::Published, 1);
+        if !self.broadcasts.push(self.broadcast_of(cx, event, 1, None)) {
+            cx.count_dropped(Queue::EventOwn);
+        }
+    }
+
+    /// Prepares `event` for the broadcast queue.
+    pub(super) fn broadcast_of(
+        &self,
+        cx: &Context,
+        event: &Arc<UserEvent>,
+        hop: u8,
+        source: Option<NameHash>,
+    ) -> Broadcast {
+        let fits = fits_datagram(cx, event);
+        let (what, link) = match fits {
+            true => (ToldWhat::Whole(Arc::clone(event)), self.link_before(event)),
+            false => (ToldWhat::Announced(event.event_ref()), None),
+        };
+        // Direct retries cover small at-least-once events. The others are repeated instead.
+        let rounds = match event.delivery {
+            Delivery::AtLeastOnce if fits => 1,
+            _ => cx.push_rounds().len(),
+        };
+        let told = ToldEvent {
+            hop,
+            collects: false,
+            what,
+        };
+        Broadcast::new(told, source, rounds, cx.now + cx.config.push_delay).with_link(link)
+    }
+
+    /// The link that must precede `event` in a datagram. It is an ordinary announcement, so
+    /// version 1 peers accept it.
+    pub(super) fn link_before(&self, event: &UserEvent) -> Option<ToldEvent> {
+        if !starts_series(event) {
+            return None;
+        }
+        let link = self.sequencer.link(Series::of(&event.event_ref()))?;
+        Some(ToldEvent {
+            hop: HOP_LAST,
+            collects: false,
+            what: ToldWhat::Announced(link),
+        })
+    }
+
+    pub(super) fn next_broadcast_due(&self, cx: &Context) -> Option<Instant> {
+        let due = self
+            .broadcasts
+            .next_due()
+            .filter(|_| cx.life != Life::Joining)?;
+        Some(
+            due.max(self.broadcast_at + cx.config.push_window)
+                .max(self.budget_ready_at(cx)),
+        )
+    }
+
+    /// Sends the broadcasts that are due, as far as the byte budget allows.
+    pub(super) fn send_broadcasts(&mut self, cx: &mut Context) {
+        let until = cx.now + cx.config.push_window / 2;
+        let due = self.broadcasts.next_due();
+        if due.is_none_or(|due| due > cx.now) {
+            return;
+        }
+        let window = self.broadcast_at + cx.config.push_window;
+        if cx.now < window {
+            return;
+        }
+        self.broadcast_at = cx.now;
+        for _ in 0..DATAGRAMS_PER_PUSH {
+            if !self.budget.wait(cx.now).is_zero() {
+                return;
+            }
+            let room = datagram_room(cx);
+            let batch = self.broadcasts.take(until, room, EVENTS_PER_DATAGRAM);
+            if batch.is_empty() {
+                return;
+            }
+            self.send_batch(cx, batch);
+        }
+    }
+
+    fn send_batch(&mut self, cx: &mut Context, mut batch: Vec<Broadcast>) {
+        let alone = cx.life != Life::Ready || cx.table.active().is_empty();
+        self.start_collection(cx, &mut batch, alone);
+        let number = batch.first().map_or(0, |broadcast| broadcast.round);
+        let rounds = cx.push_rounds();
+        let (Some(&round), false) = (rounds.get(number).or(rounds.last()), alone) else {
+            return;
+        };
+        let told: Vec<ToldEvent> = batch.iter().flat_map(Broadcast::items).cloned().collect();
+        let count = batch.len() as u64;
+        let message = Message::Events(Events {
+            sender: cx.sender(),
+            asked: List::default(),
+            told: told.into(),
+        });
+        for peer in cx.push_peers(round) {
+            let knows = |broadcast: &Broadcast| {
+                let origin = broadcast.told.what.event_ref().origin;
+                broadcast.source == Some(peer) || origin == peer
+            };
+            if batch.iter().all(knows) {
+                continue;
+            }
+            if let Some(to) = cx.address_of(peer) {
+                cx.stats.events.add(EventCount::Told, count);
+                self.send_datagram(cx, to, &message);
+            }
+        }
+        let gap = cx.config.push_gap;
+        self.broadcasts.requeue(batch, cx.now, gap);
+    }
+
+    /// Sends a datagram and charges it to the event budget.
+    pub(super) fn send_datagram(&mut self, cx: &mut Context, to: SocketAddr, message: &Message) {
+        let bytes = cx.send_measured(to, message);
+        self.budget.take(cx.now, bytes);
+    }
+
+    /// Whether the budget allows sending now.
+    pub(super) fn may_send(&self, cx: &Context) -> bool {
+        self.budget.wait(cx.now).is_zero()
+    }
+
+    /// The earliest time at which the budget allows sending.
+    pub(super) fn budget_ready_at(&self, cx: &Context) -> Instant {
+        cx.now + self.budget.wait(cx.now)
+    }
+}

@@ -1,0 +1,278 @@
+//! Decides when events are lost, and reports the loss locally and to their origin.
+//!
+//! A receiver sends its gaps to the origin, which echoes them as confirmation. Until then the
+//! receiver withholds its acknowledgements, so the origin's retries also drive the retransmission of
+//! the report. A restarted origin has forgotten the reports and receives them again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::fetch_queue::Denials;
+use super::receive::accept_sender;
+use super::sequencer::Horizon;
+use super::series::Series;
+use super::{UserEvents, has_ended, is_v1};
+use crate::member::{EventRange, EventRef, Generation, NameHash, NodeName};
+use crate::protocol::context::Context;
+use crate::protocol::outbox::Event;
+use crate::protocol::stats::EventCount;
+use crate::time::Instant;
+use crate::wire::{EventSpan, Extension, Fingerprint, Gossip, Message, News};
+
+/// Members that must deny having an event before it counts as lost.
+const DENIALS_MIN: usize = 5;
+/// How long to keep asking after the first denial, in case a holder turns up.
+const DENIED_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a missing event may block later ones when fetches fail without an answer.
+const BLOCKED_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum gaps remembered of this node, and of all other members together.
+const LOCAL_MAX: usize = 4096;
+const REPORTED_MAX: usize = 16_384;
+
+/// Lost events, and events that may turn out to be lost.
+#[derive(Clone, Debug, Default)]
+pub struct Gaps {
+    /// This node's gaps, each with the generation of the origin that confirmed it.
+    local: BTreeMap<EventSpan, Option<Generation>>,
+    /// Gaps that other members reported in this node's events.
+    reported: BTreeSet<(EventSpan, NameHash)>,
+    /// For each origin whose fetches are failing: the generation concerned and the time of the first
+    /// failure. One clock per origin lets a run of expired series time out together.
+    stalls: BTreeMap<NameHash, (Generation, Instant)>,
+}
+
+impl Gaps {
+    pub fn insert_local(&mut self, gap: EventSpan) {
+        if self.local.len() >= LOCAL_MAX {
+            let oldest = self
+                .local
+                .iter()
+                .min_by_key(|(gap, by)| (by.is_none(), gap.generation));
+            if let Some((&oldest, _)) = oldest {
+                self.local.remove(&oldest);
+            }
+        }
+        self.local.insert(gap, None);
+    }
+
+    /// The local gaps that the current generation of `origin` has yet to confirm.
+    fn unconfirmed(&self, cx: &Context, origin: NameHash) -> impl Iterator<Item = EventSpan> {
+        let from = Series::new(origin, Generation(0)).span(0, 0);
+        let gaps = self
+            .local
+            .range(from..)
+            .take_while(move |(gap, _)| gap.origin == origin);
+        gaps.filter(move |&(_, &by)| {
+            by != cx.target(origin).map(|it| it.generation) && !is_v1(cx, origin)
+        })
+        .map(|(&gap, _)| gap)
+    }
+
+    /// Whether `origin` knows of all local gaps, so that an acknowledgement cannot mislead it.
+    pub fn may_acknowledge(&self, cx: &Context, origin: NameHash) -> bool {
+        self.unconfirmed(cx, origin).next().is_none()
+    }
+
+    /// The members that reported the local `event` as lost.
+    pub fn members_missing(&self, event: &EventRef) -> BTreeSet<NameHash> {
+        let covering = self.reported.iter().filter(|(gap, _)| {
+            gap.generation == event.generation && (gap.first..=gap.last).contains(&event.sequence)
+        });
+        covering.map(|&(_, member)| member).collect()
+    }
+
+    /// Stops the origin's clock after an event of `series` was delivered.
+    pub fn note_progress(&mut self, series: Series) {
+        let stall = self.stalls.get(&series.origin);
+        if stall.is_some_and(|&(generation, _)| series.generation <= generation) {
+            self.stalls.remove(&series.origin);
+        }
+    }
+
+    /// Records a failed fetch and returns how long the origin's fetches have been failing.
+    fn note_failure(&mut self, series: Series, now: Instant) -> Duration {
+        let stall = self
+            .stalls
+            .entry(series.origin)
+            .or_insert((series.generation, now));
+        stall.0 = series.generation;
+        now.since(stall.1)
+    }
+
+    /// Moves the origin's clock on from a skipped series, so that any delivery stops it.
+    fn note_skip(&mut self, origin: NameHash) {
+        if let Some(stall) = self.stalls.get_mut(&origin) {
+            stall.0 = Generation(u64::MAX);
+        }
+    }
+
+    pub fn clear_stalls(&mut self) {
+        self.stalls.clear();
+    }
+
+    pub fn remove_member(&mut self, member: NameHash) {
+        self.reported.retain(|&(_, reporter)| reporter != member);
+        self.stalls.remove(&member);
+    }
+}
+
+impl UserEvents {
+    /// After a fruitless fetch, the sequence number up to which `series` is lost, if any.
+    pub(super) fn lost_upto(
+        &mut self,
+        cx: &Context,
+        series: Series,
+        denials: &Denials,
+    ) -> Option<u64> {
+        if self.sequencer.is_blocked(series) {
+            return None;
+        }
+        let waited = self.gaps.note_failure(series, cx.now);
+        let (active, dead) = (cx.table.active().len(), cx.table.dead().len());
+        let origin_is_up = cx.table.is_active(series.origin);
+        let running = origin_is_up && !has_ended(cx, series);
+        let blocking = self.sequencer.is_blocking(series);
+        let upto = match denials.first {
+            Some(first) => first - 1,
+            // The origin has not sent these events; skipping them would drop its future ones.
+            None if running && denials.by_origin => return None,
+            None if blocking || denials.by_origin => self.sequencer.known(series),
+            // The origin may yet return with them, and waiting delays nothing.
+            None => return None,
+        };
+        let quorum = denials.members >= DENIALS_MIN.min(active).max(1);
+        // A running origin retains its events for as long as a typical member does. A restarted one
+        // may have lost them, so only the word of every member ends the search early.
+        let certain = denials.by_origin
+            && (denials.members >= active + dead || (running && denials.members >= DENIALS_MIN));
+        let denied = if origin_is_up {
+            denials.by_origin && (quorum || running)
+        } else {
+            quorum
+        };
+        let lost = certain
+            || (denied && waited >= DENIED_TIMEOUT)
+            || (blocking && waited >= BLOCKED_TIMEOUT);
+        let buffered = self.sequencer.first_buffered(series);
+        lost.then(|| buffered.map_or(upto, |next| upto.min(next - 1)))
+    }
+
+    /// Stops the clocks that no fetch is running for. Time spent isolated or waiting for the local
+    /// disk says nothing about whether an event is obtainable.
+    pub(super) fn expire_stalls(&mut self, cx: &Context) {
+        let fetching = !cx.table.active().is_empty() && !self.is_throttled();
+        self.gaps
+            .stalls
+            .retain(|&origin, _| fetching && self.fetches.wants_from(origin));
+    }
+
+    /// Whether a later series has started, so that `series` can no longer be delivered in order.
+    /// This happens when an origin restarts without its store and links to too early an event.
+    pub(super) fn is_overtaken(&mut self, cx: &Context, series: Series) -> bool {
+        let Some(later) = self.sequencer.started_after(series).next() else {
+            return false;
+        };
+        // A higher generation than the current one predates a clock correction.
+        cx.target(series.origin)
+            .is_some_and(|it| later <= it.generation)
+            && self.horizon(cx) == Horizon::Full
+    }
+
+    /// Gives up on `series` up to `upto`, reports the gap and delivers what was waiting.
+    pub(super) fn skip(&mut self, cx: &mut Context, series: Series, upto: u64) {
+        let Some(skipped) = self.sequencer.skip_to(series, upto, cx.now) else {
+            return;
+        };
+        self.gaps.note_skip(series.origin);
+        // This member logged its own events when it sent them.
+        if series.origin != cx.local.hash {
+            let (first, last) = skipped.gap.into_inner();
+            let counted = cx.stats.events.get(EventCount::Missed);
+            cx.stats.events.add(
+                EventCount::Missed,
+                (last - first + 1).min(u64::MAX - counted),
+            );
+            cx.emit(Event::UserMissed {
+                first: series.event(first),
+                last,
+            });
+            self.gaps.insert_local(series.span(first, last));
+            self.send_gap_report(cx, series.origin);
+        }
+        self.deliver(cx, skipped.released);
+        self.answer_ack_requests(cx);
+    }
+
+    /// Sends `origin` as many unconfirmed gaps as fit into one message.
+    pub(super) fn send_gap_report(&mut self, cx: &mut Context, origin: NameHash) {
+        let gaps = self
+            .gaps
+            .unconfirmed(cx, origin)
+            .take(Extension::EVENT_GAPS_MAX)
+            .collect();
+        self.send_gaps(cx, origin, gaps);
+    }
+
+    fn send_gaps(&mut self, cx: &mut Context, member: NameHash, gaps: Vec<EventSpan>) {
+        if gaps.is_empty() || !cx.table.is_active(member) {
+            return;
+        }
+        let gossip = Gossip {
+            fingerprint: Fingerprint(cx.table.fingerprint()),
+            extensions: vec![Extension::event_gaps(gaps)].into(),
+            ..Gossip::default()
+        };
+        let message = Message::News(News {
+            sender: cx.sender(),
+            gossip,
+        });
+        if let Some(to) = cx.address_of(member) {
+            self.send_datagram(cx, to, &message);
+        }
+    }
+
+    /// Handles a gap report or its confirmation, if `news` carries one.
+    pub fn on_gap_report(&mut self, cx: &mut Context, news: &News) {
+        let gaps = news
+            .gossip
+            .extensions
+            .iter()
+            .find_map(Extension::as_event_gaps);
+        let Some(gaps) = gaps.filter(|_| accept_sender(cx, &news.sender)) else {
+            return;
+        };
+        let (member, generation) = (news.sender.member, news.sender.generation);
+        let (mut echo, mut confirmed) = (Vec::new(), false);
+        for gap in gaps {
+            if gap.origin == cx.local.hash {
+                self.gaps.reported.insert((gap, member));
+                if self.gaps.reported.len() > REPORTED_MAX {
+                    self.gaps.reported.pop_first();
+                }
+                echo.push(gap);
+            } else if let Some(by) = self
+                .gaps
+                .local
+                .get_mut(&gap)
+                .filter(|_| gap.origin == member)
+            {
+                confirmed |= by.replace(generation) != Some(generation);
+            }
+        }
+        self.send_gaps(cx, member, echo);
+        if confirmed {
+            self.send_gap_report(cx, member);
+            self.answer_ack_requests(cx);
+        }
+    }
+
+    /// The gaps that members reported in this node's events, oldest first.
+    pub fn reported_gaps(&self, cx: &Context) -> Vec<(NodeName, EventRange)> {
+        let named = self.gaps.reported.iter().filter_map(|&(gap, member)| {
+            let range =
+                EventRange::new(cx.local.name.clone(), gap.generation, gap.first..=gap.last);
+            Some((cx.name_of(member)?, range))
+        });
+        named.collect()
+    }
+}

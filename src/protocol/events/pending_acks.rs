@@ -1,0 +1,437 @@
+//! Tracks which members have yet to acknowledge this node's events, and when to retry each.
+
+use std::time::Duration;
+
+use crate::member::{Generation, NameHash};
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+
+/// Generations tracked individually, as many as one retry can name. Receivers reach older ones by
+/// following links.
+pub const GENERATIONS_MAX: usize = 4;
+/// Maximum interval between retries.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Retries before the backoff begins. Under packet loss, quick retries succeed soonest.
+const FAST_RETRIES: u32 = 16;
+/// Unanswered retries, about 40 s of them, after which a member no longer causes backpressure.
+const BACKPRESSURE_RETRIES: u32 = 26;
+
+/// One member's acknowledgement of one series.
+#[derive(Clone, Copy, Debug)]
+struct Acked {
+    /// The member's generation. A restart invalidates the acknowledgement.
+    generation: Generation,
+    upto: u64,
+}
+
+/// The state of one local series.
+#[derive(Clone, Debug, Default)]
+struct LocalSeries {
+    /// The last sequence number sent.
+    head: u64,
+    /// Retries cover the events up to here.
+    asked_upto: u64,
+    /// The value of `asked_upto` before the last collection.
+    asked_before: u64,
+    acked: SortedMap<NameHash, Acked>,
+}
+
+/// A running collection of acknowledgements.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Collecting {
+    /// The generation of the event being acknowledged.
+    pub generation: Generation,
+    /// Its sequence number.
+    pub upto: u64,
+    /// The deadline, after which retries begin.
+    pub until: Instant,
+}
+
+/// The retry schedule of one member.
+#[derive(Clone, Copy, Debug)]
+struct Retry {
+    attempts: u32,
+    due: Instant,
+}
+
+/// The part of one series that a member has not acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Unacked {
+    /// The generation of the series.
+    pub generation: Generation,
+    /// The member has acknowledged the events up to here.
+    pub acked: u64,
+    /// The member probably has the events up to here as well.
+    pub before: u64,
+    /// The member must acknowledge the events up to here.
+    pub upto: u64,
+}
+
+/// The acknowledgements received and the retries scheduled.
+#[derive(Clone, Debug, Default)]
+pub struct PendingAcks {
+    generations: SortedMap<Generation, LocalSeries>,
+    retries: SortedMap<NameHash, Retry>,
+    /// The running collection.
+    pub collecting: Option<Collecting>,
+}
+
+impl PendingAcks {
+    /// Records a published event.
+    pub fn sent(&mut self, generation: Generation, number: u64) {
+        let series = self
+            .generations
+            .get_or_insert_with(generation, Default::default);
+        series.head = series.head.max(number);
+        while self.generations.len() > GENERATIONS_MAX {
+            self.generations.pop_first();
+        }
+    }
+
+    /// Records events of an earlier run, which all members must acknowledge again.
+    pub fn restore(&mut self, generation: Generation, number: u64) {
+        self.sent(generation, number);
+        self.ask_all(generation, number);
+    }
+
+    fn ask_all(&mut self, generation: Generation, upto: u64) {
+        if let Some(series) = self.generations.get_mut(&generation) {
+            series.asked_before = series.asked_upto;
+            series.asked_upto = series.asked_upto.max(upto.min(series.head));
+        }
+    }
+
+    /// Ends the collection and makes its events due for retries.
+    pub fn end_collection(&mut self) {
+        if let Some(ended) = self.collecting.take() {
+            self.ask_all(ended.generation, ended.upto);
+        }
+    }
+
+    /// The generation and sequence number of the last event sent.
+    #[must_use]
+    pub fn newest(&self) -> Option<(Generation, u64)> {
+        let (&generation, series) = self.generations.iter().next_back()?;
+        Some((generation, series.head))
+    }
+
+    /// Whether there are events that need a new collection.
+    #[must_use]
+    pub fn is_ahead(&self) -> bool {
+        let newest = self.generations.iter().next_back();
+        self.collecting.is_none()
+            && newest.is_some_and(|(_, series)| series.head > series.asked_upto)
+    }
+
+    /// Records an acknowledgement. Returns whether it is new, or `None` if it covers events that
+    /// were never sent.
+    pub fn acknowledged(
+        &mut self,
+        (generation, upto): (Generation, u64),
+        (member, instance): (NameHash, Generation),
+    ) -> Option<bool> {
+        let series = self.generations.get_mut(&generation)?;
+        if upto > series.head {
+            return None;
+        }
+        let fresh = Acked {
+            generation: instance,
+            upto: 0,
+        };
+        let acked = series.acked.get_or_insert_with(member, || fresh);
+        if acked.generation > instance {
+            return Some(false);
+        }
+        if acked.generation < instance {
+            *acked = fresh;
+        }
+        let new = upto > acked.upto;
+        acked.upto = acked.upto.max(upto);
+        if new && self.owed(member, instance).next().is_none() {
+            self.retries.remove(&member);
+        } else if new && let Some(retries) = self.retries.get_mut(&member) {
+            retries.attempts = 0;
+        }
+        Some(new)
+    }
+
+    /// The sequence number that a member has acknowledged in `generation`.
+    #[must_use]
+    pub fn acked(&self, generation: Generation, (member, instance): (NameHash, Generation)) -> u64 {
+        let acked = self
+            .generations
+            .get(&generation)
+            .and_then(|it| it.acked.get(&member));
+        acked
+            .filter(|it| it.generation == instance)
+            .map_or(0, |it| it.upto)
+    }
+
+    /// The sequence number that all `members` have acknowledged in `generation`.
+    #[must_use]
+    pub fn acked_by_all(
+        &self,
+        generation: Generation,
+        mut members: impl Iterator<Item = (NameHash, Generation)>,
+    ) -> u64 {
+        let Some(series) = self.generations.get(&generation) else {
+            return 0;
+        };
+        let least = members.try_fold(series.head, |least, member| {
+            let upto = self.acked(generation, member).min(least);
+            (upto > 0).then_some(upto)
+        });
+        least.unwrap_or(0)
+    }
+
+    /// The ranges for which a member needs retries, oldest first.
+    pub fn owed(
+        &self,
+        member: NameHash,
+        instance: Generation,
+    ) -> impl Iterator<Item = Unacked> + '_ {
+        self.generations
+            .iter()
+            .filter_map(move |(&generation, series)| {
+                let acked = self.acked(generation, (member, instance));
+                (acked < series.asked_upto).then_some(Unacked {
+                    generation,
+                    acked,
+                    before: series.asked_before,
+                    upto: series.asked_upto,
+                })
+            })
+    }
+
+    /// Whether a member has acknowledged an event of any generation. An untracked generation is
+    /// covered by any acknowledgement in the next tracked one. `None` if there is no such generation.
+    pub fn covers(
+        &self,
+        (generation, sequence): (Generation, u64),
+        by: (NameHash, Generation),
+    ) -> Option<bool> {
+        let tracked = self.generations().find(|&tracked| tracked >= generation)?;
+        let needed = if tracked == generation { sequence } else { 1 };
+        Some(self.acked(tracked, by) >= needed)
+    }
+
+    /// The last sequence number sent in `generation`.
+    pub fn head(&self, generation: Generation) -> u64 {
+        self.generations
+            .get(&generation)
+            .map_or(0, |series| series.head)
+    }
+
+    /// The tracked generations, oldest first.
+    pub fn generations(&self) -> impl Iterator<Item = Generation> + '_ {
+        self.generations.keys().copied()
+    }
+
+    /// Stops tracking a generation.
+    pub fn remove_generation(&mut self, generation: Generation) {
+        self.generations.remove(&generation);
+    }
+
+    /// Schedules retries from `due` on, unless they are running.
+    pub fn schedule_retry(&mut self, member: NameHash, due: Instant) {
+        let first = Retry { attempts: 0, due };
+        self.retries.get_or_insert_with(member, || first);
+    }
+
+    /// Takes up to `max` due members, most overdue first, and reschedules each after `pause` with
+    /// backoff.
+    pub fn take_due(&mut self, now: Instant, max: usize, pause: Duration) -> Vec<NameHash> {
+        let due = self
+            .retries
+            .iter()
+            .filter(|(_, retries)| retries.due <= now);
+        let mut due: Vec<_> = due
+            .map(|(&member, retries)| (retries.due, member))
+            .collect();
+        due.sort_unstable();
+        due.truncate(max);
+        for (_, member) in &due {
+            if let Some(retries) = self.retries.get_mut(member) {
+                retries.attempts += 1;
+                let doublings = retries.attempts.saturating_sub(FAST_RETRIES).min(16);
+                retries.due = now + pause.saturating_mul(1 << doublings).min(PAUSE_MAX);
+            }
+        }
+        due.into_iter().map(|(_, member)| member).collect()
+    }
+
+    /// Whether a member has been unresponsive for so long that publishers no longer wait for it.
+    #[must_use]
+    pub fn is_unresponsive(&self, member: NameHash) -> bool {
+        let retries = self.retries.get(&member);
+        retries.is_some_and(|retries| retries.attempts >= BACKPRESSURE_RETRIES)
+    }
+
+    /// Cancels a member's retries.
+    pub fn cancel_retries(&mut self, member: NameHash) {
+        self.retries.remove(&member);
+    }
+
+    /// The time of the next retry.
+    #[must_use]
+    pub fn next_due(&self) -> Option<Instant> {
+        self.retries.values().map(|retries| retries.due).min()
+    }
+
+    /// The number of members with scheduled retries.
+    #[must_use]
+    pub fn retries(&self) -> usize {
+        self.retries.len()
+    }
+
+    /// Drops all state of a member.
+    pub fn drop_member(&mut self, member: NameHash) {
+        self.retries.remove(&member);
+        self.generations.values_mut().for_each(|series| {
+            series.acked.remove(&member);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+    const GENERATION: Generation = Generation(5);
+
+    fn peer(n: u64) -> (NameHash, Generation) {
+        (NameHash::from_wire(n.to_be_bytes()), Generation(1))
+    }
+
+    fn collected(upto: u64) -> PendingAcks {
+        let mut pending_acks = PendingAcks::default();
+        pending_acks.sent(GENERATION, upto);
+        pending_acks.collecting = Some(Collecting {
+            generation: GENERATION,
+            upto,
+            until: Instant::ORIGIN,
+        });
+        assert!(!pending_acks.is_ahead());
+        pending_acks.end_collection();
+        pending_acks
+    }
+
+    #[test]
+    fn acknowledgements_are_cumulative_and_reset_by_a_restart() {
+        let mut pending_acks = collected(7);
+        let (member, instance) = peer(2);
+        assert_eq!(pending_acks.owed(member, instance).count(), 1);
+        assert_eq!(
+            pending_acks.acknowledged((GENERATION, 5), peer(2)),
+            Some(true)
+        );
+        assert_eq!(
+            pending_acks.acknowledged((GENERATION, 3), peer(2)),
+            Some(false)
+        );
+        assert_eq!(pending_acks.acked(GENERATION, peer(2)), 5);
+        assert_eq!(
+            pending_acks.acknowledged((GENERATION, 8), peer(2)),
+            None,
+            "never sent"
+        );
+        assert_eq!(pending_acks.acknowledged((Generation(6), 1), peer(2)), None);
+        assert_eq!(
+            pending_acks.acknowledged((GENERATION, 7), peer(2)),
+            Some(true)
+        );
+        assert_eq!(pending_acks.owed(member, instance).count(), 0);
+        let later = (member, Generation(2));
+        assert_eq!(pending_acks.acked(GENERATION, later), 0);
+        assert_eq!(
+            pending_acks.acknowledged((GENERATION, 2), later),
+            Some(true)
+        );
+        assert_eq!(
+            pending_acks.acknowledged((GENERATION, 7), peer(2)),
+            Some(false),
+            "an earlier generation"
+        );
+        assert_eq!(pending_acks.acked(GENERATION, later), 2);
+        assert_eq!(
+            pending_acks.acked_by_all(GENERATION, [later].into_iter()),
+            2
+        );
+        assert_eq!(
+            pending_acks.acked_by_all(GENERATION, [later, peer(3)].into_iter()),
+            0
+        );
+    }
+
+    #[test]
+    fn retries_back_off() {
+        let (mut pending_acks, mut now) = (collected(1), Instant::ORIGIN);
+        let (member, instance) = peer(2);
+        pending_acks.schedule_retry(member, now);
+        pending_acks.schedule_retry(member, now + MS);
+        let mut pauses = Vec::new();
+        for _ in 0..24 {
+            assert_eq!(pending_acks.take_due(now, 9, 100 * MS), [member]);
+            assert_eq!(pending_acks.take_due(now, 9, 100 * MS), []);
+            let due = pending_acks.next_due().expect("asked again");
+            pauses.push(due.since(now).as_millis());
+            now = due;
+        }
+        assert_eq!(pauses[..16], [100; 16]);
+        assert_eq!(
+            pauses[16..],
+            [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000]
+        );
+        pending_acks.acknowledged((GENERATION, 1), (member, instance));
+        assert_eq!(pending_acks.next_due(), None);
+    }
+
+    /// One member's failing store must not block publishers for ever.
+    #[test]
+    fn an_unresponsive_member_stops_causing_backpressure() {
+        let (mut pending_acks, mut now) = (collected(9), Instant::ORIGIN);
+        let (member, _) = peer(2);
+        pending_acks.schedule_retry(member, now);
+        while !pending_acks.is_unresponsive(member) {
+            now = pending_acks.next_due().expect("asked again");
+            pending_acks.take_due(now, 9, 100 * MS);
+        }
+        let waited = now.since(Instant::ORIGIN).as_secs();
+        assert!((30..60).contains(&waited), "{waited} s");
+        pending_acks.acknowledged((GENERATION, 5), peer(2));
+        assert!(
+            !pending_acks.is_unresponsive(member),
+            "it is making progress"
+        );
+    }
+
+    #[test]
+    fn the_newest_generations_cover_older_ones() {
+        let mut pending_acks = PendingAcks::default();
+        for generation in 1..=6 {
+            pending_acks.restore(Generation(generation), 3);
+        }
+        assert_eq!(
+            pending_acks
+                .generations()
+                .map(|it| it.0)
+                .collect::<Vec<_>>(),
+            [3, 4, 5, 6]
+        );
+        let (member, instance) = peer(2);
+        assert_eq!(pending_acks.owed(member, instance).count(), 4);
+        assert_eq!(
+            pending_acks.covers((Generation(1), 3), peer(2)),
+            Some(false)
+        );
+        pending_acks.acknowledged((Generation(3), 1), peer(2));
+        assert_eq!(pending_acks.covers((Generation(1), 3), peer(2)), Some(true));
+        assert_eq!(
+            pending_acks.covers((Generation(3), 2), peer(2)),
+            Some(false)
+        );
+        pending_acks.remove_generation(Generation(3));
+        assert_eq!(pending_acks.owed(member, instance).count(), 3);
+    }
+}

@@ -1,0 +1,365 @@
+//! Deduplicates at-least-once events and releases them in each origin's order.
+//!
+//! Each series has a high-water mark. An event beyond the next sequence number is buffered until
+//! its predecessors arrive or are skipped. A series does not start while an earlier series of the
+//! same origin is known to be incomplete.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use super::series::{Offered, Series};
+use crate::member::{EventRef, Generation, NameHash, UserEvent};
+use crate::time::Instant;
+use crate::wire::EventHead;
+
+/// Maximum series tracked, over all origins.
+pub const SERIES_MAX: usize = 32_768;
+/// How far beyond the high-water mark an event may be buffered.
+const WINDOW: u64 = 4096;
+/// Maximum buffered events, over all origins, and their payload bytes.
+const BUFFERED_MAX: usize = 8192;
+const BUFFERED_BYTES_MAX: usize = 16 << 20;
+/// Series per origin that wire version 1 tracks.
+const V1_SERIES: usize = 4;
+/// How far an origin's history is compared, in generations: a week of seconds.
+const HISTORY_GENERATIONS: u64 = 7 * 24 * 3600;
+
+/// Selects the series that anti-entropy compares. It depends only on generation numbers, so nodes
+/// with the same events select the same series. Catch-up follows links and is not limited by it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Horizon {
+    /// Each origin's newest four series, as version 1 peers expect.
+    V1,
+    /// Those, and all that ended within a week before the newest began.
+    Full,
+}
+
+impl Horizon {
+    /// Whether a series is included, given the origin's `later` generations in ascending order.
+    fn includes(self, mut later: impl DoubleEndedIterator<Item = Generation>) -> bool {
+        let (Some(next), Some(newest)) = (later.next(), later.next_back()) else {
+            return true;
+        };
+        later.take(V1_SERIES).count() + 2 < V1_SERIES
+            || (self == Horizon::Full && newest.0 - next.0 <= HISTORY_GENERATIONS)
+    }
+}
+
+/// The result of giving up on some events.
+#[derive(Debug)]
+pub struct Skipped {
+    /// The skipped sequence numbers.
+    pub gap: RangeInclusive<u64>,
+    /// The buffered events that were waiting for them.
+    pub released: Vec<Arc<UserEvent>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Progress {
+    /// Events up to here were delivered or skipped.
+    head: u64,
+    /// The last event that was delivered rather than skipped.
+    delivered: u64,
+    /// Events up to here are durable or were skipped.
+    stored: u64,
+    buffered: BTreeMap<u64, Arc<UserEvent>>,
+}
+
+impl Progress {
+    /// Skipped events need no write, so the head is durable once the last delivered event is.
+    fn confirm(&mut self, upto: u64) {
+        self.stored = self.stored.max(upto);
+        if self.stored >= self.delivered {
+            self.stored = self.head;
+        }
+    }
+}
+
+/// The delivery position in every known series.
+#[derive(Clone, Debug)]
+pub struct Sequencer {
+    series: BTreeMap<Series, Progress>,
+    /// Series known to extend beyond their head, with the highest known sequence number.
+    incomplete: BTreeMap<Series, u64>,
+    /// Series that have buffered events.
+    waiting: BTreeSet<Series>,
+    buffered: usize,
+    buffered_bytes: usize,
+    /// The newest generation evicted for lack of room.
+    evicted: Option<Generation>,
+    revision: u64,
+    changed_at: Instant,
+}
+
+impl Sequencer {
+    pub fn new() -> Self {
+        Sequencer {
+            series: BTreeMap::new(),
+            incomplete: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+            buffered: 0,
+            buffered_bytes: 0,
+            evicted: None,
+            revision: 0,
+            changed_at: Instant::ORIGIN,
+        }
+    }
+
+    /// Offers a received event.
+    pub fn offer(&mut self, event: &Arc<UserEvent>, now: Instant) -> Offered {
+        let reference = event.event_ref();
+        let (series, sequence) = (Series::of(&reference), event.sequence);
+        if self.has(&reference) {
+            return Offered::Duplicate;
+        }
+        let distance = sequence - self.head(series);
+        if distance == 1 && !self.is_blocked(series) {
+            let progress = self.track(series);
+            (progress.head, progress.delivered) = (sequence, sequence);
+            let mut released = vec![Arc::clone(event)];
+            self.release(series, &mut released, now);
+            return Offered::New(released);
+        }
+        let bytes = event.payload.len();
+        let full =
+            self.buffered >= BUFFERED_MAX || self.buffered_bytes + bytes > BUFFERED_BYTES_MAX;
+        if full || distance > WINDOW {
+            return Offered::Refused;
+        }
+        self.expect(series, sequence);
+        self.track(series)
+            .buffered
+            .insert(sequence, Arc::clone(event));
+        self.waiting.insert(series);
+        self.buffered += 1;
+        self.buffered_bytes += bytes;
+        Offered::New(Vec::new())
+    }
+
+    /// Records that `series` has events up to `upto`. Later series wait for them.
+    pub fn expect(&mut self, series: Series, upto: u64) {
+        if upto > self.head(series) {
+            self.track(series);
+            let known = self.incomplete.entry(series).or_default();
+            *known = upto.max(*known);
+        }
+    }
+
+    /// Moves the head to `upto`, discarding buffered events on the way. Returns `None` if the head
+    /// is already there.
+    pub fn skip_to(&mut self, series: Series, upto: u64, now: Instant) -> Option<Skipped> {
+        let head = self.head(series);
+        if upto <= head {
+            return None;
+        }
+        let progress = self.track(series);
+        progress.head = upto;
+        progress.confirm(0);
+        let mut released = Vec::new();
+        self.release(series, &mut released, now);
+        Some(Skipped {
+            gap: head + 1..=upto,
+            released,
+        })
+    }
+
+    /// Releases the events that follow the head of `series`, continuing into the origin's later
+    /// series as each one completes.
+    fn release(&mut self, mut series: Series, released: &mut Vec<Arc<UserEvent>>, now: Instant) {
+        self.revision += 1;
+        self.changed_at = now;
+        while let (Some(&known), Some(progress)) =
+            (self.incomplete.get(&series), self.series.get_mut(&series))
+        {
+            while let Some(entry) = progress.buffered.first_entry()
+                && *entry.key() - 1 <= progress.head
+            {
+                let event = entry.remove();
+                self.buffered -= 1;
+                self.buffered_bytes -= event.payload.len();
+                if event.sequence > progress.head {
+                    (progress.head, progress.delivered) = (event.sequence, event.sequence);
+                    released.push(event);
+                }
+            }
+            if progress.buffered.is_empty() {
+                self.waiting.remove(&series);
+            }
+            if progress.head < known {
+                return;
+            }
+            self.incomplete.remove(&series);
+            match self.first_incomplete(series.origin) {
+                Some((next, _)) => series = next,
+                None => return,
+            }
+        }
+    }
+
+    fn track(&mut self, series: Series) -> &mut Progress {
+        if self.series.len() >= SERIES_MAX && !self.series.contains_key(&series) {
+            self.evict();
+        }
+        self.series.entry(series).or_default()
+    }
+
+    /// Evicts a batch of the oldest series, preferring those that have a started successor.
+    fn evict(&mut self) {
+        let mut newest = BTreeMap::new();
+        for (series, _) in self.series.iter().filter(|(_, it)| it.head > 0) {
+            newest.insert(series.origin, series.generation);
+        }
+        let in_use = |series: &Series| newest.get(&series.origin) <= Some(&series.generation);
+        let mut all: Vec<Series> = self.series.keys().copied().collect();
+        all.sort_by_cached_key(|series| (in_use(series), series.generation));
+        for series in all.into_iter().take(SERIES_MAX / 16) {
+            self.clear_pending(series.origin);
+            self.series.remove(&series);
+            self.evicted = self.evicted.max(Some(series.generation));
+        }
+        self.revision += 1;
+    }
+
+    /// Drops the buffered events and expectations of `origin`. Its heads remain.
+    pub fn clear_pending(&mut self, origin: NameHash) {
+        while let Some((series, _)) = self.first_incomplete(origin) {
+            self.incomplete.remove(&series);
+            self.waiting.remove(&series);
+            let progress = self.series.get_mut(&series);
+            let dropped = progress.map(|it| std::mem::take(&mut it.buffered));
+            for event in dropped.unwrap_or_default().values() {
+                self.buffered -= 1;
+                self.buffered_bytes -= event.payload.len();
+            }
+        }
+    }
+
+    /// Drops all state of `origin`.
+    pub fn remove_origin(&mut self, origin: NameHash) {
+        self.clear_pending(origin);
+        self.series.retain(|series, _| series.origin != origin);
+        self.revision += 1;
+    }
+
+    /// Records that `series` is durable up to `upto`.
+    pub fn confirm(&mut self, series: Series, upto: u64) {
+        if let Some(progress) = self.series.get_mut(&series) {
+            progress.confirm(upto);
+        }
+    }
+
+    /// The sequence number up to which `series` was delivered or skipped.
+    pub fn head(&self, series: Series) -> u64 {
+        self.series.get(&series).map_or(0, |it| it.head)
+    }
+
+    /// The sequence number up to which `series` may be acknowledged.
+    pub fn stored(&self, series: Series) -> u64 {
+        self.series.get(&series).map_or(0, |it| it.stored)
+    }
+
+    /// The highest sequence number known to exist in `series`.
+    pub fn known(&self, series: Series) -> u64 {
+        let known = self.incomplete.get(&series).copied();
+        known.unwrap_or_else(|| self.head(series))
+    }
+
+    /// Whether `event` was delivered, skipped or buffered.
+    pub fn has(&self, event: &EventRef) -> bool {
+        let progress = self.series.get(&Series::of(event));
+        progress.is_some_and(|it| {
+            event.sequence <= it.head || it.buffered.contains_key(&event.sequence)
+        })
+    }
+
+    pub fn knows_origin(&self, origin: NameHash) -> bool {
+        self.series.range(Series::all_of(origin)).next().is_some()
+    }
+
+    /// The link of `series`: the last known event that its origin sent before it.
+    pub fn link(&self, series: Series) -> Option<EventRef> {
+        let earlier = self.series.range(series.earlier()).rev();
+        let mut last = earlier.map(|(&earlier, _)| earlier.event(self.known(earlier)));
+        last.find(|event| event.sequence > 0)
+    }
+
+    /// Whether `series` cannot start because an earlier one is incomplete.
+    pub fn is_blocked(&self, series: Series) -> bool {
+        self.incomplete.range(series.earlier()).next().is_some() && self.head(series) == 0
+    }
+
+    /// Whether buffered events are waiting for `series`.
+    pub fn is_blocking(&self, series: Series) -> bool {
+        self.waiting.contains(&series) || self.waiting.range(series.later()).next().is_some()
+    }
+
+    /// The sequence number of the first buffered event of `series`.
+    pub fn first_buffered(&self, series: Series) -> Option<u64> {
+        self.series.get(&series)?.buffered.keys().next().copied()
+    }
+
+    /// The oldest incomplete series of `origin` and its highest known sequence number.
+    pub fn first_incomplete(&self, origin: NameHash) -> Option<(Series, u64)> {
+        let (&series, &known) = self.incomplete.range(Series::all_of(origin)).next()?;
+        Some((series, known))
+    }
+
+    pub fn incomplete_origins(&self) -> BTreeSet<NameHash> {
+        self.incomplete.keys().map(|series| series.origin).collect()
+    }
+
+    /// The generations after `series` in which delivery has started, in ascending order.
+    pub fn started_after(&self, series: Series) -> impl DoubleEndedIterator<Item = Generation> {
+        let later = self.series.range(series.later());
+        later
+            .filter(|(_, it)| it.head > 0)
+            .map(|(series, _)| series.generation)
+    }
+
+    /// Whether `series` is untracked and so old that it must count as complete.
+    pub fn is_obsolete(&self, series: Series, horizon: Horizon) -> bool {
+        if self.series.contains_key(&series) {
+            return false;
+        }
+        let evicted =
+            Some(series.generation) <= self.evicted && self.started_after(series).next().is_some();
+        evicted || !horizon.includes(self.started_after(series))
+    }
+
+    /// The heads of all started series within `horizon`.
+    pub fn heads(&self, horizon: Horizon) -> impl Iterator<Item = EventHead> {
+        let started = self.series.iter().filter(|(_, it)| it.head > 0);
+        started
+            .filter(move |&(&series, _)| horizon.includes(self.started_after(series)))
+            .map(|(series, it)| series.head(it.head))
+    }
+
+    /// The last durable or skipped event of every series.
+    pub fn marks(&self) -> impl Iterator<Item = EventRef> {
+        let stored = self.series.iter().filter(|(_, it)| it.stored > 0);
+        stored.map(|(series, it)| series.event(it.stored))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.series.is_empty()
+    }
+
+    /// The number of buffered events.
+    pub fn buffered(&self) -> usize {
+        self.buffered
+    }
+
+    /// A counter that changes whenever a head does.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The time at which a head last advanced.
+    pub fn changed_at(&self) -> Instant {
+        self.changed_at
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,169 @@
+//! Answers peers' fetches from the cache or, for older events, from the attached store.
+//!
+//! A reply consists of an optional frame of links, then frames of events. The last frame states for
+//! each requested series the first retained event at or after the requested one, and the head. A
+//! series without such a statement means "busy, try again".
+
+use std::sync::Arc;
+
+use super::receive::accept_sender;
+use super::series::Series;
+use super::{UserEvents, is_v1};
+use crate::member::{Delivery, EventRange, EventRef, UserEvent};
+use crate::protocol::command::Notification;
+use crate::protocol::context::Context;
+use crate::protocol::outbox::StreamId;
+use crate::protocol::stats::Queue;
+use crate::wire::{self, EVENTS_PER_MESSAGE_MAX, EventPull, EventSpan, EventValues, Message};
+
+/// Maximum events and bytes per reply.
+const REPLY_EVENTS_MAX: usize = 4096;
+const REPLY_BYTES_MAX: usize = 1 << 20;
+/// Maximum bytes of events per frame.
+const FRAME_BYTES_MAX: usize = 160 * 1024;
+/// Maximum concurrent reads from the store.
+const READS_MAX: usize = 4;
+
+impl UserEvents {
+    /// Handles a peer's fetch.
+    pub fn on_event_pull(&mut self, cx: &mut Context, stream: StreamId, request: &EventPull) {
+        if !accept_sender(cx, &request.sender) {
+            return cx.answer(stream, &[]);
+        }
+        // A version 1 peer has no flow control. More than a cache's worth would overrun its store.
+        let use_store = self.write_window.is_some() && !is_v1(cx, request.sender.member);
+        let spans = request.wanted.iter().filter(|_| use_store);
+        let ranges: Vec<_> = spans.filter_map(|span| self.uncached(cx, span)).collect();
+        let store_busy = !ranges.is_empty() && self.reads.len() >= READS_MAX;
+        if store_busy || !self.serve_budget.wait(cx.now).is_zero() {
+            cx.drop_for_limit(Queue::EventPull);
+            self.reply(cx, stream, &[], &[]);
+        } else if ranges.is_empty() {
+            self.reply(cx, stream, &request.wanted, &[]);
+        } else {
+            self.reads.insert(stream, request.wanted.to_vec());
+            cx.notify(Notification::ReadEvents { stream, ranges });
+        }
+    }
+
+    /// The range to read from the store, if the start of `span` has left the cache.
+    fn uncached(&self, cx: &Context, span: &EventSpan) -> Option<EventRange> {
+        let series = Series::of_span(span);
+        let sequences = span.first..=span.last.min(self.sequencer.head(series));
+        let cached = self.cache.get(&series.event(span.first)).is_some();
+        if cached || sequences.is_empty() || span.delivery != Delivery::AtLeastOnce {
+            return None;
+        }
+        Some(EventRange::new(
+            cx.name_of(span.origin)?,
+            span.generation,
+            sequences,
+        ))
+    }
+
+    /// Completes a fetch with the result of its read from the store.
+    pub fn on_events_read(
+        &mut self,
+        cx: &mut Context,
+        stream: StreamId,
+        events: Option<&[Arc<UserEvent>]>,
+    ) {
+        match (self.reads.remove(&stream), events) {
+            (Some(spans), Some(events)) => self.reply(cx, stream, &spans, events),
+            (Some(_), None) => cx.answer(stream, &[]),
+            (None, _) => {}
+        }
+    }
+
+    fn reply(
+        &mut self,
+        cx: &mut Context,
+        stream: StreamId,
+        spans: &[EventSpan],
+        stored: &[Arc<UserEvent>],
+    ) {
+        let (mut links, mut events, mut retained) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bytes = 0;
+        for span in spans {
+            let available = self.available(span, stored);
+            if span.delivery == Delivery::AtLeastOnce {
+                let series = Series::of_span(span);
+                let head = self.sequencer.head(series);
+                let first = available
+                    .first()
+                    .map_or(head.min(span.last) + 1, |it| it.sequence);
+                retained.push(series.span(first, head));
+                let link = self.sequencer.link(series).filter(|_| span.first == 1);
+                links.extend(link.map(|it| Series::of(&it).span(it.sequence, it.sequence)));
+            }
+            for event in available {
+                if events.len() >= REPLY_EVENTS_MAX || bytes >= REPLY_BYTES_MAX {
+                    break;
+                }
+                bytes += wire::event_bytes(event);
+                events.push(Arc::clone(event));
+            }
+        }
+        self.serve_budget.take(cx.now, bytes);
+        let frames = frames(cx, links, events, retained);
+        cx.answer(stream, &frames);
+    }
+
+    /// The events of `span` from the cache or from `stored`, whichever starts earlier.
+    fn available<'a>(
+        &'a self,
+        span: &EventSpan,
+        stored: &'a [Arc<UserEvent>],
+    ) -> Vec<&'a Arc<UserEvent>> {
+        let series = Series::of_span(span);
+        if span.delivery == Delivery::AtMostOnce {
+            let event = EventRef {
+                delivery: span.delivery,
+                ..series.event(span.first)
+            };
+            return self.cache.get(&event).into_iter().collect();
+        }
+        let wanted = series.event(span.first)..=series.event(span.last);
+        let stored = stored
+            .iter()
+            .filter(|event| wanted.contains(&event.event_ref()));
+        let cached = self.cache.span(span).take(REPLY_EVENTS_MAX);
+        std::cmp::min_by_key(
+            cached.collect(),
+            stored.collect(),
+            |events: &Vec<&Arc<UserEvent>>| events.first().map_or(u64::MAX, |event| event.sequence),
+        )
+    }
+}
+
+fn frames(
+    cx: &Context,
+    links: Vec<EventSpan>,
+    events: Vec<Arc<UserEvent>>,
+    retained: Vec<EventSpan>,
+) -> Vec<Message> {
+    let frame = |events: Vec<_>, kept: Vec<_>, last| {
+        Message::EventValues(EventValues {
+            sender: cx.sender(),
+            events: events.into(),
+            kept: kept.into(),
+            last,
+        })
+    };
+    let mut frames = Vec::new();
+    if !links.is_empty() {
+        frames.push(frame(Vec::new(), links, false));
+    }
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for event in events {
+        let size = wire::event_bytes(&event);
+        if bytes + size > FRAME_BYTES_MAX || batch.len() >= EVENTS_PER_MESSAGE_MAX {
+            frames.push(frame(std::mem::take(&mut batch), Vec::new(), false));
+            bytes = 0;
+        }
+        bytes += size;
+        batch.push(event);
+    }
+    frames.push(frame(batch, retained, true));
+    frames
+}

@@ -1,0 +1,100 @@
+//! Tests of the subsystem as the receiver `n0`, with `n1` as the origin.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::*;
+use crate::member::{Delivery, EventName, Generation, UserEvent, WireRange};
+use crate::protocol::Event;
+use crate::protocol::context::testing::{context, identity, member};
+
+pub fn series(generation: u64) -> Series {
+    Series::new(member(1), Generation(generation))
+}
+
+pub fn event(generation: u64, sequence: u64) -> Arc<UserEvent> {
+    Arc::new(UserEvent {
+        origin: identity(1).name,
+        generation: Generation(generation),
+        delivery: Delivery::AtLeastOnce,
+        sequence,
+        key: None,
+        unix_ms: 0,
+        name: EventName::new("e").unwrap(),
+        payload: vec![0; 10],
+    })
+}
+
+pub fn numbers(events: &[Arc<UserEvent>]) -> Vec<u64> {
+    events.iter().map(|event| event.sequence).collect()
+}
+
+/// A receiver whose table has the origin in generation 9.
+fn receiver(wire: WireRange) -> (UserEvents, Context) {
+    let mut cx = context(0, 1);
+    let mut origin = identity(1);
+    origin.generation = Generation(9);
+    let mut record = origin.record().unwrap();
+    Arc::make_mut(record.metadata.as_mut().unwrap()).wire = wire;
+    cx.merge(&record);
+    (UserEvents::new(&cx.config, cx.now), cx)
+}
+
+#[test]
+fn an_overtaken_event_is_a_gap_unless_version_1_peers_are_listed() {
+    let gap = Event::UserMissed {
+        first: series(8).event(1),
+        last: 1,
+    };
+    let v1 = WireRange { min: 1, max: 1 };
+    for (wire, expected) in [(WireRange::CURRENT, gap), (v1, Event::User(event(8, 1)))] {
+        let (mut state, mut cx) = receiver(wire);
+        for generation in [9, 8, 8] {
+            state.accept(&mut cx, &event(generation, 1), member(1));
+        }
+        assert_eq!(cx.take_events(), [Event::User(event(9, 1)), expected]);
+        assert_eq!(state.gaps.may_acknowledge(&cx, member(1)), wire == v1);
+    }
+}
+
+#[test]
+fn delivery_and_fetching_pause_while_the_store_is_behind() {
+    let (mut state, mut cx) = receiver(WireRange::CURRENT);
+    state.attach_store(&[]);
+    for sequence in 1..=20_000 {
+        state.accept(&mut cx, &event(9, sequence), member(1));
+    }
+    assert_eq!((cx.take_events().len(), state.held_count()), (8192, 0));
+    assert_eq!(state.next_fetch_due(&cx), None);
+    state.on_stored(&mut cx, &[series(9).event(8192)]);
+    assert!(state.next_fetch_due(&cx).is_some());
+    assert!(state.accept(&mut cx, &event(9, 8193), member(1)));
+}
+
+#[test]
+fn the_heads_of_a_forgotten_origin_last_twice_the_retention() {
+    let (mut state, mut listed) = receiver(WireRange::CURRENT);
+    for sequence in [1, 2, 5] {
+        state.accept(&mut listed, &event(9, sequence), member(1));
+    }
+    let lifetime = 2 * listed.config.event_retention;
+    state.forget_events_of(&listed, member(1));
+    assert_eq!(state.held_count(), 0);
+    listed.now = listed.now + lifetime;
+    state.expire_retired(&listed);
+    assert!(state.has(&series(9).event(2)), "it is a member again");
+
+    let mut cx = context(0, 1);
+    for _ in 0..2 {
+        state.forget_events_of(&cx, member(1));
+        cx.now = cx.now + (lifetime - Duration::from_secs(1));
+        state.expire_retired(&cx);
+        assert!(
+            state.has(&series(9).event(2)),
+            "forgetting renews the heads"
+        );
+    }
+    cx.now = cx.now + Duration::from_secs(1);
+    state.expire_retired(&cx);
+    assert!(state.sequencer.is_empty());
+}
