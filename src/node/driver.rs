@@ -68,6 +68,7 @@ enum Wake {
     Stream(StreamInput),
     Lookup(Lookup),
     Durable(Durable),
+    EventsRead(events::EventsRead),
     Traffic,
     Timer,
 }
@@ -126,6 +127,10 @@ pub(super) struct Driver {
     arrivals: Vec<Arrival>,
     /// High-water mark per origin, including writes that the store still has queued.
     marks: Marks,
+    /// Whether the next flush compares `marks` with the core's.
+    marks_due: bool,
+    /// Store reads for peers that are catching up.
+    event_reads: JoinSet<events::EventsRead>,
     local: NameHash,
     leave_timeout: Duration,
     leaving: Vec<oneshot::Sender<LeaveReport>>,
@@ -196,6 +201,8 @@ impl Driver {
             traffic,
             arrivals: Vec::new(),
             marks,
+            marks_due: false,
+            event_reads: JoinSet::new(),
             local: options.name.hash(),
             leave_timeout: options.leave_timeout,
             leaving: Vec::new(),
@@ -210,6 +217,7 @@ impl Driver {
 
     /// Runs until the node has left, or every handle is gone.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
+        self.attach_store();
         loop {
             self.run_due();
             self.flush();
@@ -275,7 +283,7 @@ impl Driver {
                 .handle(now, Input::WallClock { since_epoch }, &mut self.outbox);
         }
         self.events.expire(SystemTime::now());
-        self.note_marks();
+        self.marks_due = true;
         self.wall_clock_at = now + WALL_CLOCK_PERIOD;
     }
 
@@ -298,6 +306,7 @@ impl Driver {
             Some(input) = self.streams.recv() => Wake::Stream(input),
             Some(lookup) = self.lookups.recv() => Wake::Lookup(lookup),
             Some(durable) = self.durable.recv() => Wake::Durable(durable),
+            Some(Ok(read)) = self.event_reads.join_next() => Wake::EventsRead(read),
             () = self.traffic.has_failure() => Wake::Traffic,
             () = sleep => Wake::Timer,
             else => pending().await,
@@ -319,6 +328,7 @@ impl Driver {
             Wake::Stream(input) => self.on_stream_input(input),
             Wake::Lookup(lookup) => self.on_lookup(lookup),
             Wake::Durable(durable) => self.on_durable(durable),
+            Wake::EventsRead(read) => self.on_events_read(read),
             Wake::Readable | Wake::Traffic | Wake::Timer => {}
         }
     }
@@ -340,6 +350,10 @@ impl Driver {
             Command::Delivery { event, reply } => {
                 // The caller may have stopped waiting.
                 let _ = reply.send(self.core.delivery(&event));
+            }
+            Command::ReportedGaps { reply } => {
+                // The caller may have stopped waiting.
+                let _ = reply.send(self.core.reported_gaps());
             }
             Command::PollKeyrings { reply } => self.poll_keyrings(reply),
             Command::Examine { reply } => self.examine(reply),

@@ -313,12 +313,11 @@ impl UserEvents {
         cx.stats.events.add(EventCount::Expired, dropped as u64);
     }
 
-    /// Drops the state of a member that was removed from the table, except for its heads.
+    /// Drops the state of a member that was removed from the table, except for its heads and gaps.
     pub fn forget_events_of(&mut self, cx: &Context, member: NameHash) {
         self.sequencer.clear_pending(member);
         self.at_most_once.clear_pending(member);
         self.retire(cx, member);
-        self.gaps.remove_member(member);
         self.cache.drop_origin(member);
         self.fetches.drop_origin(member);
         self.pending_acks.drop_member(member);

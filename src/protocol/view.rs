@@ -389,8 +389,7 @@ impl Node {
     }
 
     /// The delivery progress of an event that this node sent, in this or an earlier generation.
-    /// Returns `None` for events of other members, at-most-once events and events no longer
-    /// retained.
+    /// Returns `None` for events of other members and for at-most-once events.
     #[must_use]
     pub fn delivery(&self, event: &EventRef) -> Option<DeliveryState> {
         self.subsystems.piggyback.events.delivery(&self.cx, event)

@@ -15,6 +15,8 @@ mod captured;
 #[path = "../../fuzz/src/lib.rs"]
 #[allow(dead_code, reason = "shared with fuzzing, which uses more of it")]
 mod cases;
+#[path = "../support/catch_up.rs"]
+mod catch_up;
 mod cli;
 mod cluster;
 mod compatibility;

@@ -74,6 +74,20 @@ impl Plan {
     /// The plan that follows from `seed`.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        let mut plan = Self::draw_base(seed);
+        if let Some(crash_loop) = crash_loop::draw(seed, plan.starts.len(), plan.ends) {
+            plan.faults.extend(crash_loop.faults);
+            plan.sendings.extend(crash_loop.sendings);
+            plan.ends = crash_loop.ends;
+            plan.config.event_retention =
+                crash_loop.retention.unwrap_or(plan.config.event_retention);
+        }
+        plan
+    }
+
+    /// The plan of `seed` without a final crash loop.
+    #[must_use]
+    pub fn draw_base(seed: u64) -> Self {
         let mut rng = fork(seed, Consumer::Scenario);
         let nodes = rng.random_range(2..=NODES_MAX);
         let (profile, mut config) = draw_config(&mut rng);
@@ -92,7 +106,7 @@ impl Plan {
         let last = faults.last().map_or(begin, |planned| planned.at);
         let rest = Duration::from_millis(rng.random_range(100..20_000));
         let ends = last.max(Duration::from_millis(STARTS_WITHIN_MS)) + rest;
-        let mut plan = Plan {
+        Plan {
             seed,
             profile,
             config,
@@ -105,15 +119,7 @@ impl Plan {
             reportings: draw_reports(seed, nodes, ends),
             ends,
             core: draw_core(nodes, &mut rng),
-        };
-        if let Some(crash_loop) = crash_loop::draw(seed, nodes, ends) {
-            plan.faults.extend(crash_loop.faults);
-            plan.sendings.extend(crash_loop.sendings);
-            plan.ends = crash_loop.ends;
-            plan.config.event_retention =
-                crash_loop.retention.unwrap_or(plan.config.event_retention);
         }
-        plan
     }
 
     /// The same with these faults only, by their numbers from 0.

@@ -32,7 +32,7 @@ fn schedules_that_once_failed_pass() {
     ];
     for (seed, faults) in found {
         let kept = faults.iter().copied().collect();
-        for plan in [Plan::draw(seed).keeping(&kept), Plan::draw(seed)] {
+        for plan in [Plan::draw_base(seed).keeping(&kept), Plan::draw(seed)] {
             let outcome = attempt(&plan, Manner::PLAIN);
             assert_eq!(outcome.failure, None, "{plan}");
         }
@@ -55,7 +55,7 @@ fn failures(tampering: Tampering, seeds: u64) -> Vec<(u64, Failure)> {
     };
     let seeds: Vec<u64> = (1..=seeds).collect();
     let mut failures = Vec::new();
-    let work = |&seed: &u64| attempt(&Plan::draw(seed), manner).failure;
+    let work = |&seed: &u64| attempt(&Plan::draw_base(seed), manner).failure;
     in_order(&seeds, 2, work, |&seed, failure| {
         failures.extend(failure.map(|failure| (seed, failure)));
         ControlFlow::Continue(())
@@ -87,7 +87,7 @@ fn a_failing_schedule_is_shrunk() {
     };
     let mut sizes = Vec::new();
     for (seed, failure) in failures(manner.tampering, 6).iter().take(3) {
-        let plan = Plan::draw(*seed);
+        let plan = Plan::draw_base(*seed);
         let enough = shrink(&plan, manner, &failure.invariant);
         assert!(enough.len() <= plan.faults.len().div_ceil(2), "{plan}");
         let again = attempt(&plan.keeping(&enough), manner).failure;

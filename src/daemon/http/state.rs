@@ -12,7 +12,7 @@ use super::table::cache::TableCache;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
-use crate::member::{EventRef, KeyringChange, NodeName};
+use crate::member::{EventRange, EventRef, KeyringChange, NodeName};
 use crate::node::{
     Backlog, DescribeError, Described, EventLog, Expected, JoinResult, KeysError, LeaveReport,
     Node, Snapshot, Stopped,
@@ -41,6 +41,10 @@ pub trait Membership: Send + Sync + 'static {
     fn backlog(&self) -> Backlog;
     /// Returns the delivery state of an event, or `None` if another node sent it.
     fn delivery(&self, event: EventRef) -> Pending<Result<Option<DeliveryState>, Stopped>>;
+    /// The ranges of this node's events that members have reported as lost.
+    fn reported_gaps(&self) -> Pending<Result<Vec<(NodeName, EventRange)>, Stopped>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
     /// Joins through `addresses` and returns the result for each.
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>>;
     /// Removes a member from the whole cluster and returns the progress.
@@ -90,6 +94,11 @@ impl Membership for Node {
     fn delivery(&self, event: EventRef) -> Pending<Result<Option<DeliveryState>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.delivery(event).await })
+    }
+
+    fn reported_gaps(&self) -> Pending<Result<Vec<(NodeName, EventRange)>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.reported_gaps().await })
     }
 
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>> {

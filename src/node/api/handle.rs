@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRef, NodeName};
+use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::driver::command::{Command, DescribeError, Described, Expected, LeaveReport};
 use crate::node::driver::traffic::Traffic;
@@ -128,8 +128,7 @@ impl Node {
         Ok(answer.await.map_err(|_| Stopped)??)
     }
 
-    /// The delivery state of an at-least-once event from this node. `None` for other events and for
-    /// expired ones.
+    /// The delivery state of an at-least-once event from this node. `None` for other events.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.
@@ -137,6 +136,19 @@ impl Node {
         let (reply, answer) = oneshot::channel();
         self.commands
             .send(Command::Delivery { event, reply })
+            .await
+            .map_err(|_| Stopped)?;
+        answer.await.map_err(|_| Stopped)
+    }
+
+    /// The ranges of this node's events that members have reported as lost, oldest first.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node has stopped.
+    pub async fn reported_gaps(&self) -> Result<Vec<(NodeName, EventRange)>, Stopped> {
+        let (reply, answer) = oneshot::channel();
+        self.commands
+            .send(Command::ReportedGaps { reply })
             .await
             .map_err(|_| Stopped)?;
         answer.await.map_err(|_| Stopped)

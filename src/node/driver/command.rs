@@ -5,7 +5,9 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use crate::member::{EventRef, Generation, KeyringChange, KeyringError, MetadataError, NodeName};
+use crate::member::{
+    EventRange, EventRef, Generation, KeyringChange, KeyringError, MetadataError, NodeName,
+};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::Stopped;
 use crate::protocol::{
@@ -94,6 +96,9 @@ pub(in crate::node) enum Command {
     Delivery {
         event: EventRef,
         reply: oneshot::Sender<Option<DeliveryState>>,
+    },
+    ReportedGaps {
+        reply: oneshot::Sender<Vec<(NodeName, EventRange)>>,
     },
     PollKeyrings {
         reply: oneshot::Sender<KeyringReport>,

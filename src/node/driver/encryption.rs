@@ -43,7 +43,7 @@ impl Driver {
                 from,
                 frame,
             };
-            self.core.handle(self.clock.now(), input, &mut self.outbox);
+            self.execute(input.into());
         } else if let Some(reply) = self.answers.remove(&stream) {
             // The peer may have disconnected.
             let _ = reply.send(vec![self.encryption.mark()]);

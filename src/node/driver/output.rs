@@ -5,7 +5,6 @@ use std::time::SystemTime;
 
 use super::Driver;
 use super::command::LeaveReport;
-use crate::member::EventRef;
 use crate::node::events::log::Logged;
 use crate::node::events::store::Arrival;
 use crate::node::net::outbound;
@@ -41,6 +40,9 @@ impl Driver {
         if grown {
             self.store.wake();
         }
+        if std::mem::take(&mut self.marks_due) {
+            self.note_marks();
+        }
         self.hand_over_arrivals();
         for transmit in outbox.transmits.drain(..) {
             self.transmit(transmit, now);
@@ -56,7 +58,10 @@ impl Driver {
 
     fn on_event(&mut self, event: &Event) {
         match event {
-            Event::Join { address, outcome } => self.joins.settle(*address, outcome),
+            Event::Join { address, outcome } => {
+                self.marks_due = true;
+                self.joins.settle(*address, outcome);
+            }
             Event::GenerationRaised(generation) => {
                 if let Err(error) = self.store.persist_generation(*generation) {
                     tracing::error!(%generation, %error, "cannot persist the generation");
@@ -83,14 +88,7 @@ impl Driver {
                 self.marks.advance(&event.event_ref());
                 self.arrivals.push(Arrival::Event(Arc::clone(event)));
             }
-            Event::UserMissed { first, last } => {
-                let upto = EventRef {
-                    sequence: *last,
-                    ..*first
-                };
-                self.marks.advance(&upto);
-                self.arrivals.push(Arrival::Missed(upto));
-            }
+            Event::UserMissed { first, last } => self.on_gap(first, *last),
             Event::KeyringChanged(ring) => self.use_ring(ring),
             Event::KeyringPolled(report) => self.report_keyrings(report),
             Event::Examined(report) => self.report_paths(report),

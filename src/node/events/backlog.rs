@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_bounded_by_number_and_bytes_and_free_again() {
+    fn slots_are_bounded_and_released_on_drop() {
         let backlog = Backlog::default();
         let mut places: Vec<Place> = (0..BACKLOG_EVENTS_MAX)
             .filter_map(|_| backlog.enter(10))

@@ -109,11 +109,6 @@ impl Gaps {
     pub fn clear_stalls(&mut self) {
         self.stalls.clear();
     }
-
-    pub fn remove_member(&mut self, member: NameHash) {
-        self.reported.retain(|&(_, reporter)| reporter != member);
-        self.stalls.remove(&member);
-    }
 }
 
 impl UserEvents {

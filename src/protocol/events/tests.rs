@@ -35,7 +35,8 @@ fn receiver(wire: WireRange) -> (UserEvents, Context) {
     let mut origin = identity(1);
     origin.generation = Generation(9);
     let mut record = origin.record().unwrap();
-    Arc::make_mut(record.metadata.as_mut().unwrap()).wire = wire;
+    let metadata = Arc::make_mut(&mut record.record).metadata.as_mut();
+    Arc::make_mut(metadata.unwrap()).wire = wire;
     cx.merge(&record);
     (UserEvents::new(&cx.config, cx.now), cx)
 }

@@ -1,4 +1,6 @@
-//! Events of clients in a cluster of agents: once everywhere, over restarts, to slow readers too.
+//! User events in a cluster of agents: delivery, restarts and slow readers.
+
+mod retention;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -12,7 +14,7 @@ use serde_json::{Value, json};
 use crate::agent::{Agent, BOUND, count, own_address, poll};
 use crate::support::{Dir, head, user_events};
 
-/// What the events say, in the order of the log.
+/// The payloads, in log order.
 fn payloads(agent: &Agent) -> Vec<String> {
     let events = user_events(agent);
     let said = |event: &Value| event["payload"].as_str().expect("text").to_owned();
@@ -41,10 +43,10 @@ fn cluster(number: usize) -> Vec<Agent> {
     agents
 }
 
-/// A run that keeps nothing is named by the second in which it started. Had it sent events in that
-/// second and crashed, those of a next run in it would be taken for repeats, and lost.
+/// Two runs that start in the same second share a generation, so their events would be taken for
+/// duplicates.
 #[test]
-fn who_keeps_nothing_sends_events_after_its_first_second() {
+fn an_agent_without_a_data_directory_waits_out_its_first_second() {
     for _ in 0..3 {
         let agent = Agent::start("n1", &["--profile", "local"]);
         let generation = publish(&agent, "early")["origin_generation"].as_u64();
@@ -55,7 +57,7 @@ fn who_keeps_nothing_sends_events_after_its_first_second() {
 }
 
 #[test]
-fn an_event_is_once_on_every_node_and_its_sender_knows() {
+fn every_node_logs_and_acknowledges_an_event() {
     let agents = cluster(3);
     let [first, second, third] = &agents[..] else {
         unreachable!("there are three")
@@ -92,7 +94,7 @@ fn an_event_is_once_on_every_node_and_its_sender_knows() {
 
 /// hashicorp/serf#465, #692, AgentWorkforce/relay#1607: a node that restarted got old events again.
 #[test]
-fn a_restart_brings_no_old_event_again_and_what_was_missed_once() {
+fn a_restarted_receiver_catches_up_without_duplicates() {
     let dir = Dir::new();
     let data = dir.data("n2");
     let first = Agent::start("n1", &["--profile", "local"]);
@@ -130,7 +132,7 @@ fn a_restart_brings_no_old_event_again_and_what_was_missed_once() {
         (all.len() >= 25).then_some(all)
     });
     assert_eq!(after, wanted, "each once, in order");
-    // Nothing comes late: the next event is the next one.
+    // No duplicate arrives before the next event.
     publish(&first, "25");
     let all = poll("the next", || {
         let all = payloads(&second);
@@ -142,7 +144,7 @@ fn a_restart_brings_no_old_event_again_and_what_was_missed_once() {
 /// hashicorp/serf#369, psviderski/uncloud PR#291, moby#5456: a stream that nobody read held up
 /// everything, or took all memory.
 #[test]
-fn a_stream_that_is_not_read_for_a_while_goes_on_without_a_gap_or_says_so() {
+fn a_stalled_stream_resumes_or_gets_a_reset() {
     let agent = Agent::start("n1", &[]);
     let from = head(&agent);
     let mut stream = TcpStream::connect(&agent.http).expect("it serves");
@@ -151,7 +153,7 @@ fn a_stream_that_is_not_read_for_a_while_goes_on_without_a_gap_or_says_so() {
         agent.http
     );
     stream.write_all(request.as_bytes()).expect("sent");
-    // It does not read while much more comes than the log holds.
+    // Publish more than the in-memory log holds while the client is not reading.
     let load = agent.command(&["bench", "charge", "--seconds", "3", "--connections", "16"]);
     assert!(load.status.success(), "{}", text(&load.stderr));
     let end = publish(&agent, "end")["id"].as_u64().expect("a number");
@@ -193,7 +195,7 @@ fn text(bytes: &[u8]) -> String {
 /// tendermint/tendermint#2600, prometheus/prometheus#496, aws/amazon-vpc-cni-k8s#112: names of
 /// peers, events or errors became labels, and the series grew without a limit.
 #[test]
-fn what_clients_choose_makes_no_series() {
+fn client_input_creates_no_metric_series() {
     let agent = Agent::start("n1", &[]);
     publish(&agent, "warm");
     let series = || {
@@ -277,9 +279,9 @@ fn piped(agent: &Agent, payload: &[u8]) -> Output {
     child.wait_with_output().expect("it ends")
 }
 
-/// A restart of the sender does not lose what the others have not got yet.
+/// Events survive even if no other member has received them.
 #[test]
-fn what_was_answered_is_told_after_a_crash() {
+fn accepted_events_survive_a_crash_of_the_sender() {
     let dir = Dir::new();
     let data = dir.data("n1");
     let mut first = Agent::start("n1", &["--profile", "local", "--data-dir", &data]);

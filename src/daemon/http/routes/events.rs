@@ -22,9 +22,9 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
-use crate::daemon::json::{EventJson, schema};
+use crate::daemon::json::{EventJson, GapJson, schema};
 use crate::daemon::store::Unreadable;
-use crate::member::NodeName;
+use crate::member::{EventRange, EventRef, NodeName};
 use crate::node::{LogEntry, Logged, Lookup, Page};
 use crate::protocol::DeliveryState;
 
@@ -170,8 +170,22 @@ struct DeliveryJson {
     delivered: Vec<String>,
     /// Alive and dead members that have not acknowledged the event.
     owed: Vec<String>,
-    /// Whether `owed` is empty.
+    /// Members that logged a gap in place of the event.
+    missed: Vec<String>,
+    /// Whether `owed` and `missed` are both empty.
     complete: bool,
+    /// Every range of this node's events that a member has reported as lost.
+    gaps: Vec<ReportedGapJson>,
+}
+
+/// Events of this node that a member could not obtain.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ReportedGap)]
+struct ReportedGapJson {
+    /// The member that lost the events.
+    member: String,
+    #[serde(flatten)]
+    range: GapJson,
 }
 
 async fn one_json(app: &App, entry: &LogEntry) -> OneJson {
@@ -179,7 +193,10 @@ async fn one_json(app: &App, entry: &LogEntry) -> OneJson {
         Logged::User(event) => {
             let delivery = app.node.delivery(event.event_ref()).await;
             // A stopped node has no delivery state.
-            delivery.unwrap_or_default().map(DeliveryJson::new)
+            let gaps = app.node.reported_gaps().await.unwrap_or_default();
+            delivery
+                .unwrap_or_default()
+                .map(|state| DeliveryJson::new(&event.event_ref(), state, &gaps))
         }
         _ => None,
     };
@@ -190,14 +207,23 @@ async fn one_json(app: &App, entry: &LogEntry) -> OneJson {
 }
 
 impl DeliveryJson {
-    fn new(state: DeliveryState) -> Self {
+    fn new(event: &EventRef, state: DeliveryState, gaps: &[(NodeName, EventRange)]) -> Self {
         let names = |names: Vec<NodeName>| {
             let mut names: Vec<_> = names.iter().map(NodeName::to_string).collect();
             names.sort();
+            names.dedup();
             names
         };
+        let covering = gaps.iter().filter(|(_, range)| range.contains(event));
+        let missed = names(covering.map(|(member, _)| member.clone()).collect());
+        let gaps = gaps.iter().map(|(member, range)| ReportedGapJson {
+            member: member.to_string(),
+            range: range.into(),
+        });
         DeliveryJson {
-            complete: state.owed.is_empty(),
+            complete: state.owed.is_empty() && missed.is_empty(),
+            missed,
+            gaps: gaps.collect(),
             delivered: names(state.delivered),
             owed: names(state.owed),
         }
@@ -283,4 +309,31 @@ async fn wait_for_page(
 /// Whether `page` ends a blocking read.
 fn is_ready(page: &Page, limit: usize) -> bool {
     !page.entries.is_empty() || page.reset.is_some() || (limit == 0 && page.next != page.head)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::Generation;
+
+    #[test]
+    fn an_event_in_a_reported_gap_is_not_complete() {
+        let name = |text: &str| text.parse::<NodeName>().expect("valid");
+        let gaps = [(
+            name("n2"),
+            EventRange::new(name("n1"), Generation(7), 2..=5),
+        )];
+        for (sequence, lost) in [(1, false), (2, true), (5, true), (6, false)] {
+            let event = EventRef {
+                sequence,
+                ..gaps[0].1.last_event()
+            };
+            let state = DeliveryState {
+                delivered: Vec::new(),
+                owed: Vec::new(),
+            };
+            let json = DeliveryJson::new(&event, state, &gaps);
+            assert_eq!((json.missed == ["n2"], json.complete), (lost, !lost));
+        }
+    }
 }

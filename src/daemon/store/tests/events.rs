@@ -1,4 +1,4 @@
-//! Events of clients: durable before they are seen, numbered without gaps, and never taken twice.
+//! Durability, numbering and deduplication of user events.
 
 use std::time::SystemTime;
 
@@ -71,7 +71,7 @@ fn users(entries: &[Arc<LogEntry>]) -> Vec<Arc<UserEvent>> {
 }
 
 #[test]
-fn an_event_is_on_the_disk_when_it_is_answered_and_comes_back() {
+fn an_accepted_event_survives_a_crash() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     fed.append(2);
@@ -85,7 +85,7 @@ fn an_event_is_on_the_disk_when_it_is_answered_and_comes_back() {
         panic!("nothing is durable");
     };
     assert_eq!(told[0].0.payload, b"a");
-    // Without an orderly end: as after kill -9.
+    // Simulate a crash by not closing the store.
     drop(fed);
     let (fed, restored) = Fed::open(&dir, "default", NOW);
     let ids: Vec<u64> = restored.events.iter().map(|entry| entry.id).collect();
@@ -99,7 +99,7 @@ fn an_event_is_on_the_disk_when_it_is_answered_and_comes_back() {
     assert_eq!(restored.user_events[1].key, Some(EventKey([1; 16])));
     assert_eq!(restored.marks.len(), 1);
     assert_eq!(restored.marks[0].upto.sequence, 2);
-    // A new life begins new numbers; the key is still the same event.
+    // A new generation restarts the sequence, but the key still names the same event.
     let next = accepted(&fed, None, "c").expect("accepted");
     assert_eq!((next.generation, next.sequence), (Generation(NOW + 1), 1));
     assert_eq!(accepted(&fed, Some(1), "b"), Ok(second));
@@ -107,7 +107,7 @@ fn an_event_is_on_the_disk_when_it_is_answered_and_comes_back() {
 }
 
 #[test]
-fn a_raised_generation_begins_new_numbers() {
+fn a_new_generation_restarts_the_sequence() {
     let dir = TestDir::new();
     let (fed, _) = Fed::open(&dir, "default", NOW);
     accepted(&fed, None, "a").expect("accepted");
@@ -121,7 +121,7 @@ fn a_raised_generation_begins_new_numbers() {
 
 /// hashicorp/serf#465, #692: a node that restarted got old events again.
 #[test]
-fn an_event_of_another_is_taken_once_also_after_a_restart() {
+fn received_events_are_deduplicated_across_restarts() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     let twenty: Vec<_> = (1..=20).map(|n| foreign(n, None, 5, "x")).collect();
@@ -136,7 +136,7 @@ fn an_event_of_another_is_taken_once_also_after_a_restart() {
     let all = users(&entries(&fed));
     let numbers: Vec<u64> = all.iter().map(|event| event.sequence).collect();
     assert_eq!(numbers, (1..=21).collect::<Vec<_>>());
-    // What is said to be kept nowhere is not waited for.
+    // An event below a skipped mark is not logged.
     let missed = EventRef {
         sequence: 30,
         ..all[0].event_ref()
@@ -171,7 +171,7 @@ fn every_generation_of_an_origin_keeps_its_mark() {
 }
 
 #[test]
-fn a_copy_under_a_key_is_not_logged_and_one_that_counts_more_is_told() {
+fn a_duplicate_key_is_logged_only_as_a_winning_conflict() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     let own = accepted(&fed, Some(1), "own").expect("accepted");
@@ -201,11 +201,11 @@ fn a_copy_under_a_key_is_not_logged_and_one_that_counts_more_is_told() {
 }
 
 #[test]
-fn an_event_that_cannot_be_written_leaves_no_gap_and_no_ghost() {
+fn a_failed_write_uses_no_id_or_sequence_number() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     let first = accepted(&fed, None, "a").expect("accepted");
-    // Another writer's lock stands in for a disk that takes nothing.
+    // Another writer's lock simulates a failing disk.
     let other = Connection::open(dir.file()).expect("opened");
     other.execute_batch("begin immediate").expect("locked");
     let answer = accept(&fed, draft(None, "b"));
@@ -232,9 +232,9 @@ fn an_event_that_cannot_be_written_leaves_no_gap_and_no_ghost() {
     assert_eq!(restored.events.len(), 4);
 }
 
-/// A commit that failed may be on the disk all the same: it has been answered as failed.
+/// A commit that was reported as failed may still have reached the disk.
 #[test]
-fn what_a_failed_commit_may_have_left_is_taken_back() {
+fn an_in_doubt_commit_is_undone() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     let kept = accepted(&fed, Some(1), "kept").expect("accepted");
@@ -306,7 +306,7 @@ fn a_restart_loads_no_more_payload_than_the_log_holds() {
 }
 
 #[test]
-fn a_database_that_is_written_anew_holds_the_events_and_marks() {
+fn a_recreated_database_has_the_events_and_marks() {
     let dir = TestDir::new();
     let (mut fed, _) = Fed::open(&dir, "default", NOW);
     accepted(&fed, Some(1), "a").expect("accepted");
@@ -331,7 +331,7 @@ fn a_database_that_is_written_anew_holds_the_events_and_marks() {
     assert_eq!(restored.marks.len(), 2);
 }
 
-/// As the first version wrote it.
+/// The tables of schema 1.
 const SCHEMA_1: &str = "
     create table node (
         only integer primary key check (only = 0),
@@ -352,7 +352,7 @@ const SCHEMA_1: &str = "
 ";
 
 #[test]
-fn a_database_of_schema_1_is_brought_to_the_present_one_in_place() {
+fn schema_1_is_migrated_in_place() {
     let dir = TestDir::new();
     fs::create_dir(dir.data()).expect("created");
     let old = Connection::open(dir.file()).expect("created");

@@ -31,7 +31,7 @@ fn ids(page: &Page) -> Vec<u64> {
 }
 
 #[test]
-fn ids_grow_by_one_from_the_generation_on() {
+fn ids_are_consecutive() {
     let log = EventLog::new(Generation(3), Vec::new(), None);
     let base = 3 << 20;
     assert_eq!((log.head(), log.oldest()), (base, base + 1));
@@ -48,7 +48,7 @@ fn ids_grow_by_one_from_the_generation_on() {
 }
 
 #[test]
-fn a_restart_goes_on_and_a_crash_leaves_a_gap_that_is_told() {
+fn ids_continue_after_a_restart_and_a_crash_causes_a_reset() {
     let held = || vec![entry(5), entry(6)];
     let clean = EventLog::new(Generation(1), held(), Some(7));
     assert_eq!(clean.append(SystemTime::now(), up()), Some(7));
@@ -63,7 +63,7 @@ fn a_restart_goes_on_and_a_crash_leaves_a_gap_that_is_told() {
     assert_eq!(crashed.get(7), Lookup::Gone);
     assert_eq!(crashed.get(id + 1), Lookup::Unknown);
     assert_eq!(crashed.read(5, 1).reset, None);
-    // Never backwards, whatever is claimed.
+    // Ids never decrease, even if the stored next id is wrong.
     let lied = EventLog::new(Generation(0), held(), Some(2));
     assert_eq!(lied.append(SystemTime::now(), up()), Some(7));
 }
@@ -114,8 +114,7 @@ fn user(payload: usize) -> Logged {
     }))
 }
 
-/// What is being made durable is not seen before it is, leaves no gap when it fails, and holds up
-/// nothing.
+/// Reserved entries stay invisible until filled, and a dropped reservation leaves no hole.
 #[test]
 fn reserved_ids_are_filled_or_given_back_and_appending_never_waits() {
     let log = EventLog::new(Generation(0), vec![entry(1)], None);
@@ -154,7 +153,7 @@ fn waiting_readers_see_a_filled_reservation_and_nothing_before() {
 }
 
 #[test]
-fn more_than_the_log_holds_may_come_during_a_reservation() {
+fn deferred_entries_are_bounded() {
     let log = EventLog::new(Generation(0), Vec::new(), Some(1));
     let reservation = log.reserve().expect("the first");
     for _ in 0..EVENTS_MAX + 5 {

@@ -64,7 +64,7 @@ fn foreign(sequence: u64, key: Option<u8>, unix_ms: u64, payload: &str) -> Arc<U
 }
 
 #[test]
-fn own_events_are_numbered_per_life_and_handed_on_in_order() {
+fn local_events_are_numbered_per_generation_and_confirmed_in_order() {
     let mut fed = Fed::new();
     let first = fed.accept(None, "a").expect("accepted");
     let second = fed.accept(None, "b").expect("accepted");
@@ -84,7 +84,7 @@ fn own_events_are_numbered_per_life_and_handed_on_in_order() {
 }
 
 #[test]
-fn a_key_is_one_event_and_another_event_under_it_is_refused() {
+fn reusing_a_key_for_another_event_is_refused() {
     let fed = Fed::new();
     let first = fed.accept(Some(1), "a").expect("accepted");
     assert_eq!(fed.accept(Some(1), "a"), Ok(first.clone()));
@@ -95,7 +95,7 @@ fn a_key_is_one_event_and_another_event_under_it_is_refused() {
 }
 
 #[test]
-fn events_of_others_are_logged_once_and_an_earlier_one_under_a_key_is_told() {
+fn received_events_are_deduplicated_and_key_conflicts_logged() {
     let mut fed = Fed::new();
     let late = fed.accept(Some(1), "b").expect("accepted");
     let arrivals = [
