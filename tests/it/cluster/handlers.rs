@@ -283,13 +283,13 @@ fn keys_differ_between_targets_and_agents_that_use_the_same_event_id() {
     let mut deliveries = BTreeMap::new();
     let generation = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs() + 3600;
     for name in ["n1", "n2"] {
-        // Clones of one machine that start in the same second use the same event ids.
+        // Clones of one data directory continue with the same event ids.
         let data = dir.data(name);
         Agent::start(name, &["--data-dir", &data]).kill();
         rusqlite::Connection::open(format!("{data}/rumord.db"))
             .and_then(|db| {
                 db.execute(
-                    "update node set node_id = 7, generation = ?1",
+                    "update node set node_id = 7, generation = ?1, next_event_id = 1 << 53",
                     [generation.cast_signed()],
                 )
             })

@@ -100,7 +100,7 @@ impl Outcome {
             wrong(format!("{} events were there twice", account.doubled));
         }
         account.mistakes.iter().cloned().for_each(&mut wrong);
-        node.tail().conflicts.iter().cloned().for_each(&mut wrong);
+        node.tail().violations.iter().cloned().for_each(&mut wrong);
         let per_minute = node.log_bytes() as f64 / KIB / minutes;
         if per_minute > bounds.log_kib_per_minute {
             let end = node.log_end(10);

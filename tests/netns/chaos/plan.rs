@@ -93,7 +93,8 @@ impl Draw {
             2 => self.pauses(begin),
             _ => self.blocks(begin),
         }
-        self.quick_restart(begin);
+        // The round with long absences gets a crash loop that overlaps them.
+        self.quick_restarts(begin, if round.is_multiple_of(4) { 6 } else { 1 });
     }
 
     fn background(&mut self, turn: usize, begin: f64) {
@@ -210,13 +211,18 @@ impl Draw {
         self.add(at + 6.0, length, unheard);
     }
 
-    /// Kills a node and restarts it at once.
-    fn quick_restart(&mut self, begin: f64) {
+    /// Kills a node `times` times, restarting it at once.
+    fn quick_restarts(&mut self, begin: f64, times: u32) {
         let at = begin + self.rng.random_range(18.0..20.0);
         let length = self.rng.random_range(0.0..0.5);
         let nodes = vec![self.free_node()];
-        let uptime_ahead = None;
-        self.add(at, length, killed(nodes, uptime_ahead));
+        for earlier in 0..times {
+            self.add(
+                at - 2.5 * f64::from(earlier),
+                length,
+                killed(nodes.clone(), None),
+            );
+        }
     }
 
     fn long(&mut self) -> f64 {

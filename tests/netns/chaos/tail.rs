@@ -20,8 +20,11 @@ pub struct Tail {
     pub doubled: u64,
     /// Members that were declared dead, and when.
     pub deaths: Vec<(String, SystemTime)>,
-    /// Conflicts: never expected.
-    pub conflicts: Vec<String>,
+    /// Key conflicts, gaps and events out of order. Every sender has a data directory and nothing
+    /// expires during a run, so none of these is ever expected.
+    pub violations: Vec<String>,
+    /// The generation and sequence number of the last event from each origin.
+    positions: BTreeMap<String, (Option<u64>, Option<u64>)>,
 }
 
 impl Tail {
@@ -46,6 +49,7 @@ impl Tail {
     /// Resets the delivered events, for a node that restarts without data.
     pub fn reset(&mut self) {
         self.events.clear();
+        self.positions.clear();
     }
 
     fn take(&mut self, event: &Value) {
@@ -55,13 +59,20 @@ impl Tail {
                 let times = self.events.entry(text("payload")).or_default();
                 *times += 1;
                 self.doubled += u64::from(*times > 1);
+                let position = (
+                    event["origin_generation"].as_u64(),
+                    event["sequence"].as_u64(),
+                );
+                if self.positions.insert(text("origin"), position) >= Some(position) {
+                    self.violations.push(format!("out of order: {event}"));
+                }
             }
             Some("member-dead") => {
                 let time = humantime::parse_rfc3339(&text("time"));
                 self.deaths
                     .push((text("member"), time.expect("RFC 3339, as documented")));
             }
-            Some("conflict") => self.conflicts.push(event.to_string()),
+            Some("conflict" | "gap") => self.violations.push(event.to_string()),
             _ => {}
         }
     }
