@@ -26,7 +26,7 @@ fn of_file(path: PathBuf) -> Case {
         .file_stem()
         .map(|stem| stem.to_string_lossy().into_owned());
     Case {
-        name: format!("scenes::{}", stem.unwrap_or_default()),
+        name: format!("scenario_files::{}", stem.unwrap_or_default()),
         run: Box::new(move || must_hold(&Scenario::read(&path))),
     }
 }

@@ -195,7 +195,7 @@ fn a_wrong_advertised_address_is_distinguished_from_a_firewall() {
     let (failed, text) = failures(&forwarded);
     assert_eq!(failed, []);
     assert!(
-        text.contains("right only where the address is forwarded"),
+        text.contains("works only if the address is forwarded"),
         "{text}"
     );
     let mut loopback = healthy();
