@@ -166,8 +166,6 @@ impl fmt::Debug for NameHash {
 mod tests {
     use super::*;
 
-    /// hashicorp/nomad PR#915, hashicorp/serf PR#612, ansible/receptor#396: names counted in
-    /// characters but limited in bytes, blanks and control characters accepted.
     #[test]
     fn long_names_are_shortened_to_distinct_names() {
         let shorten = |suffix: &str| NodeName::shorten(&format!("{}{suffix}", "a".repeat(63)));
@@ -179,6 +177,8 @@ mod tests {
         assert_eq!(shorten(&"b".repeat(191)), Err(NameError::TooLong(254)));
     }
 
+    /// hashicorp/nomad PR#915, hashicorp/serf PR#612, ansible/receptor#396: names counted in
+    /// characters but limited in bytes, blanks and control characters accepted.
     #[test]
     fn odd_names_are_rejected_with_the_reason() {
         let check = |text: &str| text.parse::<NodeName>();

@@ -1,4 +1,4 @@
-//! Golden bytes, and hostile ones.
+//! Golden encodings and malformed input.
 
 use super::*;
 use std::sync::Arc;
@@ -326,7 +326,7 @@ fn messages_of_a_join() -> [Message; 7] {
     ]
 }
 
-/// Two keys of a ring: one that seals, one that was removed.
+/// A keyring with a primary key and a removed key.
 fn ring() -> Keyring {
     let key = |n: u8| Key::new(Zeroizing::new([n; KEY_BYTES]));
     let author = sender().member;
@@ -423,7 +423,7 @@ fn golden_bytes() {
     encodes_as(&messages()[..expected.len()], &expected);
 }
 
-/// A member asks to be asked back over a stream, and hears that it was.
+/// A request for a reverse TCP probe, and its confirmation.
 #[test]
 fn golden_bytes_of_the_mark_for_streams() {
     let mark = || vec![Extension::mark(Extension::BY_STREAM)];
@@ -486,9 +486,9 @@ fn golden_bytes_of_events() {
     encodes_as(&messages_of_events(), &expected);
 }
 
-/// The golden messages as fuzzing begins with them: a file, because other programs read it.
+/// The fuzzer reads its seeds from `golden.txt`, which must match these messages.
 #[test]
-fn the_file_of_golden_messages_is_theirs() {
+fn the_golden_file_is_up_to_date() {
     let line = |message: &Message| {
         let bytes = hex(&encode(cluster(), message));
         format!("{} {bytes}\n", message.kind().as_str())
@@ -503,7 +503,7 @@ fn the_file_of_golden_messages_is_theirs() {
 
 #[test]
 fn golden_bytes_of_keys() {
-    /// The ids of the two keys, who changed the ring, and its sum.
+    /// The two key ids, the author of the change and the keyring checksum.
     const GONE: &str = "4571e14b8ad43b7f";
     const KEPT: &str = "90be15620e53c792";
     const AUTHOR: &str = "65c45503cfc8c4f7";
@@ -527,7 +527,7 @@ fn the_cluster_tag_is_pinned() {
 }
 
 #[test]
-fn every_message_survives_the_wire() {
+fn every_message_round_trips() {
     assert_eq!(messages().len(), MessageKind::ALL.len(), "one of each kind");
     for message in messages() {
         let bytes = encode(cluster(), &message);
@@ -535,8 +535,6 @@ fn every_message_survives_the_wire() {
     }
 }
 
-/// hashicorp/memberlist#236, hashicorp/serf#339, caio/foca#35: truncated and garbage packets
-/// crashed the process.
 #[test]
 fn golden_bytes_of_the_checksum() {
     let mut frame = *b"rM\x01\x00\x11\x22\x33\x44\x01body";
@@ -563,6 +561,8 @@ fn the_checksum_rejects_every_flipped_bit() {
     }
 }
 
+/// hashicorp/memberlist#236, hashicorp/serf#339, caio/foca#35: truncated and garbage packets
+/// crashed the process.
 #[test]
 fn truncation_at_every_length_and_trailing_bytes_are_refused() {
     for message in messages() {
@@ -583,7 +583,7 @@ fn truncation_at_every_length_and_trailing_bytes_are_refused() {
 }
 
 #[test]
-fn frames_of_others_are_told_apart_without_decoding() {
+fn foreign_frames_are_rejected_by_their_header() {
     let bytes = encode(cluster(), &messages()[0]);
     let changed = |place: usize, byte: u8| {
         let mut other = bytes.clone();
@@ -675,7 +675,7 @@ fn the_largest_metadata_fits_a_frame() {
     let expected = match message {
         Message::Values(mut values) => {
             let mut records = std::mem::take(&mut values.records).into_vec();
-            // Without a lease there is nothing left of one.
+            // The remaining time is not encoded without a lease.
             records[0].lease_left = Duration::ZERO;
             values.records = records.into();
             Message::Values(values)
@@ -691,7 +691,7 @@ fn the_largest_metadata_fits_a_frame() {
     assert!(update_bytes(&Update::Announced(longest)) <= 200);
 }
 
-/// The largest event fits one frame of a stream, and what is said of it any datagram.
+/// The largest event fits a stream frame, and its announcement fits a datagram.
 #[test]
 fn the_largest_event_fits_a_frame() {
     let event = UserEvent {
