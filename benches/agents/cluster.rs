@@ -14,8 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::program::{Change, Program, gossip_address};
 use crate::usage::Usage;
 
-/// Long enough for several anti-entropy rounds. Reaching it fails the benchmark.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
+/// Long enough for an anti-entropy round. Reaching it fails the benchmark.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for gossip and open suspicions to finish.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Time for piggybacked updates to drain before idle traffic is counted.

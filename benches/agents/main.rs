@@ -1,7 +1,7 @@
 //! Compares clusters of real rumord and Serf agents on loopback, and prints a Markdown table.
 //!
 //! ```text
-//! cargo bench --bench agents -- --nodes 20,100
+//! cargo bench --bench agents -- --nodes 20,50
 //! ```
 //!
 //! Both programs go through the same code: they are controlled by signals and observed through
