@@ -27,6 +27,10 @@ pub(super) struct Arguments {
     /// Member name
     #[arg(value_name = "NAME")]
     name: String,
+    /// Remove it without a probe, even if this node is isolated. A member that is still running
+    /// drops out of the cluster until it restarts or rejoins
+    #[arg(long)]
+    force: bool,
     /// Wait until all alive members have removed it, or the removal is refused
     #[arg(long)]
     wait: bool,
@@ -45,7 +49,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let started = Instant::now();
     let progress = Progress::start("contacting members");
     loop {
-        let answer = request_removal(&client, &arguments.name)?;
+        let answer = request_removal(&client, arguments)?;
         if !arguments.wait || is_complete(&answer) {
             drop(progress);
             return show(arguments.format, &answer.body, |_| describe(&answer) + "\n");
@@ -60,8 +64,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
-fn request_removal(client: &Client, name: &str) -> Result<Answer, Failure> {
-    let path = member_path(name)?;
+fn request_removal(client: &Client, arguments: &Arguments) -> Result<Answer, Failure> {
+    let query = if arguments.force { "?force=true" } else { "" };
+    let path = member_path(&arguments.name)? + query;
     client.delete(&path, FORGET_WAIT)?.done()
 }
 

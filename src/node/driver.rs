@@ -341,9 +341,12 @@ impl Driver {
                     .handle(self.clock.now(), Input::Return, &mut self.outbox);
                 self.joins.look_up(addresses, reply);
             }
-            Command::Forget { name, reply } => {
-                let input = Input::Forget { name: &name };
-                self.core.handle(self.clock.now(), input, &mut self.outbox);
+            Command::Forget { name, force, reply } => {
+                self.execute(if force {
+                    crate::protocol::Command::ForceForget(&name)
+                } else {
+                    Input::Forget { name: &name }.into()
+                });
                 // The caller may have stopped waiting.
                 let _ = reply.send(self.core.forgetting(&name));
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::outbox::StreamId;
 use super::{Input, MetadataOutcome, Outbox};
-use crate::member::{EventRange, MetadataError, UserEvent};
+use crate::member::{EventRange, MetadataError, NodeName, UserEvent};
 
 /// An operation on a node.
 #[derive(Debug)]
@@ -20,6 +20,9 @@ pub enum Command<'a> {
     /// cluster. The node must already receive at the new address. The result is reported as
     /// [`Notification::AddressSet`].
     SetAddress(SocketAddr),
+    /// Like [`Input::Forget`], but without probing the member first, so it also works on an
+    /// isolated node. A member that is still running falls silent until it restarts or rejoins.
+    ForceForget(&'a NodeName),
     /// Declares that the caller stores events. The node then requests events that have left its
     /// cache with [`Notification::ReadEvents`], and pauses delivery while many events await
     /// [`Input::Stored`]. From now on, [`Input::Request`] must be passed as a command.

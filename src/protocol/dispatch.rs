@@ -62,6 +62,15 @@ impl Subsystems {
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);
             }
+            Command::ForceForget(name) => {
+                let member = name.hash();
+                if cx.life == Life::Ready && cx.table.active().contains(&member) {
+                    let gossip = &mut self.piggyback.gossip;
+                    self.membership
+                        .declare_forgotten(cx, gossip, &mut self.prober, member);
+                }
+                self.on_input(cx, Input::Forget { name });
+            }
             Command::SetAddress(address) => {
                 let outcome = self
                     .lifecycle

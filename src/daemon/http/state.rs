@@ -49,6 +49,10 @@ pub trait Membership: Send + Sync + 'static {
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>>;
     /// Removes a member from the whole cluster and returns the progress.
     fn forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>>;
+    /// Removes a member without probing it first. Defaults to [`forget`](Self::forget).
+    fn force_forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>> {
+        self.forget(name)
+    }
     /// Asks all alive members which keys they hold.
     fn keys(&self) -> Pending<Result<KeyringReport, KeysError>>;
     /// Changes the keyring on every member.
@@ -109,6 +113,11 @@ impl Membership for Node {
     fn forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.forget(name).await })
+    }
+
+    fn force_forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.force_forget(name).await })
     }
 
     fn keys(&self) -> Pending<Result<KeyringReport, KeysError>> {

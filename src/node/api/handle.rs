@@ -175,9 +175,22 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
+        self.request_forget(name, false).await
+    }
+
+    /// Like [`forget`](Self::forget), but without probing the member first, so it also works on an
+    /// isolated node. A member that is still running falls silent until it restarts or rejoins.
+    ///
+    /// # Errors
+    /// [`Stopped`] when the node has stopped.
+    pub async fn force_forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
+        self.request_forget(name, true).await
+    }
+
+    async fn request_forget(&self, name: NodeName, force: bool) -> Result<Forgetting, Stopped> {
         let (reply, answer) = oneshot::channel();
         self.commands
-            .send(Command::Forget { name, reply })
+            .send(Command::Forget { name, force, reply })
             .await
             .map_err(|_| Stopped)?;
         answer.await.map_err(|_| Stopped)

@@ -83,6 +83,7 @@ pub(in crate::node) enum Command {
     },
     Forget {
         name: NodeName,
+        force: bool,
         reply: oneshot::Sender<Forgetting>,
     },
     Leave {

@@ -155,3 +155,28 @@ fn who_was_removed_while_it_stood_still_says_so_and_comes_back_by_joining() {
     drop(third);
     std::fs::remove_dir_all(&dir).expect("it was made");
 }
+
+#[test]
+fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
+    let [survivor, second, third] = three("local");
+    drop([second, third]);
+    survivor.wait_for("both peers dead", |table| count(table, "dead") == 2);
+    survivor.wait_for_status("/v1/sd/prometheus", 503);
+    assert!(refused(&survivor, &["n2"]).contains("--force"));
+    for name in ["n2", "n3", "n3"] {
+        done(&survivor, &[name, "--force"]);
+    }
+    survivor.wait_for_status("/v1/sd/prometheus", 200);
+    survivor.wait_for("no dead peer", |table| count(table, "dead") == 0);
+    assert!(survivor.command(&["wait", "--converged"]).status.success());
+    assert!(refused(&survivor, &["n1", "--force"]).contains("this node itself"));
+}
+
+#[test]
+fn a_running_member_forgotten_by_force_can_rejoin() {
+    let [first, _second, third] = three("lan");
+    done(&first, &["n3", "--force", "--wait"]);
+    third.wait_for_status("/readyz", 503);
+    assert!(third.command(&["join", &first.gossip]).status.success());
+    first.wait_for("n3 back", |table| count(table, "alive") == 3);
+}

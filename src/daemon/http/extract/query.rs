@@ -72,6 +72,15 @@ impl Parameters {
         }
     }
 
+    /// A boolean parameter. It is false if absent, and true if given without a value.
+    pub(crate) fn flag(&self, name: &'static str) -> Result<bool, Problem> {
+        match self.one(name)? {
+            Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
+            None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
+            Some(_) => Err(Problem::parameter(name, "expected true or false")),
+        }
+    }
+
     /// The unsigned integer under `name`.
     pub(crate) fn integer(&self, name: &'static str) -> Result<Option<u64>, Problem> {
         let refuse = |_| Problem::parameter(name, "expected an integer from 0 to 2^64 - 1");

@@ -50,13 +50,19 @@ pub(crate) async fn forget(
     path: Result<Path<String>, PathRejection>,
     query: Parameters,
 ) -> Result<Response, Problem> {
-    query.allow(&[])?;
+    query.allow(&["force"])?;
+    let force = query.flag("force")?;
     let given = path_text(path)?;
     let Ok(name) = NodeName::shorten(&given) else {
         return Err(unknown(&given, &app.node.snapshot()));
     };
-    tracing::info!(member = %name, "forget requested over HTTP");
-    let progress = app.node.forget(name.clone()).await.map_err(stopped)?;
+    tracing::info!(member = %name, force, "forget requested over HTTP");
+    let request = if force {
+        app.node.force_forget(name.clone())
+    } else {
+        app.node.forget(name.clone())
+    };
+    let progress = request.await.map_err(stopped)?;
     let Some(answer) = answer(name.as_str(), progress) else {
         let refused = refuse(name.as_str(), progress);
         return Err(refused.unwrap_or_else(|| unknown(&given, &app.node.snapshot())));
@@ -76,6 +82,10 @@ pub(crate) fn forget_doc() -> Operation {
             "name",
             string(),
             "The member's name or full name, ignoring case.",
+        )
+        .flag(
+            "force",
+            "Skip the probe. This also works on an isolated node.",
         )
         .json::<ForgetAnswer<'_>>(202, "The progress of the removal.")
         .error(404, "No member has this name.")
@@ -131,7 +141,8 @@ fn refuse(name: &str, progress: Forgetting) -> Option<Problem> {
             StatusCode::SERVICE_UNAVAILABLE,
             format!(
                 "this node has no contact with any other member and cannot tell whether {name} \
-                 is running; send the request to a connected member"
+                 is running; send the request to a connected member, or use rumord forget \
+                 --force (?force=true) if it is gone for good"
             ),
         ),
         Forgetting::Busy => (

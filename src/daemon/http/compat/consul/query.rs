@@ -71,7 +71,7 @@ impl ConsulQuery {
         Ok(ConsulQuery {
             after: query.integer("index")?.unwrap_or(0),
             wait: wait.min(WAIT_MAX),
-            passing: flag(query, "passing")?,
+            passing: query.flag("passing")?,
             tags: query.all("tag").map(str::to_owned).collect(),
             meta: query.all("node-meta").map(pair).collect::<Result<_, _>>()?,
             near: query.one("near")?.map(str::to_owned),
@@ -117,16 +117,6 @@ impl ConsulQuery {
         if self.near.as_ref().is_some_and(here) {
             found.sort_by(|one, other| host(one).compare_distance(&host(other)));
         }
-    }
-}
-
-/// Parses a boolean as Consul does. A parameter without a value is true.
-fn flag(query: &Parameters, name: &'static str) -> Result<bool, Problem> {
-    match query.one(name)? {
-        None => Ok(false),
-        Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
-        Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-        Some(_) => Err(Problem::parameter(name, "expected true or false")),
     }
 }
 
