@@ -30,43 +30,7 @@ fn templates(world: &World, rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
         generation: process.generation,
         version: rumord::member::Version(50),
     };
-    let digest = wire::Digest {
-        sender,
-        ask: wire::Ask(1),
-        cookie: None,
-        salt: wire::Salt(7),
-        summary: match rng.random() {
-            true => wire::Summary::Records(vec![wire::ShortId(1); 5].into()),
-            false => wire::Summary::Buckets(vec![wire::BucketSum(9); 512].into()),
-        },
-        extensions: wire::List::default(),
-    };
-    let difference = wire::Difference {
-        sender,
-        ask: wire::Ask(rng.next_u32()),
-        place: wire::Place::ONLY,
-        cookie: wire::Cookie(3),
-        advice: wire::Advice::GoOn,
-        adopted: 1,
-        buckets: vec![wire::Bucket {
-            number: 5,
-            ids: vec![wire::ShortId(8)].into(),
-        }]
-        .into(),
-        wanted: vec![wire::ShortId(9)].into(),
-        records: records.clone().into(),
-        extensions: wire::List::default(),
-    };
-    let delta = wire::Delta {
-        sender,
-        ask: wire::Ask(1),
-        cookie: None,
-        salt: wire::Salt(7),
-        wanted: vec![wire::ShortId(4); 3].into(),
-        records: records.clone().into(),
-        last: rng.random(),
-        extensions: wire::List::default(),
-    };
+    let (digest, difference, delta) = anti_entropy_messages(sender, &records, rng);
     let announced = records.iter().filter_map(|told| {
         let metadata = told.record.current_metadata()?;
         Some(wire::Update::Announced(wire::Announcement {
@@ -120,6 +84,51 @@ fn templates(world: &World, rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
     .iter()
     .map(|message| wire::encode(cluster, message))
     .collect()
+}
+
+fn anti_entropy_messages(
+    sender: wire::Sender,
+    records: &[wire::RecordUpdate],
+    rng: &mut Xoshiro256PlusPlus,
+) -> (wire::Digest, wire::Difference, wire::Delta) {
+    let digest = wire::Digest {
+        sender,
+        ask: wire::Ask(1),
+        cookie: None,
+        salt: wire::Salt(7),
+        summary: match rng.random() {
+            true => wire::Summary::Records(vec![wire::ShortId(1); 5].into()),
+            false => wire::Summary::Buckets(vec![wire::BucketSum(9); 512].into()),
+        },
+        extensions: wire::List::default(),
+    };
+    let difference = wire::Difference {
+        sender,
+        ask: wire::Ask(rng.next_u32()),
+        place: wire::Place::ONLY,
+        cookie: wire::Cookie(3),
+        advice: wire::Advice::GoOn,
+        adopted: 1,
+        buckets: vec![wire::Bucket {
+            number: 5,
+            ids: vec![wire::ShortId(8)].into(),
+        }]
+        .into(),
+        wanted: vec![wire::ShortId(9)].into(),
+        records: records.to_vec().into(),
+        extensions: wire::List::default(),
+    };
+    let delta = wire::Delta {
+        sender,
+        ask: wire::Ask(1),
+        cookie: None,
+        salt: wire::Salt(7),
+        wanted: vec![wire::ShortId(4); 3].into(),
+        records: records.to_vec().into(),
+        last: rng.random(),
+        extensions: wire::List::default(),
+    };
+    (digest, difference, delta)
 }
 
 fn mutated(template: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
