@@ -70,8 +70,10 @@ choice! {
 
 choice! {
     /// Whether TLS clients must present a certificate when a client CA is configured.
+    #[derive(Default)]
     TlsClientAuth {
         /// Reject connections without a client certificate.
+        #[default]
         Required = "required",
         /// Allow reads without a client certificate.
         Optional = "optional",

@@ -47,9 +47,3 @@ impl HttpSecurity {
         missing.next().map(|(_, _, names)| names)
     }
 }
-
-impl Default for TlsClientAuth {
-    fn default() -> Self {
-        TlsClientAuth::Required
-    }
-}

@@ -195,7 +195,7 @@ async fn forget_errors_state_cause_and_remedy() {
     }
     let refused = forget(&api, "running").await.json();
     assert_eq!(refused["state"], "refused");
-    let detail = forget(&api, "n3?force=true").await.problem(400);
+    let detail = forget(&api, "n3?force=maybe").await.problem(400);
     assert!(detail.contains("force"), "{detail}");
 }
 

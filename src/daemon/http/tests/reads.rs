@@ -158,7 +158,7 @@ async fn readiness_is_a_status_code_and_verbose_names_the_cause() {
         (Readiness::Joining, "[-]join "),
         (
             Readiness::ClockAhead,
-            "[-]clock this node's clock is more than a day ahead",
+            "[-]clock this node's generation is more than a day ahead",
         ),
         (Readiness::Leaving, "[-]serving "),
         (Readiness::Forgotten, "[-]membership this node was removed"),
