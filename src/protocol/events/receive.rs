@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::broadcast::fits_datagram;
 use super::broadcast_queue::Broadcast;
+use super::fetch_queue::FetchKey;
 use super::series::{Offered, SEQUENCE_MAX, Series};
 use super::write_window::WriteWindow;
-use super::{HOP_LAST, UserEvents, has_ended};
+use super::{HOP_LAST, UserEvents, has_ended, is_v1};
 use crate::member::{Delivery, EventRef, NameHash, UserEvent};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::outbox::Event;
@@ -170,6 +171,12 @@ impl UserEvents {
         self.has_joined = true;
         let reference = event.event_ref();
         let reliable = event.delivery == Delivery::AtLeastOnce;
+        if reliable && self.needs_link(cx, &reference, sender) {
+            let delay = cx.config.event_link;
+            self.want(cx, &reference, reference.origin, delay);
+            self.fetches.mark_certain(&FetchKey::of(&reference));
+            return false;
+        }
         let offered = self.offer(cx, event, &reference);
         let count = match &offered {
             Offered::New(ready) if ready.is_empty() => Some(EventCount::Held),
@@ -196,6 +203,17 @@ impl UserEvents {
         }
         self.deliver(cx, ready);
         true
+    }
+
+    /// Whether `event` starts a series but came from a version 1 peer, which drops links. The origin
+    /// is then asked first; the peer's copy is accepted only if that fails.
+    fn needs_link(&self, cx: &Context, event: &EventRef, sender: NameHash) -> bool {
+        event.sequence == 1
+            && is_v1(cx, sender)
+            && !is_v1(cx, event.origin)
+            && cx.table.is_active(event.origin)
+            && !self.sequencer.has(event)
+            && !self.fetches.has_tried_origin(&FetchKey::of(event))
     }
 
     fn offer(&mut self, cx: &Context, event: &Arc<UserEvent>, reference: &EventRef) -> Offered {

@@ -179,3 +179,48 @@ fn attributes_and_capabilities_pass_through_a_released_agent() {
     assert_eq!(member(&table, short_name.as_str())["wire_version"], 2);
     assert_eq!(member(&table, "old")["wire_version"], 1);
 }
+
+/// A released agent knows only an origin's last four generations and forwards no links to earlier
+/// ones. Current agents must not lose events by catching up from it.
+#[test]
+fn a_released_seed_does_not_hide_early_generations() {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let dir = Dir::new();
+    let seed = Starting::spawn_program(&[&released], "n1", &[]).ready();
+    let start = |name: &str, flags: &[&str]| {
+        let common = ["--data-dir", &dir.data(name), "--join", &seed.gossip];
+        let agent = Agent::start(name, &[&common[..], flags].concat());
+        agent.wait_for_status("/readyz", 200);
+        agent
+    };
+    let has = |agent: &Agent, payload: &str| {
+        poll(payload, || {
+            (user_events(agent).last()?["payload"] == payload).then_some(())
+        });
+    };
+    let (mut receiver, mut sender) = (start("n3", &[]), start("n2", &[]));
+    let expected: Vec<String> = (0..=8).map(|n| n.to_string()).collect();
+    for payload in &expected {
+        sender.kill();
+        sender = start("n2", &["--bind", &sender.gossip]);
+        sender.post(
+            "/v1/events",
+            &json!({"name": "tick", "payload": payload}).to_string(),
+        );
+        has(&seed, payload);
+        if payload == "0" {
+            has(&receiver, payload);
+            receiver.kill();
+        }
+    }
+    let receiver = start("n3", &["--bind", &receiver.gossip]);
+    has(&receiver, "8");
+    let events = user_events(&receiver);
+    let payloads: Vec<_> = events
+        .iter()
+        .map(|event| event["payload"].clone())
+        .collect();
+    assert_eq!(payloads, expected);
+}
