@@ -1,6 +1,6 @@
 //! A simulated event store that checks delivery guarantees.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rumord::member::{Delivery, EventRange, EventRef, Generation, NameHash, UserEvent};
@@ -33,6 +33,8 @@ pub struct EventStore {
     newest: BTreeMap<(NameHash, Delivery), (Generation, u64)>,
     /// The ranges reported as lost.
     gaps: Vec<EventRange>,
+    /// Lost events that no member alive in this node's table had when it gave up.
+    pub(crate) unobtainable: BTreeSet<EventRef>,
     /// Whether the current process has attached this store to its core.
     attached: bool,
     /// The processes that wrote it.

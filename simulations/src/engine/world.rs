@@ -363,6 +363,9 @@ impl World {
     }
 
     fn on_event(&mut self, id: ProcessId, event: Event) {
+        if let Event::UserMissed { first, last } = &event {
+            self.note_unobtainable(id, first, *last);
+        }
         let process = &mut self.processes[id.0];
         let sound = self
             .checker

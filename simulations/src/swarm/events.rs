@@ -140,8 +140,8 @@ pub fn pending(world: &World, core: &[ProcessId], sent: &[Sent]) -> Result<(), S
     Ok(())
 }
 
-/// Whether a gap may stand in for `event`: it has expired, or its origin lost its data directory
-/// and went on to send events that can overtake it.
+/// Whether a gap may stand in for `event` although an alive member has it: it has expired, or its
+/// origin lost its data directory and went on to send events that can overtake it.
 fn may_be_lost(world: &World, sent: &[Sent], sending: &Sent, event: &EventRef) -> bool {
     let overtakes = |other: &Sent| {
         let later = |it: &EventRef| it.origin == event.origin && it.generation > event.generation;
@@ -170,7 +170,8 @@ fn all_have(
             record.is_some_and(|record| record.standing.generation >= event.generation)
         };
         let lost = process.store.has_lost(event);
-        let covered = process.store.has(event) || (lost && may_be_lost);
+        let justified = may_be_lost || process.store.unobtainable.contains(event);
+        let covered = process.store.has(event) || (lost && justified);
         if obliged && listed(process) && listed(holder) && !covered {
             let verb = if lost { "gave up on" } else { "lacks" };
             return Err(format!(

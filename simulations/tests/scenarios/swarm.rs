@@ -39,6 +39,13 @@ fn schedules_that_once_failed_pass() {
     }
 }
 
+/// The origin is down for 90 s, and the other members have lost their data directories.
+#[test]
+fn a_gap_covers_events_that_no_alive_member_has() {
+    let plan = Plan::draw(700_955).keeping(&[0, 10, 14, 16, 17].into());
+    assert_eq!(attempt(&plan, Manner::PLAIN).failure, None, "{plan}");
+}
+
 #[test]
 fn a_replay_is_the_same_run() {
     let once = printed(&["replay", "--seed", "3"]);

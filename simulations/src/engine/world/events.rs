@@ -83,6 +83,26 @@ impl World {
         );
     }
 
+    /// Records which events of a gap the process could not have fetched from any member.
+    pub(super) fn note_unobtainable(&mut self, id: ProcessId, first: &EventRef, last: u64) {
+        let node = &self.processes[id.0].node;
+        let alive = |peer: &Process| {
+            node.record_of(&peer.name)
+                .is_some_and(|it| it.standing.status.is_active())
+        };
+        let gap = self.published.range(
+            *first..=EventRef {
+                sequence: last,
+                ..*first
+            },
+        );
+        let unobtainable: Vec<EventRef> = gap
+            .map(|(&event, _)| event)
+            .filter(|event| !self.up().any(|peer| peer.store.has(event) && alive(peer)))
+            .collect();
+        self.processes[id.0].store.unobtainable.extend(unobtainable);
+    }
+
     /// Whether `event` is older than the retention period.
     pub(crate) fn has_expired(&self, event: &EventRef) -> bool {
         self.published
