@@ -24,6 +24,7 @@ mod codec;
 mod event;
 mod exchange;
 mod extension;
+mod fast_path;
 mod heartbeats;
 mod holders;
 mod keyring;
@@ -33,7 +34,6 @@ mod message;
 mod reach;
 mod sealer;
 mod sealing;
-mod usual;
 mod values;
 
 use crate::member::{Metadata, UserEvent, keyed_hash};
@@ -126,7 +126,7 @@ pub enum Carrier {
 pub fn encode(cluster: ClusterTag, message: &Message) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(160);
     put_head(cluster, message.kind() as u8, &mut bytes);
-    if !usual::write(message, &mut bytes) {
+    if !fast_path::write(message, &mut bytes) {
         message.encode_body(&mut bytes);
     }
     bytes
@@ -162,7 +162,7 @@ pub fn decode(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<Mes
         return Err(DecodeError::Sealed);
     }
     let kind = MessageKind::from_wire(kind).ok_or(DecodeError::UnknownType)?;
-    match usual::read(kind, body) {
+    match fast_path::read(kind, body) {
         Some(message) => Ok(message),
         None => Message::decode_body(kind, body, carrier),
     }

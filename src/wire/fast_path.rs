@@ -1,9 +1,8 @@
-//! Pings and acks as they usually are, written and read without the codec.
+//! A fast path that encodes and decodes pings and acks without updates.
 //!
-//! They are almost all that is sent, and what a codec for any type does with them takes several
-//! times as long as their bytes deserve. Whatever is unusual, updates and hostile bytes among it,
-//! is left to the codec: this is a shorter way to the same bytes and the same messages, and tests
-//! hold it to that.
+//! These make up almost all traffic in a quiet cluster, and the generic codec noticeably slows
+//! simulations of large ones. Everything else, including invalid input, falls back to the codec.
+//! Property tests check that both produce the same bytes and messages.
 
 use super::extension::{EXTENSION_BYTES_MAX, Extension};
 use super::heartbeats::{self, HEARTBEATS_MAX, Heartbeats};
@@ -13,18 +12,18 @@ use super::message::{Ack, Gossip, Message, MessageKind, Ping, Sender, Target};
 use super::values::{Fingerprint, Flags, PeriodPhase, ProbeSeq};
 use crate::member::{Generation, NameHash, Version};
 
-/// Before an integer of 16, 32 and 64 bits stands one of these.
+/// The varint markers for 16, 32 and 64 bits.
 const TWO_BYTES: u8 = SINGLE_BYTE_END;
 const FOUR_BYTES: u8 = SINGLE_BYTE_END + 1;
 const EIGHT_BYTES: u8 = SINGLE_BYTE_END + 2;
-/// What is said of who holds the table.
+/// The variant tags of [`Holders`].
 const UNTOLD: u8 = 0;
 const ALL: u8 = 1;
 
-/// Appends the body of `message`, if it is a usual one; whether it was.
+/// Appends the body of `message`. Returns `false` if the codec must encode it.
 pub(super) fn write(message: &Message, bytes: &mut Vec<u8>) -> bool {
     match message {
-        Message::Ping(ping) if is_usual(&ping.gossip) => {
+        Message::Ping(ping) if is_simple(&ping.gossip) => {
             write_sender(&ping.sender, bytes);
             bytes.extend_from_slice(&ping.seq.0.to_be_bytes());
             bytes.extend_from_slice(&ping.target.member.to_wire());
@@ -32,7 +31,7 @@ pub(super) fn write(message: &Message, bytes: &mut Vec<u8>) -> bool {
             write_period(ping.period, bytes);
             write_gossip(&ping.gossip, bytes);
         }
-        Message::Ack(ack) if is_usual(&ack.gossip) => {
+        Message::Ack(ack) if is_simple(&ack.gossip) => {
             write_sender(&ack.sender, bytes);
             bytes.extend_from_slice(&ack.seq.0.to_be_bytes());
             write_period(ack.period, bytes);
@@ -43,7 +42,7 @@ pub(super) fn write(message: &Message, bytes: &mut Vec<u8>) -> bool {
     true
 }
 
-fn is_usual(gossip: &Gossip) -> bool {
+fn is_simple(gossip: &Gossip) -> bool {
     let known = |extension: &Extension| extension.tag < SINGLE_BYTE_END.into();
     gossip.updates.is_empty()
         && !matches!(gossip.holders, Holders::Some(_))
@@ -94,7 +93,7 @@ fn write_gossip(gossip: &Gossip, bytes: &mut Vec<u8>) {
     }
 }
 
-/// The message in `body`, if it is a usual one; of all others the codec is to judge.
+/// Decodes `body`, or returns `None` to leave it to the codec.
 #[inline]
 pub(super) fn read(kind: MessageKind, body: &[u8]) -> Option<Message> {
     let mut unread = Unread(body);
@@ -171,7 +170,7 @@ impl<'a> Unread<'a> {
         })
     }
 
-    /// The gossip behind which nothing comes.
+    /// Reads a gossip section that must end the body.
     #[inline]
     fn last_gossip(&mut self) -> Option<Gossip> {
         let fingerprint = Fingerprint(u64::from_be_bytes(self.take()?));
@@ -290,8 +289,7 @@ mod tests {
             }
         }
 
-        /// What is read here the codec reads too, and as the same: also where a byte is another,
-        /// and where some are missing or too many.
+        /// Both decoders agree on corrupted, truncated and extended input.
         #[test]
         fn nothing_is_read_that_the_codec_refuses(
             message in message(),
@@ -309,10 +307,10 @@ mod tests {
     }
 
     #[test]
-    fn usual_messages_take_the_short_way() {
+    fn simple_messages_take_the_fast_path() {
         let mut bytes = Vec::new();
         codec::encode_into(&Gossip::default(), &mut bytes);
         assert_eq!(Unread(&bytes).last_gossip(), Some(Gossip::default()));
-        assert!(is_usual(&Gossip::default()));
+        assert!(is_simple(&Gossip::default()));
     }
 }
