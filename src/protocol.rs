@@ -49,7 +49,7 @@ use table::Entry;
 pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
 pub use command::{Command, Effects, Notification};
 pub use config::{Config, ConfigError, Schedule, Spreading};
-pub use context::{Life, RELEASE_UNIX_SECONDS};
+pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
@@ -61,7 +61,6 @@ pub use outbox::{
     Refutation, RefutationReport, StreamId, Thresholds, TrafficReport, Transmit, VerdictReport,
     WitnessReport,
 };
-pub use probe::PeriodStart;
 pub use stats::{
     Counts, Direction, EventCount, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,
@@ -75,15 +74,16 @@ const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);
 /// One node of the cluster.
 ///
 /// # Contract
-/// - [`handle`](Node::handle) is the only door: it changes the node and appends to the outbox. It
-///   is total. Hostile bytes become a counted rejection.
-/// - `now` never decreases (asserted).
-/// - Only [`Input::Deadline`] fires timers, so evidence of life that is already in hand always
-///   beats a timeout: hand over everything received before the deadline. An early deadline does
-///   nothing; a late one is legal, and its lateness tells the node that it is itself slow.
-/// - After a deadline, [`next_deadline`](Node::next_deadline) lies in the future (asserted).
-/// - Nothing waits inside to be drained: what one call causes, it has put into the outbox.
-/// - Equal configuration, seed and sequence of inputs give equal bytes, on every machine.
+/// - Only [`handle_command`](Node::handle_command) and [`handle`](Node::handle) change a running
+///   node; simulators may [`preload`](Node::preload) a new one. Invalid packets never fail a call.
+///   They are counted and dropped.
+/// - `now` must never decrease. The node panics if it does.
+/// - Only [`Input::Deadline`] fires timers. Pass in everything received before it, so that a
+///   waiting ack beats its timeout. An early deadline does nothing. A late one is allowed, and shows
+///   the node that it is slow itself.
+/// - After a deadline, [`next_deadline`](Node::next_deadline) lies in the future.
+/// - All output of a call is in the buffer when the call returns.
+/// - The same configuration, seed and inputs give the same bytes on every machine.
 /// - Every queue, list and loop has a named limit.
 ///
 /// # Example
@@ -173,7 +173,7 @@ impl Node {
         start: impl Fn(NameHash) -> Option<PeriodStart>,
     ) {
         let no_arrivals = ArrivalWindow::new(self.cx.config.probe_period);
-        self.cx.table.enrol(self.cx.now, roster, no_arrivals);
+        self.cx.table.preload(self.cx.now, roster, no_arrivals);
         self.cx.loss = LossEstimate::of(misses);
         self.subsystems.prober.preload_schedule(&mut self.cx, start);
         lifecycle::become_ready(&mut self.cx, &mut self.subsystems.piggyback.events);

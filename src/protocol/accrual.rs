@@ -244,7 +244,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_lost_heartbeat_costs_what_it_carries() {
+    fn each_missed_heartbeat_adds_the_phi_of_one_loss() {
         for (loss, row) in LOSS_AWARE {
             for (elapsed, expected) in SILENCES.into_iter().zip(row) {
                 close(phi_loss_aware(elapsed, 1.0, 0.05, loss), expected, 5e-4);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_teaches_little() {
+    fn one_outage_barely_moves_the_mean() {
         let mut window = rhythm(SECOND, 200);
         let before = window.phi(20 * SECOND, 0.01);
         window.record(300 * SECOND);
@@ -306,7 +306,7 @@ mod tests {
 
     /// In a cluster of 1,000, a given member's heartbeat arrives about every two minutes.
     #[test]
-    fn a_slow_rhythm_is_learnt() {
+    fn the_window_adapts_to_a_longer_interval() {
         let interval = 100 * SECOND;
         let phi = rhythm(interval, 20).phi(interval, 0.01);
         assert!(phi < 1.0, "{phi}");

@@ -45,10 +45,10 @@ use timers::Timers;
 use wall_clock::WallClock;
 
 pub use announcements::Announcements;
-pub use contacts::Contacts;
+pub use contacts::{Contacts, PeriodStart};
 pub use health::Punctuality;
 pub use life::Life;
-pub use loss::{LossEstimate, decades};
+pub use loss::{LossEstimate, miss_phi};
 pub use records::restated;
 pub use timers::Timer;
 pub use transport::{Exchange, RequestSource, TABLE_TIMEOUT};
@@ -116,7 +116,7 @@ impl Context {
             table,
             contacts: Contacts::default(),
             announced: Announcements::default(),
-            timers: Timers::beginning_with(Timer::Period, now, first_period.since(now)),
+            timers: Timers::with_timer(Timer::Period, now, first_period.since(now)),
             rngs,
             wall: WallClock::new(now, identity.generation),
             health: Health::new(config.late_threshold, config.probe_period),
@@ -135,7 +135,7 @@ impl Context {
     /// Cancels every timer except the probe period.
     pub fn reset_timers(&mut self) {
         self.timers =
-            Timers::beginning_with(Timer::Period, self.now, self.next_period().since(self.now));
+            Timers::with_timer(Timer::Period, self.now, self.next_period().since(self.now));
     }
 
     /// Drops all active members and outgoing streams. Tombstones stay and keep ageing.

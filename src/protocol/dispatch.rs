@@ -85,7 +85,6 @@ impl Subsystems {
         );
     }
 
-    /// Takes one input in at `now` and appends its consequences to `outbox`.
     fn on_input(&mut self, cx: &mut Context, input: Input<'_>) {
         let Self {
             piggyback,

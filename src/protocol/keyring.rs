@@ -23,10 +23,10 @@ use crate::time::Instant;
 use crate::wire::KeyringHeld;
 
 /// The number of messages that carry the checksum after startup or a change.
-const EAGER: u32 = 32;
+const EAGER_CHECKSUMS: u32 = 32;
 /// Afterwards, one message in this many carries it. The choice is random, because a counter could
 /// fall into step with the probe schedule and skip some members forever.
-pub const SELDOM: u32 = 8;
+pub const CHECKSUM_ONE_IN: u32 = 8;
 /// The timeout of a poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of members contacted per round.
@@ -58,7 +58,7 @@ impl Default for KeyManager {
         KeyManager {
             ring: None,
             sum: 0,
-            eager: EAGER,
+            eager: EAGER_CHECKSUMS,
             echo: false,
             poll: None,
         }
@@ -79,12 +79,12 @@ impl KeyManager {
     fn set(&mut self, ring: Arc<Keyring>) {
         self.sum = ring.sum();
         self.ring = Some(ring);
-        self.eager = EAGER;
+        self.eager = EAGER_CHECKSUMS;
     }
 
     /// Whether the next message carries the checksum. `drawn` is true for one message in
-    /// [`SELDOM`].
-    fn is_to_be_told(&mut self, drawn: bool) -> bool {
+    /// [`CHECKSUM_ONE_IN`].
+    fn is_checksum_due(&mut self, drawn: bool) -> bool {
         let echo = std::mem::take(&mut self.echo);
         if self.ring.is_none() {
             return false;

@@ -45,7 +45,7 @@ pub use rejoin::sample_addresses;
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    admission::ADMISSIONS_MAX, forget::FORGETTINGS_MAX, peer_cache::ADDRESSES_MAX,
+    admission::ADMISSIONS_MAX, forget::REMOVALS_MAX, peer_cache::ADDRESSES_MAX,
     seeds::JOIN_ADDRESSES_MAX,
 };
 

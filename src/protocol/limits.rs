@@ -1,49 +1,48 @@
-//! Everything that a node keeps, waits for or does for others has a limit with a name.
+//! The bounds on a node's state and on the work it does for others.
 //!
-//! Whoever fills one loses what he sent, and nothing else happens: what does not fit is counted in
-//! [`Stats::dropped`](super::Stats::dropped) under the word in the last column (and where it came
-//! in a message, as rejected for a limit too); how full it is, `NodeState::queues` says.
+//! Exceeding a limit affects only the excess. It is counted in
+//! [`Stats::dropped`](super::Stats::dropped) under the label in the last column, and also as a
+//! rejection if it arrived in a message. `NodeState::queues` shows the current usage.
 //!
-//! | of what | most | beyond | counted as |
+//! | Resource | Limit | At the limit | Label |
 //! |---|---|---|---|
-//! | members, the dead included | 100,000 | not learnt | `members` |
-//! | addresses of members of earlier times | 256 | the longest unheard goes | `remembered` |
-//! | join addresses | 256 | one tried in vain makes room, else refused | `join` |
-//! | joins that wait for the holder of their name | 64 | refused as unavailable | `admission` |
-//! | pings for others at a time | 128 | request dropped | `relays` |
-//! | pings for one member, then 128/s | 512 | request dropped | `relays` |
-//! | pings for all members, then 2,000/s | 2,000 | request dropped | `relays` |
-//! | members whose pace is kept | 4,096 | who rested makes room, else dropped | `relays` |
-//! | questions | 4,096 | the oldest is waited for no longer | `probes` |
-//! | open streams, when a ping would add one | 512 | no ping | `streams` |
-//! | open cases | 64 | not opened; the next miss tries again | `cases` |
-//! | open cases of members in maintenance | 1,024 | not opened | `cases` |
-//! | verdicts of a healing partition | 16,384 | dropped; an exchange repeats it | `held-verdicts` |
-//! | members being forgotten | 64 | the done make room, else not begun | `forget` |
-//! | tables being sent by stream | 8 | sent elsewhere, counted as busy | |
-//! | joins served in a second | 20 | sent elsewhere, counted as busy | |
-//! | records compared for others in a second | 2,000,000 | no answer | `digest` |
-//! | requests in parts | 256 | only the last part is counted | `adopting` |
-//! | members whose metadata is wanted | 4,096 | told again later | `metadata-pulls` |
-//! | lives whose events are numbered | 32,768 | the oldest goes | |
-//! | events kept for others | 16,384 | the settled go, then the oldest: expired | |
-//! | own events to be told | 16,384 | asked for later | `event-own` |
-//! | events to be told on | 8,192 | asked for later | `event-told-on` |
-//! | events wanted | 4,096 | told or compared again | `event-pulls` |
-//! | announced events to be told on | 256 | not told on | `event-announced` |
-//! | origins that asked who has theirs | 1,024 | one goes; it asks again | `event-questions` |
-//! | origins whose receivers are collected | 64 | the oldest goes | `event-collections` |
-//! | members of which evidence is kept | 256 | the oldest goes | |
-//! | members of which the program's reports are kept | 256 | the oldest goes | |
-//! | probes brought forward in a period | 4 | the next one in turn tells | |
-//! | members asked for their keys in a round | 200 | asked in a later one | |
-//! | members asked by every way at a time | 64 | asked in a later turn | |
-//! | streams to members that asked for one | 16 | request dropped | `relays` |
+//! | members, including dead ones | 100,000 | not added | `members` |
+//! | cached peer addresses | 256 | the least recently seen is dropped | `remembered` |
+//! | join addresses | 256 | a failing one is dropped, else refused | `join` |
+//! | joins with a contested name | 64 | refused as unavailable | `admission` |
+//! | concurrent relayed pings | 128 | request dropped | `relays` |
+//! | relay burst per member, then 128/s | 512 | request dropped | `relays` |
+//! | relay burst in total, then 2,000/s | 2,000 | request dropped | `relays` |
+//! | tracked relay requesters | 4,096 | idle ones are evicted, else dropped | `relays` |
+//! | pending probes | 4,096 | the oldest is dropped | `probes` |
+//! | open streams before a TCP ping | 512 | ping skipped | `streams` |
+//! | open suspicions | 64 | retried at the next miss | `cases` |
+//! | suspicions during maintenance | 1,024 | not opened | `cases` |
+//! | deferred verdicts | 16,384 | dropped until the next sync | `held-verdicts` |
+//! | members being forgotten | 64 | finished ones are evicted, else refused | `forget` |
+//! | table streams being served | 8 | answered as busy | |
+//! | joins per second | 20 | redirected, counted as busy | |
+//! | records hashed per second | 2,000,000 | no answer | `digest` |
+//! | multi-frame deltas | 256 | only the last frame is counted | `adopting` |
+//! | pending metadata fetches | 4,096 | left to anti-entropy | `metadata-pulls` |
+//! | event sequences | 32,768 | the oldest is dropped | |
+//! | events cached in memory | 16,384 | acknowledged, then oldest are evicted | |
+//! | local events to push | 16,384 | fetched later | `event-own` |
+//! | events to forward | 8,192 | fetched later | `event-told-on` |
+//! | pending event fetches | 4,096 | left to anti-entropy | `event-pulls` |
+//! | announced events to forward | 256 | not forwarded | `event-announced` |
+//! | origins waiting for an ack | 1,024 | one is dropped and retries | `event-questions` |
+//! | ack aggregations | 64 | the oldest is dropped | `event-collections` |
+//! | evidence ledgers | 256 | the oldest is dropped | |
+//! | members with traffic reports | 256 | the oldest is dropped | |
+//! | early probes per period | 4 | left to the schedule | |
+//! | members per key poll round | 200 | asked in a later round | |
+//! | members per path diagnosis | 64 | tested in a later diagnosis | |
+//! | concurrent TCP call-backs | 16 | request dropped | `relays` |
 //!
-//! What rides on a message, and how large names, tags, services, events, records and whole
-//! messages may be, the layers below bound: see [`wire`](crate::wire) and
-//! [`member`](crate::member). Contacts, leases, news and orders of probing hold at most one entry
-//! for each member of the table.
+//! [`wire`](crate::wire) and [`member`](crate::member) bound the sizes of names, tags, services,
+//! events, records and messages. Contacts, leases, queued updates and probe schedules hold at most
+//! one entry per member.
 
 #[cfg(test)]
 mod tests {
@@ -52,106 +51,66 @@ mod tests {
 
     const TEXT: &str = include_str!("limits.rs");
 
-    /// What the table says, in its order, and the code.
+    /// The constant for each row of the table, in order.
     const LIMITS: [(&str, u64); 33] = [
-        ("members, the dead included", MEMBERS_MAX as u64),
-        (
-            "addresses of members of earlier times",
-            lifecycle::ADDRESSES_MAX as u64,
-        ),
+        ("members, including dead ones", MEMBERS_MAX as u64),
+        ("cached peer addresses", lifecycle::ADDRESSES_MAX as u64),
         ("join addresses", lifecycle::JOIN_ADDRESSES_MAX as u64),
         (
-            "joins that wait for the holder of their name",
+            "joins with a contested name",
             lifecycle::ADMISSIONS_MAX as u64,
         ),
-        ("pings for others at a time", probe::RELAYING_MAX as u64),
+        ("concurrent relayed pings", probe::RELAYING_MAX as u64),
         (
-            "pings for one member, then 128/s",
+            "relay burst per member, then 128/s",
             probe::ASKER_BURST as u64,
         ),
         (
-            "pings for all members, then 2,000/s",
+            "relay burst in total, then 2,000/s",
             probe::TOTAL_BURST as u64,
         ),
-        ("members whose pace is kept", probe::ASKERS_MAX as u64),
-        ("questions", probe::PROBES_MAX as u64),
+        ("tracked relay requesters", probe::ASKERS_MAX as u64),
+        ("pending probes", probe::PROBES_MAX as u64),
+        ("open streams before a TCP ping", probe::STREAMS_MAX as u64),
+        ("open suspicions", membership::SUSPICIONS_MAX as u64),
         (
-            "open streams, when a ping would add one",
-            probe::STREAMS_MAX as u64,
+            "suspicions during maintenance",
+            membership::MAINTENANCE_SUSPICIONS_MAX as u64,
         ),
-        ("open cases", membership::CASES_MAX as u64),
+        ("deferred verdicts", membership::KEPT_MAX as u64),
+        ("members being forgotten", lifecycle::REMOVALS_MAX as u64),
+        ("table streams being served", sync::TABLES_SERVED_MAX as u64),
+        ("joins per second", lifecycle::JOINS_PER_SECOND as u64),
+        ("records hashed per second", sync::HASHED_PER_SECOND as u64),
+        ("multi-frame deltas", sync::PARTIAL_DELTAS_MAX as u64),
+        ("pending metadata fetches", context::WANTED_MAX as u64),
+        ("event sequences", events::SERIES_MAX as u64),
+        ("events cached in memory", events::CACHE_MAX as u64),
+        ("local events to push", events::OWN_MAX as u64),
+        ("events to forward", events::FORWARDED_MAX as u64),
+        ("pending event fetches", events::WANTED_MAX as u64),
+        ("announced events to forward", events::ANNOUNCED_MAX as u64),
         (
-            "open cases of members in maintenance",
-            membership::EXCUSED_CASES_MAX as u64,
-        ),
-        (
-            "verdicts of a healing partition",
-            membership::KEPT_MAX as u64,
-        ),
-        ("members being forgotten", lifecycle::FORGETTINGS_MAX as u64),
-        (
-            "tables being sent by stream",
-            sync::TABLES_SERVED_MAX as u64,
-        ),
-        (
-            "joins served in a second",
-            lifecycle::JOINS_PER_SECOND as u64,
-        ),
-        (
-            "records compared for others in a second",
-            sync::HASHED_PER_SECOND as u64,
-        ),
-        ("requests in parts", sync::ADOPTING_MAX as u64),
-        (
-            "members whose metadata is wanted",
-            context::WANTED_MAX as u64,
-        ),
-        ("lives whose events are numbered", events::SERIES_MAX as u64),
-        ("events kept for others", events::CACHE_MAX as u64),
-        ("own events to be told", events::OWN_MAX as u64),
-        ("events to be told on", events::FORWARDED_MAX as u64),
-        ("events wanted", events::WANTED_MAX as u64),
-        (
-            "announced events to be told on",
-            events::ANNOUNCED_MAX as u64,
-        ),
-        (
-            "origins that asked who has theirs",
+            "origins waiting for an ack",
             events::ACK_REQUESTS_MAX as u64,
         ),
+        ("ack aggregations", events::COLLECTIONS_MAX as u64),
+        ("evidence ledgers", membership::LEDGERS_MAX as u64),
         (
-            "origins whose receivers are collected",
-            events::COLLECTIONS_MAX as u64,
-        ),
-        (
-            "members of which evidence is kept",
-            membership::LEDGERS_MAX as u64,
-        ),
-        (
-            "members of which the program's reports are kept",
+            "members with traffic reports",
             membership::TRAFFIC_MAX as u64,
         ),
+        ("early probes per period", probe::EARLY_PROBES_MAX as u64),
         (
-            "probes brought forward in a period",
-            probe::PROMPTS_MAX as u64,
-        ),
-        (
-            "members asked for their keys in a round",
+            "members per key poll round",
             keyring::ROUND_MEMBERS_MAX as u64,
         ),
-        (
-            "members asked by every way at a time",
-            probe::EXAMINED_MAX as u64,
-        ),
-        (
-            "streams to members that asked for one",
-            probe::CALL_BACKS_MAX as u64,
-        ),
+        ("members per path diagnosis", probe::DIAGNOSED_MAX as u64),
+        ("concurrent TCP call-backs", probe::CALL_BACKS_MAX as u64),
     ];
 
-    /// The values of the table are those of the code.
     #[test]
-    fn the_table_says_what_is_so() {
+    fn the_table_matches_the_constants() {
         let rows = TEXT
             .lines()
             .filter(|line| line.starts_with("//! | "))
@@ -166,12 +125,12 @@ mod tests {
 
     #[test]
     fn every_queue_has_its_row() {
-        // Two are a matter of bytes, which their modules say.
+        // These two are byte budgets, documented in their modules.
         let elsewhere = [Queue::Pulls, Queue::EventPull];
         for queue in Queue::ALL {
             let row = format!("`{}` |", queue.as_str());
-            let told = TEXT.lines().any(|line| line.ends_with(&row));
-            assert!(told || elsewhere.contains(queue), "{row}");
+            let listed = TEXT.lines().any(|line| line.ends_with(&row));
+            assert!(listed || elsewhere.contains(queue), "{row}");
         }
     }
 }

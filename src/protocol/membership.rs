@@ -46,8 +46,8 @@ pub use updates::{Source, set_own_standing};
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    deferred::KEPT_MAX, detector::CASES_MAX, detector::EXCUSED_CASES_MAX, ledger::LEDGERS_MAX,
-    ledger::traffic::TRAFFIC_MAX,
+    deferred::KEPT_MAX, detector::MAINTENANCE_SUSPICIONS_MAX, detector::SUSPICIONS_MAX,
+    ledger::LEDGERS_MAX, ledger::traffic::TRAFFIC_MAX,
 };
 
 /// Decides the status of members from probe results and gossip.

@@ -25,10 +25,10 @@ pub use fetch::{
 };
 pub use local::{change_local, replace_local};
 
-/// Metadata that a node gives to others on demand, in bytes per second and at once: as much as one
-/// large change in a large cluster takes from its owner.
+/// The rate in bytes per second at which metadata is served. It covers one large change in a large
+/// cluster.
 const SERVE_RATE: u32 = 4 << 20;
-/// See [`SERVE_RATE`].
+/// The burst size in bytes.
 const SERVE_BURST: u32 = 4 << 20;
 
 /// Serves large metadata to other members, within a rate limit.

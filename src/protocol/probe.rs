@@ -49,14 +49,14 @@ pub use diagnosis::confirm_call_back;
 pub use indirect::{forward_ack, may_relay, send_nack};
 pub use pending::{Probe, Purpose};
 pub use ping::{build_ack, build_wrong_target, probe_kind};
-pub use slots::{PeriodStart, RINGS, observers, successor};
+pub use slots::{RINGS, observers, successor};
 pub use timeout::{ack_timeout, relay_timeout};
 
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    early::PROMPTS_MAX, findings::CALL_BACKS_MAX, findings::EXAMINED_MAX, pending::PROBES_MAX,
-    ping::STREAMS_MAX, relay_limiter::ASKER_BURST, relay_limiter::ASKERS_MAX,
+    early::EARLY_PROBES_MAX, findings::CALL_BACKS_MAX, findings::DIAGNOSED_MAX,
+    pending::PROBES_MAX, ping::STREAMS_MAX, relay_limiter::ASKER_BURST, relay_limiter::ASKERS_MAX,
     relay_limiter::RELAYING_MAX, relay_limiter::TOTAL_BURST,
 };
 
@@ -151,8 +151,8 @@ impl Prober {
 
     /// Samples the wall clock piggybacked on a ping and reports a change of skew.
     pub fn sample_clock(&mut self, cx: &mut Context, ping: &Ping) {
-        let told = ping.gossip.extensions.iter().find_map(Extension::as_clock);
-        let (Some(theirs), Some(own)) = (told, cx.wall.seconds(cx.now)) else {
+        let incoming = ping.gossip.extensions.iter().find_map(Extension::as_clock);
+        let (Some(theirs), Some(own)) = (incoming, cx.wall.seconds(cx.now)) else {
             return;
         };
         let member = ping.sender.member;
@@ -160,7 +160,7 @@ impl Prober {
             return;
         }
         let own = (own & 0xffff) as u16;
-        let ahead = self.skew.hear(cx.now, member, theirs, own);
+        let ahead = self.skew.sample(cx.now, member, theirs, own);
         if let Some(findings) = self.diagnosis.of(member) {
             findings.clock_ahead = Some(ahead);
         }

@@ -285,8 +285,8 @@ impl Label for MessageKind {
 
     fn index(self) -> usize {
         // The common kinds come first.
-        let place = Self::ALL.iter().position(|&kind| kind == self);
-        place.unwrap_or_default()
+        let index = Self::ALL.iter().position(|&kind| kind == self);
+        index.unwrap_or_default()
     }
 
     fn at(index: usize) -> Self {

@@ -30,8 +30,8 @@ use crate::sorted::SortedMap;
 use crate::time::Instant;
 use crate::wire::{Gossip, Sender};
 use batch_check::BatchCheck;
-use digest::Told;
-use session::{Path, Running};
+use digest::RecordHash;
+use session::{Path, Session};
 
 pub use initiator::ReplySource;
 pub use parts::table_frames;
@@ -39,13 +39,13 @@ pub use responder::HASHED_PER_SECOND;
 
 // For the test of the table in `limits`.
 #[cfg(test)]
-pub use {responder::ADOPTING_MAX, responder::TABLES_SERVED_MAX};
+pub use {responder::PARTIAL_DELTAS_MAX, responder::TABLES_SERVED_MAX};
 
 /// Initiates and serves table synchronisations.
 #[derive(Clone, Debug)]
 pub struct AntiEntropy {
     trigger: SyncTrigger,
-    session: Option<Running>,
+    session: Option<Session>,
     batch_check: BatchCheck,
     /// The streams being served, with their start times.
     serving: SortedMap<StreamId, Instant>,
@@ -121,7 +121,7 @@ impl AntiEntropy {
     ) {
         let asked = matches!(
             probe.purpose,
-            Purpose::Scheduled | Purpose::Suspicion | Purpose::Prompted | Purpose::Contact
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Early | Purpose::Contact
         );
         let known = cx
             .target(sender.member)
@@ -190,7 +190,7 @@ fn check_random_member(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut
 }
 
 /// The hashes of the records that the fingerprint covers.
-fn record_hashes(cx: &Context) -> Vec<Told> {
+fn record_hashes(cx: &Context) -> Vec<RecordHash> {
     let entries = cx.table.iter().filter(|(_, entry)| entry.listed);
     entries
         .map(|(member, entry)| (member, entry.listed_hash()))

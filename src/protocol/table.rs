@@ -78,19 +78,19 @@ impl<A> Table<A> {
     /// The member under this hash.
     #[must_use]
     pub fn get(&self, member: NameHash) -> Option<&Entry<A>> {
-        Some(&self.entries[self.place_of(member)?])
+        Some(&self.entries[self.index_of(member)?])
     }
 
     /// The member under this hash; its record is changed only by [`merge`](Table::merge).
     pub fn get_mut(&mut self, member: NameHash) -> Option<&mut Entry<A>> {
-        let place = self.place_of(member)?;
-        Some(&mut self.entries[place])
+        let slot = self.index_of(member)?;
+        Some(&mut self.entries[slot])
     }
 
     #[inline]
-    fn place_of(&self, member: NameHash) -> Option<usize> {
+    fn index_of(&self, member: NameHash) -> Option<usize> {
         match self.asked.get() {
-            Some((asked, place)) if asked == member => Some(place),
+            Some((asked, slot)) if asked == member => Some(slot),
             _ => self.search(member),
         }
     }
@@ -99,25 +99,25 @@ impl<A> Table<A> {
         if member == self.local {
             return self.own;
         }
-        let place = self
+        let slot = self
             .active
             .find(member)
             .or_else(|| self.gone.find(member))?;
-        self.asked.set(Some((member, place)));
-        Some(place)
+        self.asked.set(Some((member, slot)));
+        Some(slot)
     }
 
     /// Clears the lookup caches.
-    pub fn forget_searches(&mut self) {
+    pub fn clear_caches(&mut self) {
         self.asked.set(None);
         self.walked.set(0);
     }
 
     /// All entries in the order of their hashes.
     pub fn iter(&self) -> impl Iterator<Item = (NameHash, &Entry<A>)> {
-        let own = self.own.map(|place| (self.local, place));
+        let own = self.own.map(|slot| (self.local, slot));
         let others = merged(self.active.iter(), self.gone.iter());
-        merged(others, own.into_iter()).map(|(member, place)| (member, &self.entries[place]))
+        merged(others, own.into_iter()).map(|(member, slot)| (member, &self.entries[slot]))
     }
 
     /// Alive and suspect members other than the local one, in ring order.
@@ -134,7 +134,7 @@ impl<A> Table<A> {
         near: usize,
     ) -> Option<(usize, &mut Entry<A>)> {
         let position = self.active.single_with(high, near)?;
-        Some((position, &mut self.entries[self.active.place(position)]))
+        Some((position, &mut self.entries[self.active.slot(position)]))
     }
 
     /// Whether `member` is among the active ones.
@@ -151,8 +151,8 @@ impl<A> Table<A> {
     #[must_use]
     pub fn active_at(&self, position: usize) -> (NameHash, &Entry<A>) {
         self.walked.set(position);
-        let place = self.active.place(position);
-        (self.active.members()[position], &self.entries[place])
+        let slot = self.active.slot(position);
+        (self.active.members()[position], &self.entries[slot])
     }
 
     /// The ring position of the first active member after `member`, or the ring's length if there
@@ -191,7 +191,7 @@ impl<A> Table<A> {
     /// Whether the local member is alive by its own record.
     #[must_use]
     pub fn is_local_alive(&self) -> bool {
-        let own = self.own.map(|place| &self.entries[place].record);
+        let own = self.own.map(|slot| &self.entries[slot].record);
         own.is_none_or(|own| own.standing.status.is_active())
     }
 
@@ -218,7 +218,7 @@ impl<A> Table<A> {
     ///
     /// # Panics
     /// The table already holds another member.
-    pub fn enrol(&mut self, now: Instant, roster: &Roster, no_arrivals: A)
+    pub fn preload(&mut self, now: Instant, roster: &Roster, no_arrivals: A)
     where
         A: Copy,
     {
@@ -249,19 +249,19 @@ impl<A> Table<A> {
     pub fn merge(
         &mut self,
         now: Instant,
-        told: &RecordUpdate,
+        incoming: &RecordUpdate,
         no_arrivals: impl FnOnce() -> A,
     ) -> Option<Change> {
-        let member = told.record.name.hash();
-        let decided = now.before(told.age.duration());
-        let Some(place) = self.place_of(member) else {
-            return self.learn(now, told, decided, no_arrivals());
+        let member = incoming.record.name.hash();
+        let decided = now.before(incoming.age.duration());
+        let Some(slot) = self.index_of(member) else {
+            return self.learn(now, incoming, decided, no_arrivals());
         };
-        let entry = &mut self.entries[place];
+        let entry = &mut self.entries[slot];
         let (record_before, hash_before) = (Arc::clone(&entry.record), entry.listed_hash());
-        entry.record = Record::joined(&record_before, &told.record);
-        entry.join_version(&record_before, told);
-        let (before, claim) = (record_before.standing, told.record.standing);
+        entry.record = Record::joined(&record_before, &incoming.record);
+        entry.join_version(&record_before, incoming);
+        let (before, claim) = (record_before.standing, incoming.record.standing);
         let since = entry.since;
         let another = entry.note_since(before, claim, now, decided);
         // A newer death is listed again, as on every other node, unless it has expired too.
@@ -271,7 +271,7 @@ impl<A> Table<A> {
         let change = change(&record_before, &entry.record, since)?;
         entry.isolated_verdict = false;
         let hash_after = entry.listed_hash();
-        self.reindex(member, place, change.after.status);
+        self.reindex(member, slot, change.after.status);
         self.note_change(now, hash_before, hash_after);
         Some(change)
     }
@@ -279,17 +279,17 @@ impl<A> Table<A> {
     /// Whether `member` is unknown and the table is full.
     #[must_use]
     pub fn is_full_for(&self, member: NameHash) -> bool {
-        self.entries.len() >= MEMBERS_MAX && self.place_of(member).is_none()
+        self.entries.len() >= MEMBERS_MAX && self.index_of(member).is_none()
     }
 
     fn learn(
         &mut self,
         now: Instant,
-        told: &RecordUpdate,
+        incoming: &RecordUpdate,
         decided: Instant,
         arrivals: A,
     ) -> Option<Change> {
-        let after = told.record.standing;
+        let after = incoming.record.standing;
         let since = if after.status.is_active() {
             now
         } else {
@@ -299,8 +299,8 @@ impl<A> Table<A> {
             return None;
         }
         let entry = Entry {
-            record: Arc::clone(&told.record),
-            version: told.version,
+            record: Arc::clone(&incoming.record),
+            version: incoming.version,
             counted_at: now,
             since,
             listed: true,
@@ -311,7 +311,7 @@ impl<A> Table<A> {
         grow_gently(&mut self.entries);
         self.entries.push(entry);
         self.reindex(
-            told.record.name.hash(),
+            incoming.record.name.hash(),
             self.entries.len() - 1,
             after.status,
         );
@@ -342,21 +342,21 @@ impl<A> Table<A> {
     /// Removes all active members except the local one.
     pub fn drop_active(&mut self, now: Instant) {
         for member in self.active.members().to_vec() {
-            let Some(place) = self.active.find(member) else {
+            let Some(slot) = self.active.find(member) else {
                 continue;
             };
-            let before = self.entries[place].listed_hash();
+            let before = self.entries[slot].listed_hash();
             self.active.remove(member);
-            self.take_out(place);
+            self.remove_entry(slot);
             self.note_change(now, before, 0);
         }
     }
 
     /// Removes an unindexed entry and moves the last entry into its slot.
-    fn take_out(&mut self, place: usize) {
-        self.entries.swap_remove(place);
+    fn remove_entry(&mut self, slot: usize) {
+        self.entries.swap_remove(slot);
         self.asked.set(None);
-        let Some(moved) = self.entries.get(place) else {
+        let Some(moved) = self.entries.get(slot) else {
             return;
         };
         let (moved, active) = (
@@ -364,28 +364,28 @@ impl<A> Table<A> {
             moved.record.standing.status.is_active(),
         );
         if moved == self.local {
-            self.own = Some(place);
+            self.own = Some(slot);
         } else if active {
-            self.active.set(moved, place);
+            self.active.set(moved, slot);
         } else {
-            self.gone.set(moved, place);
+            self.gone.set(moved, slot);
         }
     }
 
     /// Updates the indexes for the new `status` of a member.
-    fn reindex(&mut self, member: NameHash, place: usize, status: Status) {
+    fn reindex(&mut self, member: NameHash, slot: usize, status: Status) {
         if member == self.local {
-            self.own = Some(place);
+            self.own = Some(slot);
             return;
         }
         if status.is_active() {
             self.gone.remove(member);
-            self.active.set(member, place);
+            self.active.set(member, slot);
         } else {
             self.active.remove(member);
-            self.gone.set(member, place);
+            self.gone.set(member, slot);
         }
-        self.list_dead(member, self.entries[place].listed && status == Status::Dead);
+        self.list_dead(member, self.entries[slot].listed && status == Status::Dead);
     }
 
     fn list_dead(&mut self, member: NameHash, is_dead: bool) {

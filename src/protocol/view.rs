@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
-use super::context::Life;
+use super::context::{Life, PeriodStart};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
 use super::input::EventMark;
 use super::lifecycle::{Forgetting, Rival};
 use super::outbox::Explanation;
-use super::probe::PeriodStart;
 use super::stats::{Queue, Stats};
 use crate::member::{
     EventRange, EventRef, Generation, HeartbeatState, Incarnation, Keyring, Metadata, NameHash,
@@ -18,100 +17,100 @@ use crate::member::{
 };
 use crate::time::Instant;
 
-/// The domain of the hash that tells two states of a node apart. It is not sent.
+/// The hash domain of the state hash, which is never sent.
 const STATE_DOMAIN: u64 = 16;
 
 /// One listed member, as this node sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberState {
-    /// Name.
+    /// The member's name.
     pub name: NodeName,
     /// Status shown to readers.
     pub status: Status,
     /// Whether it is this node.
     pub local: bool,
-    /// Which process holds the name.
+    /// The id of the process that holds the name.
     pub node_id: NodeId,
-    /// Refutation counter.
+    /// The member's incarnation, which grows with each refutation.
     pub incarnation: Incarnation,
-    /// Restart number.
+    /// The member's generation.
     pub generation: Generation,
-    /// Newest heartbeat.
+    /// The latest known heartbeat.
     pub heartbeat: HeartbeatState,
-    /// Self-description, once it has arrived.
+    /// The metadata, once it has arrived.
     pub metadata: Option<Arc<Metadata>>,
-    /// When the maintenance that it announced ends, in this node's time; `None` without one or
-    /// after its end. The metadata has the reason.
+    /// The end of the member's maintenance by the local clock, if it is in one. The metadata has
+    /// the reason.
     pub maintenance_ends: Option<Instant>,
-    /// Since when it has its status, in this node's time.
+    /// The start of the current status, by the local clock.
     pub since: Instant,
-    /// Evidence against it in decades: of the open case, else of its heartbeats' silence; of a dead
-    /// member a lower bound. Finite, at most `PHI_MAX`.
+    /// The phi of the open suspicion, or else of the heartbeat silence. For a dead member it is a
+    /// lower bound. At most `PHI_MAX`.
     pub phi: f64,
     /// Smoothed round trip.
     pub round_trip: Option<Duration>,
-    /// Whether the verdict is this isolated node's alone.
+    /// Whether this node declared the member dead during isolation, without gossiping it.
     pub isolated_verdict: bool,
 }
 
-/// This node's own condition.
+/// The condition of this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct NodeState {
-    /// Whether it has joined, and is not leaving.
+    /// Whether the node has joined and is not leaving.
     pub ready: bool,
-    /// Whether it was started again and has found no member of its earlier run yet.
+    /// Whether the node has restarted and not yet found any member of its earlier run.
     pub returning: bool,
-    /// Whether it leaves or has left.
+    /// Whether the node is leaving or has left.
     pub leaving: bool,
-    /// Whether it was removed from the cluster, and keeps silent.
+    /// Whether the node was removed from the cluster.
     pub forgotten: bool,
     /// Whether join addresses refuse its generation as ahead of their clocks.
     pub clock_ahead: bool,
-    /// Whether it has lost contact with everybody.
+    /// Whether the node has lost contact with all members.
     pub isolated: bool,
-    /// Set while it is evicted for losing packets: when it begins to try whether it is well again.
+    /// While the node is evicted for packet loss, the time at which its recovery test starts.
     pub quarantine_ends: Option<Instant>,
-    /// 0 = healthy, to 8 = its timers are always late.
+    /// The local health score, from 0 (healthy) to 8 (timers are always late).
     pub local_health: u32,
-    /// Share of its probes of live members that go unanswered in time.
+    /// The share of probes of live members that time out.
     pub miss_rate: f64,
-    /// When a stream that it opened was last answered.
+    /// The time of the latest reply on an outgoing stream.
     pub stream_answered_at: Option<Instant>,
-    /// Updates being told.
+    /// The number of updates being disseminated.
     pub queued_updates: usize,
-    /// User events that wait to be told, again or for the first time.
+    /// The number of user events waiting for a push round.
     pub queued_events: usize,
-    /// User events that are kept for members that lack them.
+    /// The number of user events retained for other members.
     pub kept_events: usize,
-    /// User events that wait for those before them.
+    /// The number of user events waiting for earlier ones.
     pub held_events: usize,
-    /// Members that are asked directly whether they have this node's events.
+    /// The number of members being asked directly to acknowledge events.
     pub owed_members: usize,
-    /// Verdicts of a healing partition that wait for the accused to refute them.
+    /// The number of deferred verdicts from a healing partition.
     pub held_verdicts: usize,
-    /// Open cases.
+    /// The number of open suspicions.
     pub cases: usize,
-    /// Pings for others that wait for an answer.
+    /// The number of pings in flight on behalf of other members.
     pub relaying: usize,
-    /// Questions that wait for an answer, or for a late one.
+    /// The number of pending probes, including those that have timed out.
     pub open_probes: usize,
-    /// Streams that it opened and that have not ended.
+    /// The number of open outgoing streams.
     pub streams: usize,
-    /// Members whose metadata is to be asked for.
+    /// The number of pending metadata fetches.
     pub wanted_metadata: usize,
-    /// Lives of members that have events to be asked for.
+    /// The number of event sequences with gaps to fetch.
     pub wanted_events: usize,
-    /// Its restart number, raised only past a life that does not answer any more, and when it comes
-    /// back after having been forgotten.
+    /// The generation. It is raised only to supersede a silent earlier one, or to return after
+    /// being forgotten.
     pub generation: Generation,
     /// Another process that is known to run under its name.
     pub rival: Option<Rival>,
-    /// How many seconds its wall clock is ahead of the middle one of all that it heard of.
+    /// The seconds by which the wall clock is ahead of the median of the known clocks.
     pub clock_skew: i32,
 }
 
 impl NodeState {
-    /// How much waits inside, by the word under which what does not fit is counted.
+    /// The current size of each bounded queue.
     #[must_use]
     pub fn queues(&self) -> [(Queue, usize); 8] {
         [
@@ -254,7 +253,7 @@ impl Node {
         let mut node = self.clone();
         node.cx.now = Instant::ORIGIN;
         node.cx.stats = Stats::default();
-        node.cx.table.forget_searches();
+        node.cx.table.clear_caches();
         node.subsystems.membership.clear_ledger();
         keyed_hash(STATE_DOMAIN, format!("{node:?}").as_bytes())
     }

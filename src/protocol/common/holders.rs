@@ -9,9 +9,9 @@ use crate::time::Instant;
 use crate::wire::{self, Centiseconds, HOLDER_BYTES_MAX, HolderMap, HolderPlaces, Holders, Wish};
 
 /// The maximum duration of a request for faster exchanges. A waiter renews it as needed.
-const WISH_MAX: Duration = Duration::from_secs(60);
+const REQUEST_MAX: Duration = Duration::from_secs(60);
 /// Received requests shorter than this are ignored, so that forwarding ends.
-const WISH_MIN: Duration = Duration::from_secs(1);
+const REQUEST_MIN: Duration = Duration::from_secs(1);
 /// Bounds of the requested message interval.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -30,12 +30,12 @@ pub struct HolderSet {
     /// The number of set bits.
     held: usize,
     bits: Vec<u64>,
-    wish: Option<Wished>,
+    request: Option<Request>,
 }
 
 /// A request for faster exchanges.
 #[derive(Clone, Copy, Debug)]
-struct Wished {
+struct Request {
     until: Instant,
     pause: Duration,
 }
@@ -54,27 +54,27 @@ impl HolderSet {
         self.held = 0;
         self.bits.clear();
         self.bits.resize(members.div_ceil(64), 0);
-        own.into_iter().for_each(|own| self.note(own));
+        own.into_iter().for_each(|own| self.insert(own));
     }
 
-    /// Adds the member at `place`.
-    pub fn note(&mut self, place: usize) {
-        if place < self.members && !self.holds(place) {
-            self.bits[place / 64] |= 1 << (place % 64);
+    /// Adds the member at `index`.
+    pub fn insert(&mut self, index: usize) {
+        if index < self.members && !self.contains(index) {
+            self.bits[index / 64] |= 1 << (index % 64);
             self.held += 1;
         }
     }
 
-    /// Whether the set contains the member at `place`.
+    /// Whether the set contains the member at `index`.
     #[must_use]
-    pub fn holds(&self, place: usize) -> bool {
-        let word = self.bits.get(place / 64);
-        word.is_some_and(|word| word >> (place % 64) & 1 == 1)
+    pub fn contains(&self, index: usize) -> bool {
+        let word = self.bits.get(index / 64);
+        word.is_some_and(|word| word >> (index % 64) & 1 == 1)
     }
 
     /// The indices in the set, in order.
-    pub fn places(&self) -> impl Iterator<Item = usize> + '_ {
-        places_of(self.bits.iter().copied())
+    pub fn indices(&self) -> impl Iterator<Item = usize> + '_ {
+        indices_of(self.bits.iter().copied())
     }
 
     /// The number of members in the set.
@@ -93,12 +93,12 @@ impl HolderSet {
     ///
     /// # Errors
     /// The set does not fit that table. Nothing is merged.
-    pub fn merge(&mut self, told: &Holders) -> Result<(), Implausible> {
-        let map = match told {
+    pub fn merge(&mut self, received: &Holders) -> Result<(), Implausible> {
+        let map = match received {
             Holders::Untold => return Ok(()),
             Holders::All if self.is_complete() => return Ok(()),
             Holders::All => {
-                (0..self.members).for_each(|place| self.note(place));
+                (0..self.members).for_each(|index| self.insert(index));
                 return Ok(());
             }
             Holders::Some(map) => map,
@@ -106,14 +106,14 @@ impl HolderSet {
         if map.members as usize != self.members {
             return Err(Implausible);
         }
-        let mut told = self.read(&map.places)?;
+        let mut received = self.read(&map.places)?;
         if let HolderPlaces::Missing(_) = map.places {
-            told.iter_mut().for_each(|word| *word = !*word);
-            self.trim(&mut told);
+            received.iter_mut().for_each(|word| *word = !*word);
+            self.trim(&mut received);
         }
         self.held = 0;
-        for (word, told) in self.bits.iter_mut().zip(told) {
-            *word |= told;
+        for (word, received) in self.bits.iter_mut().zip(received) {
+            *word |= received;
             self.held += word.count_ones() as usize;
         }
         Ok(())
@@ -127,8 +127,8 @@ impl HolderSet {
                 if bytes.len() != self.members.div_ceil(8) {
                     return Err(Implausible);
                 }
-                for (place, &byte) in bytes.iter().enumerate() {
-                    bits[place / 8] |= u64::from(byte) << (place % 8 * 8);
+                for (index, &byte) in bytes.iter().enumerate() {
+                    bits[index / 8] |= u64::from(byte) << (index % 8 * 8);
                 }
                 let before = bits.clone();
                 self.trim(&mut bits);
@@ -139,12 +139,12 @@ impl HolderSet {
             HolderPlaces::Held(gaps) | HolderPlaces::Missing(gaps) => {
                 let mut next = 0_usize;
                 for &gap in gaps.iter() {
-                    let place = next.saturating_add(gap as usize);
-                    if place >= self.members {
+                    let index = next.saturating_add(gap as usize);
+                    if index >= self.members {
                         return Err(Implausible);
                     }
-                    bits[place / 64] |= 1 << (place % 64);
-                    next = place + 1;
+                    bits[index / 64] |= 1 << (index % 64);
+                    next = index + 1;
                 }
             }
         }
@@ -160,7 +160,7 @@ impl HolderSet {
 
     /// Encodes the set in at most `room` bytes, or omits it if it does not fit.
     #[must_use]
-    pub fn told(&self, now: Instant, room: usize) -> Holders {
+    pub fn encode(&self, now: Instant, room: usize) -> Holders {
         if self.is_complete() {
             return Holders::All;
         }
@@ -174,7 +174,7 @@ impl HolderSet {
         };
         let holders = Holders::Some(HolderMap {
             members: u32::try_from(self.members).unwrap_or(u32::MAX),
-            wish: self.told_wish(now),
+            wish: self.encode_request(now),
             places,
         });
         if wire::holder_bytes(&holders) > room {
@@ -193,44 +193,45 @@ impl HolderSet {
     fn gaps(&self, set: bool) -> Vec<u32> {
         let mut next = 0;
         let sought = self.bits.iter().map(|&word| if set { word } else { !word });
-        let places = places_of(sought).take_while(|&place| place < self.members);
-        let gap = |place| {
-            let gap = place - next;
-            next = place + 1;
+        let places = indices_of(sought).take_while(|&index| index < self.members);
+        let gap = |index| {
+            let gap = index - next;
+            next = index + 1;
             gap as u32 // fewer members than `MEMBERS_MAX`
         };
         places.map(gap).collect()
     }
 
     /// Requests an exchange every `pause` for the time `length`.
-    pub fn wish(&mut self, now: Instant, length: Duration, pause: Duration) {
+    pub fn request(&mut self, now: Instant, length: Duration, pause: Duration) {
         let until = now + length;
         let pause = pause.clamp(PAUSE_MIN, PAUSE_MAX);
-        self.wish = Some(match self.wish.filter(|held| held.until > now) {
-            Some(held) => Wished {
+        self.request = Some(match self.request.filter(|held| held.until > now) {
+            Some(held) => Request {
                 until: held.until.max(until),
                 pause: held.pause.min(pause),
             },
-            None => Wished { until, pause },
+            None => Request { until, pause },
         });
     }
 
     /// Adopts a peer's request. Requests are forwarded with three quarters of their remaining time,
     /// so they end regardless of loops and latency.
-    pub fn hear_wish(&mut self, now: Instant, told: Wish) {
-        let (Some(left), Some(pause)) = (told.left.duration(), told.pause.duration()) else {
+    pub fn adopt_request(&mut self, now: Instant, received: Wish) {
+        let (Some(left), Some(pause)) = (received.left.duration(), received.pause.duration())
+        else {
             return;
         };
-        let left = left.min(WISH_MAX) * 3 / 4;
-        if left >= WISH_MIN {
-            self.wish(now, left, pause);
+        let left = left.min(REQUEST_MAX) * 3 / 4;
+        if left >= REQUEST_MIN {
+            self.request(now, left, pause);
         }
     }
 
-    fn told_wish(&self, now: Instant) -> Wish {
-        match self.wish {
+    fn encode_request(&self, now: Instant) -> Wish {
+        match self.request {
             Some(wish) if wish.until > now => Wish {
-                left: Centiseconds::from_duration(wish.until.since(now).min(WISH_MAX)),
+                left: Centiseconds::from_duration(wish.until.since(now).min(REQUEST_MAX)),
                 pause: Centiseconds::from_duration(wish.pause),
             },
             _ => Wish::NONE,
@@ -240,13 +241,13 @@ impl HolderSet {
     /// The requested interval, while a request is active and the set is incomplete.
     #[must_use]
     pub fn wanted(&self, now: Instant) -> Option<Duration> {
-        let wish = self.wish.filter(|wish| wish.until > now)?;
+        let wish = self.request.filter(|wish| wish.until > now)?;
         (!self.is_complete()).then_some(wish.pause)
     }
 }
 
 /// The indices of the set bits in `words`, in order.
-fn places_of(words: impl Iterator<Item = u64>) -> impl Iterator<Item = usize> {
+fn indices_of(words: impl Iterator<Item = u64>) -> impl Iterator<Item = usize> {
     words.enumerate().flat_map(|(number, mut word)| {
         std::iter::from_fn(move || {
             let bit = word.trailing_zeros() as usize;
@@ -268,7 +269,7 @@ mod tests {
     fn agreement(members: usize, held: impl IntoIterator<Item = usize>) -> HolderSet {
         let mut agreement = HolderSet::default();
         agreement.begin(1, members, Some(0));
-        held.into_iter().for_each(|place| agreement.note(place));
+        held.into_iter().for_each(|index| agreement.insert(index));
         agreement
     }
 
@@ -282,22 +283,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_told_is_known_and_no_more(
+        fn every_encoding_round_trips(
             members in 1..400_usize,
             draws in prop::collection::vec(0..400_usize, 0..400),
             mostly: bool,
         ) {
-            let drawn = |place: &usize| draws.contains(place) != mostly;
-            let held = (0..members).filter(|place| *place == 0 || drawn(place));
+            let drawn = |index: &usize| draws.contains(index) != mostly;
+            let held = (0..members).filter(|index| *index == 0 || drawn(index));
             let held: Vec<usize> = held.collect();
-            let told = agreement(members, held.iter().copied()).told(NOW, 1300);
+            let received = agreement(members, held.iter().copied()).encode(NOW, 1300);
             let mut other = agreement(members, [members - 1]);
-            prop_assert_eq!(other.merge(&told), Ok(()));
-            for place in 0..members {
-                let expected = held.contains(&place) || place == members - 1;
-                prop_assert_eq!(other.holds(place), expected);
+            prop_assert_eq!(other.merge(&received), Ok(()));
+            for index in 0..members {
+                let expected = held.contains(&index) || index == members - 1;
+                prop_assert_eq!(other.contains(index), expected);
             }
-            let expected = (0..members).filter(|&place| other.holds(place)).count();
+            let expected = (0..members).filter(|&index| other.contains(index)).count();
             prop_assert_eq!(other.held(), expected);
         }
     }
@@ -308,14 +309,14 @@ mod tests {
         assert!(agreement.is_complete());
         assert!(agreement.is_about(1) && !agreement.is_about(2));
         agreement.begin(2, 3, Some(1));
-        assert_eq!((agreement.held(), agreement.holds(1)), (1, true));
+        assert_eq!((agreement.held(), agreement.contains(1)), (1, true));
     }
 
     #[test]
     fn hostile_bits_are_refused_as_a_whole() {
         let mut held = agreement(10, []);
         let gaps = |gaps: Vec<u32>| HolderPlaces::Held(gaps.into());
-        for told in [
+        for received in [
             map(9, gaps(vec![1])),
             map(11, gaps(vec![1])),
             map(u32::MAX, gaps(vec![1])),
@@ -326,8 +327,8 @@ mod tests {
             map(10, HolderPlaces::Map(vec![0xff, 0x03, 0].into())),
             map(10, HolderPlaces::Map(vec![0xff, 0x04].into())),
         ] {
-            assert_eq!(held.merge(&told), Err(Implausible), "{told:?}");
-            assert_eq!(held.held(), 1, "{told:?}");
+            assert_eq!(held.merge(&received), Err(Implausible), "{received:?}");
+            assert_eq!(held.held(), 1, "{received:?}");
         }
         let good = map(10, HolderPlaces::Map(vec![0xff, 0x03].into()));
         assert_eq!(held.merge(&good), Ok(()));
@@ -335,8 +336,8 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_form_is_told_and_only_where_it_fits() {
-        let bytes = |held: usize| wire::holder_bytes(&agreement(1000, 0..held).told(NOW, 1300));
+    fn the_shortest_encoding_is_used_if_it_fits() {
+        let bytes = |held: usize| wire::holder_bytes(&agreement(1000, 0..held).encode(NOW, 1300));
         assert!(
             bytes(1) < 15 && bytes(999) < 15,
             "{}, {}",
@@ -344,10 +345,10 @@ mod tests {
             bytes(999)
         );
         assert!((125..140).contains(&bytes(500)), "{}", bytes(500));
-        assert_eq!(agreement(1000, 0..1000).told(NOW, 0), Holders::All);
-        assert_eq!(agreement(1000, 0..500).told(NOW, 100), Holders::Untold);
+        assert_eq!(agreement(1000, 0..1000).encode(NOW, 0), Holders::All);
+        assert_eq!(agreement(1000, 0..500).encode(NOW, 100), Holders::Untold);
         assert_eq!(
-            agreement(50_000, 0..25_000).told(NOW, 9999),
+            agreement(50_000, 0..25_000).encode(NOW, 9999),
             Holders::Untold
         );
         assert!(bytes(10) < 25, "{}", bytes(10));
@@ -355,23 +356,23 @@ mod tests {
 
     /// The request bounces between two nodes with a latency of 100 ms.
     #[test]
-    fn a_wish_ends_by_itself() {
+    fn a_forwarded_request_expires() {
         let (mut one, mut other) = (agreement(2, []), agreement(2, []));
-        one.wish(NOW, 30 * SECOND, SECOND / 5);
+        one.request(NOW, 30 * SECOND, SECOND / 5);
         let mut now = NOW;
         while one.wanted(now).is_some() || other.wanted(now).is_some() {
             now = now + SECOND / 10;
-            other.hear_wish(now, one.told_wish(now.before(SECOND / 10)));
-            one.hear_wish(now, other.told_wish(now.before(SECOND / 10)));
+            other.adopt_request(now, one.encode_request(now.before(SECOND / 10)));
+            one.adopt_request(now, other.encode_request(now.before(SECOND / 10)));
             assert!(now.since(NOW) < 31 * SECOND);
         }
         assert!(now.since(NOW) >= 30 * SECOND);
     }
 
     #[test]
-    fn a_wish_of_others_is_bounded() {
+    fn a_received_request_is_clamped() {
         let mut held = agreement(2, []);
-        held.hear_wish(
+        held.adopt_request(
             NOW,
             Wish {
                 left: Centiseconds(u16::MAX),
@@ -379,7 +380,7 @@ mod tests {
             },
         );
         assert_eq!(held.wanted(NOW), None, "an unknown length");
-        held.hear_wish(
+        held.adopt_request(
             NOW,
             Wish {
                 left: Centiseconds(65_000),
@@ -387,6 +388,6 @@ mod tests {
             },
         );
         assert_eq!(held.wanted(NOW), Some(PAUSE_MIN));
-        assert_eq!(held.wanted(NOW + WISH_MAX), None);
+        assert_eq!(held.wanted(NOW + REQUEST_MAX), None);
     }
 }

@@ -104,7 +104,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_missed_update_is_exchanged_at_once_and_once() {
+    fn a_missed_update_starts_one_sync_immediately() {
         let mut repair = SyncTrigger::new(2000 * MS);
         let now = Instant::ORIGIN + 1000 * MS;
         assert!(!repair.compared(now, Comparison::Equal));
@@ -126,7 +126,7 @@ mod tests {
 
     /// The loser of two racing syncs must not back off while records are still missing.
     #[test]
-    fn only_a_row_of_fruitless_exchanges_backs_off() {
+    fn only_repeated_empty_syncs_back_off() {
         let mut repair = SyncTrigger::new(2000 * MS);
         let mut now = Instant::ORIGIN + 1000 * MS;
         let mut waits = Vec::new();

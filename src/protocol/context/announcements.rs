@@ -83,11 +83,11 @@ impl Announcements {
     ) -> bool {
         if let Some(wanted) = self.wanted.get_mut(&member) {
             let held = (wanted.instance, wanted.digest.version);
-            let told = (instance, digest.version);
-            if told == held {
+            let incoming = (instance, digest.version);
+            if incoming == held {
                 wanted.add(source);
             }
-            if told <= held {
+            if incoming <= held {
                 return false;
             }
         } else if self.is_full_for(member) {
@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    fn told(pulls: &mut Announcements, version: u32, source: u64) -> bool {
+    fn incoming(pulls: &mut Announcements, version: u32, source: u64) -> bool {
         let from = (([10, 0, 0, 1], 7480).into(), who(source));
         pulls.announced(who(1), life(1), digest(version), from)
     }
@@ -236,9 +236,9 @@ mod tests {
     #[test]
     fn one_holder_is_asked_at_a_time_and_the_next_when_it_fails() {
         let mut pulls = Announcements::default();
-        assert!(told(&mut pulls, 3, 2));
-        assert!(!told(&mut pulls, 3, 4), "known already");
-        assert!(!told(&mut pulls, 2, 5), "older");
+        assert!(incoming(&mut pulls, 3, 2));
+        assert!(!incoming(&mut pulls, 3, 4), "known already");
+        assert!(!incoming(&mut pulls, 2, 5), "older");
         let asked = |pulls: &mut Announcements| pulls.next().map(|(_, source, ..)| source);
         assert_eq!(asked(&mut pulls), Some(who(2)));
         pulls.started(who(1), ExchangeId(7));
@@ -251,10 +251,10 @@ mod tests {
         assert!(!pulls.is_idle());
         pulls.ended(who(1), ExchangeId(8));
         assert!(pulls.is_idle(), "nobody else has it");
-        assert!(!told(&mut pulls, 3, 4), "no news");
+        assert!(!incoming(&mut pulls, 3, 4), "no news");
         assert_eq!(asked(&mut pulls), None, "asked once");
         pulls.sweep();
-        told(&mut pulls, 3, 6);
+        incoming(&mut pulls, 3, 6);
         assert_eq!(asked(&mut pulls), Some(who(6)));
         for _ in 0..2 {
             pulls.sweep();
@@ -265,10 +265,10 @@ mod tests {
     #[test]
     fn a_newer_version_replaces_what_is_awaited() {
         let mut pulls = Announcements::default();
-        told(&mut pulls, 3, 2);
+        incoming(&mut pulls, 3, 2);
         pulls.next();
         pulls.started(who(1), ExchangeId(7));
-        assert!(told(&mut pulls, 4, 5));
+        assert!(incoming(&mut pulls, 4, 5));
         pulls.held(who(1), life(1), 3);
         assert_eq!(pulls.wanted(who(1)), Some((life(1), digest(4))));
         pulls.ended(who(1), ExchangeId(7));
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_awaited_has_a_limit() {
+    fn pending_announcements_are_bounded() {
         let mut pulls = Announcements::default();
         let from = (([10, 0, 0, 1], 7480).into(), who(1));
         for n in 0..2 * WANTED_MAX as u64 {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_belongs_to_one_version_of_one_life() {
+    fn digests_are_cached_per_process_and_version() {
         let mut digests = DigestCache::default();
         digests.keep(who(1), life(2), digest(3));
         assert_eq!(digests.get(who(1), life(2), 3), Some(digest(3)));

@@ -6,8 +6,16 @@ use std::fmt;
 use super::Context;
 use super::round_trip::RoundTrip;
 use crate::member::NameHash;
-use crate::protocol::probe::PeriodStart;
 use crate::time::Instant;
+
+/// The start of one of a member's probe periods.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeriodStart {
+    /// The start time, by the local clock.
+    pub at: Instant,
+    /// The period's number, modulo 2^16.
+    pub number: u16,
+}
 
 /// The state for one peer. With the slotted schedule only a small part of a large cluster needs it.
 #[derive(Clone, Debug, Default)]
@@ -33,37 +41,37 @@ pub struct Contacts {
 
 impl Contacts {
     #[inline]
-    fn place(&self, member: NameHash) -> Result<usize, usize> {
+    fn index(&self, member: NameHash) -> Result<usize, usize> {
         let found = self.found.get();
         if self.members.get(found) == Some(&member) {
             return Ok(found);
         }
-        let place = self.members.binary_search(&member)?;
-        self.found.set(place);
-        Ok(place)
+        let index = self.members.binary_search(&member)?;
+        self.found.set(index);
+        Ok(index)
     }
 
     pub fn get(&self, member: NameHash) -> Option<&Contact> {
-        Some(&self.contacts[self.place(member).ok()?])
+        Some(&self.contacts[self.index(member).ok()?])
     }
 
     pub fn get_mut(&mut self, member: NameHash) -> Option<&mut Contact> {
-        let place = self.place(member).ok()?;
-        Some(&mut self.contacts[place])
+        let index = self.index(member).ok()?;
+        Some(&mut self.contacts[index])
     }
 
     /// Inserts a contact for `member`, which must not have one.
     fn begin(&mut self, member: NameHash) -> &mut Contact {
-        let place = self.members.partition_point(|&held| held < member);
-        self.members.insert(place, member);
-        self.contacts.insert(place, Contact::default());
-        &mut self.contacts[place]
+        let index = self.members.partition_point(|&held| held < member);
+        self.members.insert(index, member);
+        self.contacts.insert(index, Contact::default());
+        &mut self.contacts[index]
     }
 
     pub fn remove(&mut self, member: NameHash) {
-        if let Ok(place) = self.place(member) {
-            self.members.remove(place);
-            self.contacts.remove(place);
+        if let Ok(index) = self.index(member) {
+            self.members.remove(index);
+            self.contacts.remove(index);
         }
     }
 
@@ -91,8 +99,8 @@ impl Context {
 
     /// The contact state of `member`, created on first use if the member is in the table.
     pub fn contact_mut(&mut self, member: NameHash) -> Option<&mut Contact> {
-        match self.contacts.place(member) {
-            Ok(place) => Some(&mut self.contacts.contacts[place]),
+        match self.contacts.index(member) {
+            Ok(index) => Some(&mut self.contacts.contacts[index]),
             Err(_) => {
                 self.table.get(member)?;
                 Some(self.contacts.begin(member))

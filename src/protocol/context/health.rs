@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_usual_is_not_late_up_to_half_a_period() {
+    fn the_threshold_adapts_up_to_half_a_period() {
         let mut health = Health::new(20 * MS, 1000 * MS);
         let now = Instant::ORIGIN + 10_000 * MS;
         for _ in 0..500 {

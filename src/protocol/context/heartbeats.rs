@@ -49,27 +49,27 @@ impl Context {
     /// Records piggybacked heartbeats. They usually belong to consecutive ring members.
     pub fn record_forwarded_heartbeats(&mut self, heartbeats: &Heartbeats) {
         let mut near = 0;
-        for told in heartbeats.iter() {
-            self.record_forwarded(&told, &mut near);
+        for incoming in heartbeats.iter() {
+            self.record_forwarded(&incoming, &mut near);
         }
     }
 
     /// Records one piggybacked heartbeat, searching from the ring position `near`.
-    fn record_forwarded(&mut self, told: &HeartbeatEntry, near: &mut usize) {
-        let Some(age) = told.age.nanos() else {
+    fn record_forwarded(&mut self, incoming: &HeartbeatEntry, near: &mut usize) {
+        let Some(age) = incoming.age.nanos() else {
             return;
         };
-        let Some((position, entry)) = self.table.active_with(told.member, *near) else {
+        let Some((position, entry)) = self.table.active_with(incoming.member, *near) else {
             return;
         };
         *near = position + 1;
         let held = entry.heartbeat();
-        if GenerationLow::of(held.generation) != told.generation {
+        if GenerationLow::of(held.generation) != incoming.generation {
             return;
         }
         let beat = HeartbeatState {
             generation: held.generation,
-            version: told.version.nearest(held.version),
+            version: incoming.version.nearest(held.version),
         };
         let counted_at = Instant::from_nanos(self.now.as_nanos().saturating_sub(age));
         if !count_heartbeat(entry, beat, counted_at) {

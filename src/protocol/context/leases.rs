@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_tellings_the_earlier_end_counts_and_a_newer_announcement_replaces() {
+    fn the_earlier_end_wins_until_a_newer_announcement() {
         let mut leases = Leases::default();
         let now = Instant::ORIGIN;
         leases.learn(who(), announced(1, 2), now + 60 * SECOND);

@@ -46,7 +46,7 @@ impl LossEstimate {
 
 /// The phi of one missing ack at the miss rate `share`: its -log10, from 0 to 2.
 #[must_use]
-pub fn decades(share: f64) -> f64 {
+pub fn miss_phi(share: f64) -> f64 {
     -libm::log10(share.clamp(SHARE_MIN, 1.0))
 }
 
@@ -55,11 +55,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_worth_less_the_more_go_missing() {
-        assert_eq!(decades(0.0), 2.0);
-        assert_eq!(decades(0.01), 2.0);
-        assert!((decades(0.1) - 1.0).abs() < 1e-12);
-        assert_eq!(decades(1.0), 0.0);
+    fn a_miss_weighs_less_at_higher_loss() {
+        assert_eq!(miss_phi(0.0), 2.0);
+        assert_eq!(miss_phi(0.01), 2.0);
+        assert!((miss_phi(0.1) - 1.0).abs() < 1e-12);
+        assert_eq!(miss_phi(1.0), 0.0);
     }
 
     #[test]

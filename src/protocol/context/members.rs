@@ -89,12 +89,12 @@ impl Context {
     }
 
     /// The member at an index from [`Self::index_of`], and its generation.
-    pub fn member_at(&self, place: usize) -> Option<(NameHash, Generation)> {
+    pub fn member_at(&self, index: usize) -> Option<(NameHash, Generation)> {
         let active = self.table.active();
         let member = match self.index_of(self.local.hash) {
-            Some(own) if place == own => self.local.hash,
-            Some(own) if place > own => *active.get(place - 1)?,
-            _ => *active.get(place)?,
+            Some(own) if index == own => self.local.hash,
+            Some(own) if index > own => *active.get(index - 1)?,
+            _ => *active.get(index)?,
         };
         let target = self.target(member)?;
         Some((member, target.generation))

@@ -14,7 +14,7 @@ use crate::protocol::table::{Change, Entry};
 use crate::time::Instant;
 use crate::wire::{self, Age, Announcement, MetadataDigest, RecordUpdate, Update};
 
-/// Largest heartbeat version taken from a member not known before.
+/// The maximum heartbeat version accepted for an unknown member.
 const VERSION_FIRST_MAX: u64 = 1 << 32;
 
 impl Context {
@@ -48,35 +48,35 @@ impl Context {
     }
 
     /// Whether the heartbeat version of a received record can be accepted.
-    pub fn has_plausible_heartbeat(&self, told: &RecordUpdate) -> bool {
+    pub fn has_plausible_heartbeat(&self, incoming: &RecordUpdate) -> bool {
         let beat = HeartbeatState {
-            generation: told.record.standing.generation,
-            version: told.version,
+            generation: incoming.record.standing.generation,
+            version: incoming.version,
         };
-        match self.table.get(told.record.name.hash()) {
+        match self.table.get(incoming.record.name.hash()) {
             Some(entry) => entry.heartbeat().accepts(beat),
             None => beat.version.0 <= VERSION_FIRST_MAX,
         }
     }
 
     /// Merges a record into the table and its side tables, without gossiping or reporting it.
-    pub fn merge(&mut self, told: &RecordUpdate) -> Option<Change> {
+    pub fn merge(&mut self, incoming: &RecordUpdate) -> Option<Change> {
         let no_arrivals = || ArrivalWindow::new(self.config.probe_period);
-        let change = self.table.merge(self.now, told, no_arrivals);
-        if change.is_none() && self.table.is_full_for(told.record.name.hash()) {
+        let change = self.table.merge(self.now, incoming, no_arrivals);
+        if change.is_none() && self.table.is_full_for(incoming.record.name.hash()) {
             self.drop_for_limit(Queue::Members);
         }
-        self.update_side_tables(told);
+        self.update_side_tables(incoming);
         change
     }
 
-    /// What follows for leases, digests and pulls from what was just merged.
-    fn update_side_tables(&mut self, told: &RecordUpdate) {
-        self.update_lease(told);
-        if told.record.metadata.is_none() {
+    /// Updates leases, digests and announcements after a merge.
+    fn update_side_tables(&mut self, incoming: &RecordUpdate) {
+        self.update_lease(incoming);
+        if incoming.record.metadata.is_none() {
             return;
         }
-        let member = told.record.name.hash();
+        let member = incoming.record.name.hash();
         let held = self.table.get(member);
         let Some(held) = held.and_then(|entry| entry.record.current_metadata()) else {
             return;
@@ -91,14 +91,14 @@ impl Context {
         }
     }
 
-    /// The lease of the member that was just told of, as its record has it now.
-    fn update_lease(&mut self, told: &RecordUpdate) {
-        let Some(said) = &told.record.metadata else {
-            // A new standing alone: another life leaves the lease of the last one behind.
-            self.drop_stale_lease(told.record.name.hash());
+    /// Brings a member's lease into line with its merged record.
+    fn update_lease(&mut self, incoming: &RecordUpdate) {
+        let Some(said) = &incoming.record.metadata else {
+            // Even without metadata, a new generation ends the previous one's lease.
+            self.drop_stale_lease(incoming.record.name.hash());
             return;
         };
-        let member = told.record.name.hash();
+        let member = incoming.record.name.hash();
         if said.maintenance.is_none() && self.leases.is_empty() {
             return;
         }
@@ -112,7 +112,7 @@ impl Context {
         };
         let key = |metadata: &Metadata| (metadata.generation, metadata.node_id, metadata.version);
         if key(held) == key(said) {
-            let ends_at = self.now + told.lease_left;
+            let ends_at = self.now + incoming.lease_left;
             self.leases.learn(member, key(said), ends_at);
         }
     }
@@ -249,7 +249,7 @@ impl Context {
     }
 }
 
-/// Another standing for an entry; its self-description stays what it is.
+/// An update that changes only the state of `entry`.
 pub fn restated(entry: &Entry<ArrivalWindow>, standing: Standing) -> RecordUpdate {
     let record = Record {
         name: entry.record.name.clone(),

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_is_forgotten_after_a_few_quick_answers() {
+    fn the_estimate_recovers_after_a_few_fast_acks() {
         let mut round_trip = RoundTrip::default();
         round_trip.record(1500 * MS);
         assert_eq!(round_trip.timeout(20 * MS, 500 * MS), 500 * MS);

@@ -108,7 +108,7 @@ impl Timer {
 impl Timers {
     /// Creates a set that contains only `timer`.
     #[must_use]
-    pub fn beginning_with(timer: Timer, now: Instant, after: Duration) -> Self {
+    pub fn with_timer(timer: Timer, now: Instant, after: Duration) -> Self {
         let mut timers = Timers::default();
         timers.set(timer, now, after);
         timers
@@ -118,14 +118,14 @@ impl Timers {
     /// firing due timers terminates.
     pub fn set(&mut self, timer: Timer, now: Instant, length: Duration) {
         let deadline = now + length.max(Duration::from_micros(1));
-        if let Some(place) = timer.single() {
-            self.singles[place] = deadline;
-            self.set |= 1 << place;
+        if let Some(index) = timer.single() {
+            self.singles[index] = deadline;
+            self.set |= 1 << index;
         } else {
             self.remove_keyed(timer);
             let entry = (deadline, timer);
-            let place = self.keyed.partition_point(|&before| before < entry);
-            self.keyed.insert(place, entry);
+            let index = self.keyed.partition_point(|&before| before < entry);
+            self.keyed.insert(index, entry);
         }
         match self.first {
             Some((_, first)) if first == timer => self.first = self.earliest(),
@@ -138,19 +138,19 @@ impl Timers {
     #[inline]
     pub fn cancel(&mut self, timer: Timer) {
         // Fast path: most cancellations concern a timer that is not armed.
-        if timer.single().is_none_or(|place| self.is_set(place)) {
+        if timer.single().is_none_or(|index| self.is_set(index)) {
             self.remove(timer);
         }
     }
 
-    fn is_set(&self, place: usize) -> bool {
-        self.set >> place & 1 == 1
+    fn is_set(&self, index: usize) -> bool {
+        self.set >> index & 1 == 1
     }
 
     fn remove(&mut self, timer: Timer) {
-        if let Some(place) = timer.single() {
-            self.singles[place] = Instant::ORIGIN;
-            self.set &= !(1 << place);
+        if let Some(index) = timer.single() {
+            self.singles[index] = Instant::ORIGIN;
+            self.set &= !(1 << index);
         } else {
             self.remove_keyed(timer);
         }
@@ -160,12 +160,12 @@ impl Timers {
     }
 
     fn remove_keyed(&mut self, timer: Timer) {
-        if let Some(place) = self.place(timer) {
-            self.keyed.remove(place);
+        if let Some(index) = self.index(timer) {
+            self.keyed.remove(index);
         }
     }
 
-    fn place(&self, timer: Timer) -> Option<usize> {
+    fn index(&self, timer: Timer) -> Option<usize> {
         self.keyed.iter().position(|&(_, held)| held == timer)
     }
 
@@ -173,8 +173,8 @@ impl Timers {
     #[must_use]
     pub fn deadline(&self, timer: Timer) -> Option<Instant> {
         match timer.single() {
-            Some(place) => self.is_set(place).then(|| self.singles[place]),
-            None => Some(self.keyed[self.place(timer)?].0),
+            Some(index) => self.is_set(index).then(|| self.singles[index]),
+            None => Some(self.keyed[self.index(timer)?].0),
         }
     }
 
@@ -188,10 +188,10 @@ impl Timers {
         let mut earliest = self.keyed.first().copied();
         let mut set = self.set;
         while set != 0 {
-            let place = set.trailing_zeros() as usize;
-            let deadline = self.singles[place];
+            let index = set.trailing_zeros() as usize;
+            let deadline = self.singles[index];
             if earliest.is_none_or(|(before, _)| deadline < before) {
-                earliest = Some((deadline, Timer::SINGLE[place]));
+                earliest = Some((deadline, Timer::SINGLE[index]));
             }
             set &= set - 1;
         }

@@ -28,7 +28,7 @@ impl Subsystems {
             .lifecycle
             .on_rival_ping(cx, &mut self.prober, &mut self.membership, ping)
         {
-            return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Riders);
+            return probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, Fill::Updates);
         }
         cx.observe_sender(&ping.sender);
         self.prober
@@ -44,7 +44,7 @@ impl Subsystems {
         let fill = if differs && cx.config.spreading == Spreading::Prompt {
             Fill::Recent
         } else {
-            Fill::Riders
+            Fill::Updates
         };
         probe::build_ack(cx, &mut self.piggyback, ping, budget, quiet, fill)
     }
@@ -155,11 +155,11 @@ impl Subsystems {
             }
             Purpose::Admission(stream) => lifecycle.refuse_admission(cx, stream, member),
             Purpose::Leave => lifecycle.on_leave_ack(cx, piggyback, prober, member),
-            Purpose::Try => membership.on_recovery_ack(),
+            Purpose::Recovery => membership.on_recovery_ack(),
             Purpose::Remembered { address } => lifecycle.on_cached_peer_reply(cx, member, address),
             Purpose::Forget(forgotten) => lifecycle.on_tombstone_ack(cx, forgotten, member),
             Purpose::CallBack { requester, seq } => probe::confirm_call_back(cx, requester, seq),
-            Purpose::Examined(_) => {
+            Purpose::Diagnosis(_) => {
                 prober.finish_diagnosis(cx);
             }
             _ => {}
@@ -221,7 +221,7 @@ impl Subsystems {
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
         self.merge_updates(cx, answer.updates.iter());
         match probe.purpose {
-            Purpose::Scheduled | Purpose::Suspicion | Purpose::Prompted => {
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {
                 self.membership
                     .on_miss(cx, &mut self.piggyback, &mut self.prober, &probe)
             }

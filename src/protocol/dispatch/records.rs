@@ -37,9 +37,9 @@ impl Subsystems {
         updates
             .into_iter()
             .filter(|update| match update {
-                Update::Record(told) => self.merge_record(cx, told, Source::Told),
-                Update::Status(told) => self.merge_status(cx, told),
-                Update::Announced(told) => self.merge_announcement(cx, told),
+                Update::Record(incoming) => self.merge_record(cx, incoming, Source::Peer),
+                Update::Status(incoming) => self.merge_status(cx, incoming),
+                Update::Announced(incoming) => self.merge_announcement(cx, incoming),
             })
             .count()
     }
@@ -57,20 +57,20 @@ impl Subsystems {
             .count()
     }
 
-    fn merge_status(&mut self, cx: &mut Context, told: &StatusUpdate) -> bool {
-        let Some(told) = self.membership.expand_status(cx, told) else {
+    fn merge_status(&mut self, cx: &mut Context, incoming: &StatusUpdate) -> bool {
+        let Some(incoming) = self.membership.expand_status(cx, incoming) else {
             return false;
         };
-        self.merge_validated(cx, &told, Source::Told)
+        self.merge_validated(cx, &incoming, Source::Peer)
     }
 
-    fn merge_announcement(&mut self, cx: &mut Context, told: &Announcement) -> bool {
-        metadata::correct_announcement(cx, &mut self.piggyback.gossip, told);
-        let Some((update, wanted)) = metadata::accept_announcement(cx, told) else {
+    fn merge_announcement(&mut self, cx: &mut Context, incoming: &Announcement) -> bool {
+        metadata::correct_announcement(cx, &mut self.piggyback.gossip, incoming);
+        let Some((update, wanted)) = metadata::accept_announcement(cx, incoming) else {
             return false;
         };
-        let changed = self.validate_and_merge(cx, &update, Source::Told);
-        metadata::finish_announcement(cx, &mut self.piggyback.gossip, told.name.hash(), wanted);
+        let changed = self.validate_and_merge(cx, &update, Source::Peer);
+        metadata::finish_announcement(cx, &mut self.piggyback.gossip, incoming.name.hash(), wanted);
         changed || wanted
     }
 
@@ -78,65 +78,70 @@ impl Subsystems {
     pub(super) fn merge_record(
         &mut self,
         cx: &mut Context,
-        told: &RecordUpdate,
+        incoming: &RecordUpdate,
         source: Source,
     ) -> bool {
-        let generation = told.record.standing.generation;
+        let generation = incoming.record.standing.generation;
         if source == Source::JoinTable && cx.life == Life::Joining {
             cx.wall.trust(cx.now, generation);
         } else {
             cx.observe_generation(generation);
         }
-        metadata::correct_record(cx, &mut self.piggyback.gossip, &told.record);
-        self.validate_and_merge(cx, told, source)
+        metadata::correct_record(cx, &mut self.piggyback.gossip, &incoming.record);
+        self.validate_and_merge(cx, incoming, source)
     }
 
     fn validate_and_merge(
         &mut self,
         cx: &mut Context,
-        told: &RecordUpdate,
+        incoming: &RecordUpdate,
         source: Source,
     ) -> bool {
         if cx.life == Life::Forgotten {
             return false;
         }
-        if let Err(reason) = cx.check_record(&told.record) {
+        if let Err(reason) = cx.check_record(&incoming.record) {
             cx.reject(reason);
             return false;
         }
-        if cx.has_plausible_heartbeat(told) {
-            return self.merge_validated(cx, told, source);
+        if cx.has_plausible_heartbeat(incoming) {
+            return self.merge_validated(cx, incoming, source);
         }
-        let told = RecordUpdate {
+        let incoming = RecordUpdate {
             version: Version::default(),
-            ..told.clone()
+            ..incoming.clone()
         };
-        self.merge_validated(cx, &told, source)
+        self.merge_validated(cx, &incoming, source)
     }
 
-    fn merge_validated(&mut self, cx: &mut Context, told: &RecordUpdate, source: Source) -> bool {
-        let member = told.record.name.hash();
+    fn merge_validated(
+        &mut self,
+        cx: &mut Context,
+        incoming: &RecordUpdate,
+        source: Source,
+    ) -> bool {
+        let member = incoming.record.name.hash();
         if member == cx.local.hash {
-            self.membership.record_accuser(cx, told.record.standing);
-            if self.on_own_tombstone(cx, told.record.standing) {
+            self.membership.record_accuser(cx, incoming.record.standing);
+            if self.on_own_tombstone(cx, incoming.record.standing) {
                 return false;
             }
             return !self.lifecycle.check_for_rival(
                 cx,
                 &mut self.prober,
                 &mut self.membership,
-                &told.record,
+                &incoming.record,
             ) && self.membership.on_claim_about_self(
                 cx,
                 &mut self.piggyback.gossip,
-                &told.record,
+                &incoming.record,
             );
         }
         self.membership.merge_peer(
             cx,
             &mut self.piggyback.gossip,
             &mut self.prober,
-            told,
+            incoming,
             source,
         )
     }
@@ -172,7 +177,7 @@ impl Subsystems {
         );
         for record in values.records.iter() {
             if metadata::is_as_announced(cx, member, &record.record) {
-                self.merge_record(cx, record, Source::Told);
+                self.merge_record(cx, record, Source::Peer);
             } else {
                 cx.reject(Rejection::Metadata);
             }
@@ -186,7 +191,7 @@ impl Subsystems {
             return;
         }
         cx.observe_sender(&delta.sender);
-        let adopted = self.merge_records(cx, &delta.records, Source::Told);
+        let adopted = self.merge_records(cx, &delta.records, Source::Peer);
         self.sync.answer_delta(cx, asked, delta, adopted);
     }
 
@@ -202,7 +207,7 @@ impl Subsystems {
             &mut self.prober,
             answer.sender.member,
         );
-        let adopted = self.merge_records(cx, &answer.records, Source::Told);
+        let adopted = self.merge_records(cx, &answer.records, Source::Peer);
         self.sync
             .after_difference(cx, &mut self.prober, answer, adopted);
     }

@@ -93,8 +93,8 @@ impl Subsystems {
             (Exchange::Join { .. }, Message::EventHeads(heads)) => {
                 self.piggyback.events.on_join_heads(exchange, &heads);
             }
-            (Exchange::Join { .. }, Message::KeyringTold(told)) => {
-                if !self.piggyback.keys.merge(cx, &told) {
+            (Exchange::Join { .. }, Message::KeyringTold(incoming)) => {
+                if !self.piggyback.keys.merge(cx, &incoming) {
                     cx.reject(Rejection::Unsolicited);
                 }
             }
@@ -197,7 +197,7 @@ impl Subsystems {
         if !self.sync.reserve_stream(cx, stream) {
             return lifecycle::redirect_joiner(cx, stream, member);
         }
-        self.merge_record(cx, joiner, Source::Told);
+        self.merge_record(cx, joiner, Source::Peer);
         self.lifecycle.on_admitted(cx, &mut self.piggyback.events);
         self.answer_table(cx, stream);
     }

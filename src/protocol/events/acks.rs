@@ -79,9 +79,9 @@ impl UserEvents {
         if let Some(collection) = self.collections.get_mut(&series)
             && stored >= collection.upto
             && self.gaps.may_acknowledge(cx, series.origin)
-            && !collection.bits.holds(own)
+            && !collection.bits.contains(own)
         {
-            collection.bits.note(own);
+            collection.bits.insert(own);
             collection.due.get_or_insert(late);
         }
     }
@@ -163,9 +163,9 @@ impl UserEvents {
             };
             collection.due = None;
             let held = collection.bits.held();
-            for (parent, told) in &mut collection.parents {
+            for (parent, sent) in &mut collection.parents {
                 if let Some(set) = &set
-                    && std::mem::replace(told, held) < held
+                    && std::mem::replace(sent, held) < held
                 {
                     sets.get_or_insert_with(*parent, Default::default)
                         .push(set.clone());
@@ -203,10 +203,10 @@ impl UserEvents {
         let who = if settled || !few {
             AckHolders::Places {
                 table: Fingerprint(cx.table.fingerprint()),
-                holders: bits.told(cx.now, datagram_room(cx) / 2),
+                holders: bits.encode(cx.now, datagram_room(cx) / 2),
             }
         } else {
-            let members = bits.places().filter_map(|place| cx.member_at(place));
+            let members = bits.indices().filter_map(|index| cx.member_at(index));
             let names = members.map(|(member, generation)| (member, GenerationLow::of(generation)));
             AckHolders::Names(names.collect::<Vec<_>>().into())
         };
@@ -300,13 +300,16 @@ impl UserEvents {
     fn on_ack_set(&mut self, cx: &mut Context, set: &AckSet) {
         let series = Series::of_head(&set.head);
         let own = series.origin == cx.local.hash;
-        let Ok(told) = self.read_set(cx, &set.who) else {
+        let Ok(received) = self.read_set(cx, &set.who) else {
             return cx.reject(Rejection::Event);
         };
         // Indexes into a different table are meaningless.
-        let Some(told) = told else { return };
+        let Some(received) = received else { return };
         if own {
-            let members: Vec<_> = told.places().filter_map(|it| cx.member_at(it)).collect();
+            let members: Vec<_> = received
+                .indices()
+                .filter_map(|it| cx.member_at(it))
+                .collect();
             for by in members {
                 self.note_acknowledged(cx, (series.generation, set.head.upto), by);
             }
@@ -318,7 +321,9 @@ impl UserEvents {
             && set.head.upto >= collection.upto
         {
             let before = collection.bits.held();
-            told.places().for_each(|place| collection.bits.note(place));
+            received
+                .indices()
+                .for_each(|index| collection.bits.insert(index));
             if collection.bits.held() > before {
                 collection.due.get_or_insert(late);
             }
@@ -337,8 +342,8 @@ impl UserEvents {
                 for &(member, low) in names.iter() {
                     let target = cx.target(member);
                     let same = target.is_some_and(|it| GenerationLow::of(it.generation) == low);
-                    if let Some(place) = cx.index_of(member).filter(|_| same) {
-                        bits.note(place);
+                    if let Some(index) = cx.index_of(member).filter(|_| same) {
+                        bits.insert(index);
                     }
                 }
             }

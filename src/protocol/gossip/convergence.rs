@@ -67,7 +67,7 @@ impl Disseminator {
             return;
         }
         if let Holders::Some(map) = &gossip.holders {
-            self.holders.hear_wish(cx.now, map.wish);
+            self.holders.adopt_request(cx.now, map.wish);
         }
         if let Some(contact) = cx.contacts.get_mut(sender.member) {
             contact.table_at = Some(cx.now);
@@ -79,9 +79,9 @@ impl Disseminator {
         let listed = || cx.target(sender.member);
         if !self.holders.is_complete()
             && listed().is_some_and(|listed| listed.generation == sender.generation)
-            && let Some(place) = cx.index_of(sender.member)
+            && let Some(index) = cx.index_of(sender.member)
         {
-            self.holders.note(place);
+            self.holders.insert(index);
         }
         if self.holders.merge(&gossip.holders).is_err() {
             cx.reject(Rejection::Agreement);
@@ -94,12 +94,12 @@ impl Disseminator {
             return Holders::Untold;
         }
         self.track_table(cx);
-        self.holders.told(cx.now, room)
+        self.holders.encode(cx.now, room)
     }
 
     /// Asks the cluster to exchange holder sets every `pause`, for the time `length`.
     pub fn await_convergence(&mut self, cx: &Context, length: Duration, pause: Duration) {
-        self.holders.wish(cx.now, length, pause);
+        self.holders.request(cx.now, length, pause);
     }
 
     /// Schedules the next holder exchange, which waits until the table is quiet.
@@ -163,8 +163,8 @@ impl Disseminator {
     pub fn known_holders<'a>(&self, cx: &'a Context) -> impl Iterator<Item = &'a Arc<Record>> {
         let members = cx.table.active().iter().copied();
         let known = members.filter(|&member| {
-            let place = cx.index_of(member);
-            place.is_some_and(|place| self.holders.holds(place))
+            let index = cx.index_of(member);
+            index.is_some_and(|index| self.holders.contains(index))
         });
         known.filter_map(|member| Some(&cx.table.get(member)?.record))
     }
@@ -178,8 +178,8 @@ impl Disseminator {
     pub fn laggards(&self, cx: &Context, now: Instant) -> Vec<Laggard> {
         let lags = |&&member: &&NameHash| {
             let given_up = cx.table.get(member).is_some_and(|it| it.isolated_verdict);
-            let place = cx.index_of(member);
-            given_up || place.is_some_and(|place| !self.holders.holds(place))
+            let index = cx.index_of(member);
+            given_up || index.is_some_and(|index| !self.holders.contains(index))
         };
         let laggard = |&member: &NameHash| {
             let heard = cx.contact(member).and_then(|contact| contact.table_at);

@@ -58,17 +58,17 @@ impl Payload {
 
 impl Disseminator {
     /// Adds queued updates, most urgent first.
-    pub(super) fn add_queued(&mut self, cx: &Context, cargo: &mut Payload) {
+    pub(super) fn add_queued(&mut self, cx: &Context, payload: &mut Payload) {
         if self.queue.len() == 0 {
             return;
         }
         let mut misfits = 0;
-        for (member, form) in self.queue.riders() {
+        for (member, form) in self.queue.to_piggyback() {
             let Some(update) = update_for(cx, member, form) else {
                 continue;
             };
-            if cargo.put(member, update) {
-                self.queue.rode(member);
+            if payload.put(member, update) {
+                self.queue.piggybacked(member);
                 continue;
             }
             misfits += 1;
@@ -79,10 +79,10 @@ impl Disseminator {
     }
 
     /// Adds the most recently changed records.
-    pub(super) fn add_recent(&self, cx: &Context, cargo: &mut Payload) {
+    pub(super) fn add_recent(&self, cx: &Context, payload: &mut Payload) {
         for member in self.queue.recent() {
             if let Some(update) = update_for(cx, member, Form::Record)
-                && !cargo.put(member, update)
+                && !payload.put(member, update)
             {
                 break;
             }
@@ -94,12 +94,12 @@ impl Disseminator {
         &mut self,
         cx: &Context,
         peer: Option<NameHash>,
-        cargo: &mut Payload,
+        payload: &mut Payload,
     ) {
         let wanted = cx
             .config
             .heartbeats_per_message
-            .min(cargo.room / HEARTBEAT_BYTES_MAX);
+            .min(payload.room / HEARTBEAT_BYTES_MAX);
         // The scan is bounded and skips members without a recent heartbeat.
         let ring = cx.table.active().len();
         let mut position = cx.table.ring_after(self.heartbeat_cursor);
@@ -112,23 +112,23 @@ impl Disseminator {
             if Some(member) != peer
                 && let Some(beat) = heartbeat_entry(cx, member, entry)
             {
-                cargo.heartbeats.push(beat);
+                payload.heartbeats.push(beat);
                 picked += 1;
             }
         }
-        cargo.room -= picked * HEARTBEAT_BYTES_MAX;
+        payload.room -= picked * HEARTBEAT_BYTES_MAX;
     }
 }
 
 /// Adds the status of `peer` unless it is alive.
-pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, cargo: &mut Payload) {
+pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mut Payload) {
     let Some((member, entry)) = peer.and_then(|peer| Some((peer, cx.table.get(peer)?))) else {
         return;
     };
     if entry.record.standing.status != Status::Alive {
         let age = entry.age(cx.now);
         let accusation = StatusUpdate::of(member, &entry.record.standing, age);
-        cargo.put(member, Update::Status(accusation));
+        payload.put(member, Update::Status(accusation));
     }
 }
 
@@ -188,7 +188,7 @@ mod tests {
     use crate::wire::{ClusterTag, Message, PeriodPhase, Ping, ProbeSeq, Sender, Target};
 
     #[test]
-    fn the_longest_message_without_cargo_fits_its_bound() {
+    fn the_longest_message_without_gossip_fits_its_bound() {
         let (member, generation) = (NameHash::MIN, Generation(u64::MAX));
         let ping = Ping {
             sender: Sender {

@@ -12,7 +12,7 @@ use crate::wire::{Fingerprint, Flags, Gossip, Message, News};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fill {
     /// Queued updates that have retransmissions left.
-    Riders,
+    Updates,
     /// Also heartbeats. Only scheduled pings carry them, because their rate is steady.
     Heartbeats,
     /// Also recent changes, for a peer whose table differs.
@@ -49,43 +49,43 @@ impl Piggyback {
         fill: Fill,
     ) -> Gossip {
         // A silent node gossips nothing.
-        let mut cargo = Payload::new(if cx.is_silent() { 0 } else { budget });
-        add_peer_status(cx, peer, &mut cargo);
-        self.add_checksums(cx, &mut cargo);
+        let mut payload = Payload::new(if cx.is_silent() { 0 } else { budget });
+        add_peer_status(cx, peer, &mut payload);
+        self.add_checksums(cx, &mut payload);
         match fill {
-            Fill::Riders => self.gossip.add_queued(cx, &mut cargo),
+            Fill::Updates => self.gossip.add_queued(cx, &mut payload),
             Fill::Heartbeats => {
-                self.gossip.add_heartbeats(cx, peer, &mut cargo);
-                self.gossip.add_queued(cx, &mut cargo);
+                self.gossip.add_heartbeats(cx, peer, &mut payload);
+                self.gossip.add_queued(cx, &mut payload);
             }
             Fill::Recent => {
-                self.gossip.add_queued(cx, &mut cargo);
-                self.gossip.add_recent(cx, &mut cargo);
+                self.gossip.add_queued(cx, &mut payload);
+                self.gossip.add_recent(cx, &mut payload);
             }
         }
-        if let Some(reports) = self.gossip.piggyback_reports(cx, &mut cargo.room) {
-            cargo.extensions.put_first(reports);
+        if let Some(reports) = self.gossip.piggyback_reports(cx, &mut payload.room) {
+            payload.extensions.put_first(reports);
         }
         // Holders come last, because they matter only once updates have stopped.
-        let holders = self.gossip.encode_holders(cx, cargo.room);
+        let holders = self.gossip.encode_holders(cx, payload.room);
         Gossip {
             fingerprint: Fingerprint(cx.table.fingerprint()),
             flags,
-            updates: cargo.updates.into(),
-            heartbeats: cargo.heartbeats,
+            updates: payload.updates.into(),
+            heartbeats: payload.heartbeats,
             holders,
-            extensions: cargo.extensions,
+            extensions: payload.extensions,
         }
     }
 
     /// Adds the keyring and event checksums. They precede updates, which could otherwise crowd them
     /// out of every short ack.
-    fn add_checksums(&mut self, cx: &mut Context, cargo: &mut Payload) {
-        if let Some(keys) = self.keys.piggyback(cx, &mut cargo.room) {
-            cargo.extensions.push(keys);
+    fn add_checksums(&mut self, cx: &mut Context, payload: &mut Payload) {
+        if let Some(keys) = self.keys.piggyback(cx, &mut payload.room) {
+            payload.extensions.push(keys);
         }
-        if let Some(events) = self.events.load_events(cx, &mut cargo.room) {
-            cargo.extensions.push(events);
+        if let Some(events) = self.events.load_events(cx, &mut payload.room) {
+            payload.extensions.push(events);
         }
     }
 
@@ -114,7 +114,7 @@ impl Piggyback {
             let flags = Flags {
                 quiet: cx.is_quiet(),
             };
-            let gossip = self.build(cx, Some(peer), cx.datagram_budget(), flags, Fill::Riders);
+            let gossip = self.build(cx, Some(peer), cx.datagram_budget(), flags, Fill::Updates);
             let news = News {
                 sender: cx.sender(),
                 gossip,

@@ -53,11 +53,11 @@ impl Disseminator {
 
     fn push_batch(&mut self, cx: &mut Context, number: usize, batch: &[(NameHash, Form)]) {
         let rounds = cx.push_rounds();
-        let mut cargo = Payload::new(cx.datagram_budget());
+        let mut payload = Payload::new(cx.datagram_budget());
         let mut done = Vec::new();
         for &(member, form) in batch {
             let update = update_for(cx, member, form);
-            if update.is_some_and(|update| !cargo.put(member, update)) {
+            if update.is_some_and(|update| !payload.put(member, update)) {
                 break;
             }
             done.push(member);
@@ -69,8 +69,8 @@ impl Disseminator {
         self.queue
             .pushed(&done, cx.now, cx.config.push_gap, rounds.len());
         let round = rounds.get(number).or(rounds.last());
-        if let (Some(&round), false) = (round, cargo.updates.is_empty()) {
-            self.push_to_round(cx, round, cargo.updates);
+        if let (Some(&round), false) = (round, payload.updates.is_empty()) {
+            self.push_to_round(cx, round, payload.updates);
         }
     }
 

@@ -34,7 +34,7 @@ pub enum Urgency {
     /// Everything else.
     Normal,
     /// Suspicions, which are piggybacked and sent to the suspect but not pushed.
-    Narrow,
+    PiggybackOnly,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ struct Item {
     urgency: Urgency,
     round: usize,
     due: Option<Instant>,
-    rides: u8,
+    transmits: u8,
 }
 
 /// The members whose state is being disseminated, with one entry each.
@@ -78,11 +78,11 @@ impl UpdateQueue {
             urgency,
             round: 0,
             due: None,
-            rides: 0,
+            transmits: 0,
         };
         self.set_due(member, None);
         self.items.insert(member, item);
-        let pushed = urgency != Urgency::Narrow && self.spreading == Spreading::Prompt;
+        let pushed = urgency != Urgency::PiggybackOnly && self.spreading == Spreading::Prompt;
         self.set_due(member, pushed.then_some(due));
         self.note_recent(member);
     }
@@ -144,32 +144,32 @@ impl UpdateQueue {
                 item.round += 1;
                 let again = item.round < rounds;
                 self.set_due(*member, again.then(|| now + gap));
-                self.drop_if_told(*member);
+                self.drop_if_done(*member);
             }
         }
     }
 
     /// The updates to piggyback, least transmitted first.
     #[must_use]
-    pub fn riders(&self) -> Vec<(NameHash, Form)> {
-        let mut riders: Vec<_> = self
+    pub fn to_piggyback(&self) -> Vec<(NameHash, Form)> {
+        let mut to_piggyback: Vec<_> = self
             .items
             .iter()
-            .filter(|(_, item)| item.rides < self.spreading.rides())
-            .map(|(&member, item)| (item.rides, item.urgency, member, item.form))
+            .filter(|(_, item)| item.transmits < self.spreading.rides())
+            .map(|(&member, item)| (item.transmits, item.urgency, member, item.form))
             .collect();
-        riders.sort_unstable();
-        riders
+        to_piggyback.sort_unstable();
+        to_piggyback
             .into_iter()
             .map(|(_, _, member, form)| (member, form))
             .collect()
     }
 
     /// Records that the update of `member` was piggybacked.
-    pub fn rode(&mut self, member: NameHash) {
+    pub fn piggybacked(&mut self, member: NameHash) {
         if let Some(item) = self.items.get_mut(&member) {
-            item.rides += 1;
-            self.drop_if_told(member);
+            item.transmits += 1;
+            self.drop_if_done(member);
         }
     }
 
@@ -178,10 +178,10 @@ impl UpdateQueue {
         self.recent.iter().copied()
     }
 
-    fn drop_if_told(&mut self, member: NameHash) {
+    fn drop_if_done(&mut self, member: NameHash) {
         if let Some(item) = self.items.get(&member)
             && item.due.is_none()
-            && item.rides >= self.spreading.rides()
+            && item.transmits >= self.spreading.rides()
         {
             self.items.remove(&member);
         }
@@ -199,49 +199,49 @@ mod tests {
     }
 
     #[test]
-    fn an_update_is_told_in_its_rounds_and_rides_twice() {
-        let mut news = UpdateQueue::new(Spreading::Prompt);
+    fn an_update_is_pushed_in_rounds_and_piggybacked_twice() {
+        let mut queue = UpdateQueue::new(Spreading::Prompt);
         let now = Instant::ORIGIN;
-        news.publish(who(1), Form::Record, Urgency::Normal, now);
+        queue.publish(who(1), Form::Record, Urgency::Normal, now);
         for number in 0..3 {
             let later = now + number as u32 * 120 * MS;
             assert_eq!(
-                news.due_batch(later),
+                queue.due_batch(later),
                 Some((number, vec![(who(1), Form::Record)]))
             );
-            news.pushed(&[who(1)], later, 120 * MS, 3);
+            queue.pushed(&[who(1)], later, 120 * MS, 3);
         }
-        assert_eq!(news.next_due(), None);
+        assert_eq!(queue.next_due(), None);
         for _ in 0..Spreading::Prompt.rides() {
-            assert_eq!(news.riders(), vec![(who(1), Form::Record)]);
-            news.rode(who(1));
+            assert_eq!(queue.to_piggyback(), vec![(who(1), Form::Record)]);
+            queue.piggybacked(who(1));
         }
-        assert_eq!(news.len(), 0);
+        assert_eq!(queue.len(), 0);
     }
 
     #[test]
     fn refutations_go_before_deaths_before_the_rest() {
-        let mut news = UpdateQueue::new(Spreading::Prompt);
+        let mut queue = UpdateQueue::new(Spreading::Prompt);
         let now = Instant::ORIGIN;
-        news.publish(who(3), Form::Record, Urgency::Normal, now);
-        news.publish(who(2), Form::Status, Urgency::Verdict, now + MS);
-        news.publish(who(1), Form::Status, Urgency::First, now + MS);
-        news.publish(who(4), Form::Status, Urgency::Narrow, now);
-        let (_, batch) = news.due_batch(now + MS).expect("due");
+        queue.publish(who(3), Form::Record, Urgency::Normal, now);
+        queue.publish(who(2), Form::Status, Urgency::Verdict, now + MS);
+        queue.publish(who(1), Form::Status, Urgency::First, now + MS);
+        queue.publish(who(4), Form::Status, Urgency::PiggybackOnly, now);
+        let (_, batch) = queue.due_batch(now + MS).expect("due");
         let order: Vec<_> = batch.into_iter().map(|(member, _)| member).collect();
         assert_eq!(order, [who(1), who(2), who(3)]);
-        assert_eq!(news.riders().len(), 4, "a suspicion rides along");
+        assert_eq!(queue.to_piggyback().len(), 4, "a suspicion rides along");
     }
 
     #[test]
     fn a_newer_change_starts_its_rounds_anew_and_keeps_the_fuller_form() {
-        let mut news = UpdateQueue::new(Spreading::Prompt);
+        let mut queue = UpdateQueue::new(Spreading::Prompt);
         let now = Instant::ORIGIN;
-        news.publish(who(1), Form::Record, Urgency::Normal, now);
-        news.pushed(&[who(1)], now, 120 * MS, 3);
-        news.publish(who(1), Form::Status, Urgency::First, now + MS);
+        queue.publish(who(1), Form::Record, Urgency::Normal, now);
+        queue.pushed(&[who(1)], now, 120 * MS, 3);
+        queue.publish(who(1), Form::Status, Urgency::First, now + MS);
         assert_eq!(
-            news.due_batch(now + MS),
+            queue.due_batch(now + MS),
             Some((0, vec![(who(1), Form::Record)]))
         );
     }

@@ -24,16 +24,16 @@ const EXPIRY: Duration = Duration::from_secs(100);
 /// The maximum jump in the number of a forwarded report. Direct reports are not limited.
 const MISSED_MAX: u32 = 10_000;
 /// The base number of transmissions of a report, added again for each doubling of the cluster.
-const RIDES: u32 = 3;
-const RIDES_PER_DOUBLING: u32 = 2;
+const TRANSMITS: u32 = 3;
+const TRANSMITS_PER_DOUBLING: u32 = 2;
 
 /// The source of a report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Hand {
+pub enum ReportSource {
     /// Forwarded by another member.
-    Second,
+    Forwarded,
     /// Sent by the observer itself.
-    First,
+    Direct,
 }
 
 /// One report.
@@ -41,9 +41,9 @@ pub enum Hand {
 pub struct Report {
     pub generation: GenerationLow,
     number: u32,
-    hand: Hand,
+    source: ReportSource,
     made: Instant,
-    rides: u32,
+    transmits: u32,
     /// The unreachable members, each with the time at which its path became blocked.
     pub unreached: Vec<(Unreached, Instant)>,
 }
@@ -57,7 +57,7 @@ pub struct ReachReports {
 
 /// The result of merging a report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Heard {
+pub enum Merged {
     /// The report was stored.
     Kept,
     /// The report was not new.
@@ -78,10 +78,10 @@ impl ReachReports {
         unreached.truncate(SUBJECTS_MAX);
         let wanted = match self.reports.get(&own) {
             None => !unreached.is_empty(),
-            Some(told) if told.number < self.number => true,
-            Some(told) => {
-                let age = now.since(told.made);
-                let changed = !told.says(&unreached);
+            Some(incoming) if incoming.number < self.number => true,
+            Some(incoming) => {
+                let age = now.since(incoming.made);
+                let changed = !incoming.same_content(&unreached);
                 changed && age >= CHANGE_GAP || !unreached.is_empty() && age >= REFRESH
             }
         };
@@ -90,9 +90,9 @@ impl ReachReports {
             let report = Report {
                 generation,
                 number: self.number,
-                hand: Hand::First,
+                source: ReportSource::Direct,
                 made: now,
-                rides: rides(size),
+                transmits: transmits(size),
                 unreached,
             };
             self.reports.insert(own, report);
@@ -100,39 +100,45 @@ impl ReachReports {
     }
 
     /// Merges the report of another observer.
-    pub fn hear(&mut self, now: Instant, report: &ReachReport, hand: Hand, size: usize) -> Heard {
+    pub fn merge(
+        &mut self,
+        now: Instant,
+        report: &ReachReport,
+        source: ReportSource,
+        size: usize,
+    ) -> Merged {
         let Some(age) = report.age.duration().filter(|age| *age < EXPIRY) else {
-            return Heard::Known;
+            return Merged::Known;
         };
         if let Some(held) = self.reports.get(&report.observer)
             && held.generation == report.generation
         {
-            let corrected = hand > held.hand && report.number < held.number;
+            let corrected = source > held.source && report.number < held.number;
             if report.number <= held.number && !corrected {
-                return Heard::Known;
+                return Merged::Known;
             }
-            if hand == Hand::Second && report.number - held.number > MISSED_MAX {
-                return Heard::Refused;
+            if source == ReportSource::Forwarded && report.number - held.number > MISSED_MAX {
+                return Merged::Refused;
             }
         }
         if !self.has_room_for(report.observer) {
-            return Heard::Refused;
+            return Merged::Refused;
         }
-        let since = |told: &Unreached| (*told, now.before(age + told.age.duration()));
+        let since = |incoming: &Unreached| (*incoming, now.before(age + incoming.age.duration()));
         let kept = Report {
             generation: report.generation,
             number: report.number,
-            hand,
+            source,
             made: now.before(age),
-            rides: rides(size),
+            transmits: transmits(size),
             unreached: report.unreached.iter().map(since).collect(),
         };
         self.reports.insert(report.observer, kept);
-        Heard::Kept
+        Merged::Kept
     }
 
     /// Makes the next local report supersede a stale or forged one with this `number`.
-    pub fn hear_own(&mut self, number: u32) {
+    pub fn supersede(&mut self, number: u32) {
         if number > self.number && number - self.number <= MISSED_MAX {
             self.number = number;
         }
@@ -144,28 +150,28 @@ impl ReachReports {
 
     /// The reports to piggyback, least transmitted first.
     #[must_use]
-    pub fn riders(&self, now: Instant) -> Vec<ReachReport> {
-        let mut riders: Vec<_> = self
+    pub fn to_piggyback(&self, now: Instant) -> Vec<ReachReport> {
+        let mut to_piggyback: Vec<_> = self
             .reports
             .iter()
-            .filter(|(_, report)| report.rides > 0)
+            .filter(|(_, report)| report.transmits > 0)
             .collect();
-        riders.sort_by_key(|(_, report)| std::cmp::Reverse(report.rides));
+        to_piggyback.sort_by_key(|(_, report)| std::cmp::Reverse(report.transmits));
         let tell = |(&observer, report): (&NameHash, &Report)| report.tell(observer, now);
-        riders.into_iter().map(tell).collect()
+        to_piggyback.into_iter().map(tell).collect()
     }
 
     /// Records that the report of `observer` was piggybacked.
-    pub fn rode(&mut self, observer: NameHash) {
+    pub fn piggybacked(&mut self, observer: NameHash) {
         if let Some(report) = self.reports.get_mut(&observer) {
-            report.rides = report.rides.saturating_sub(1);
+            report.transmits = report.transmits.saturating_sub(1);
         }
     }
 
-    /// Drops expired reports and those whose observer fails `lives`.
-    pub fn sweep(&mut self, now: Instant, lives: impl Fn(NameHash, GenerationLow) -> bool) {
+    /// Drops expired reports and those whose observer fails `is_current`.
+    pub fn sweep(&mut self, now: Instant, is_current: impl Fn(NameHash, GenerationLow) -> bool) {
         self.reports.retain(|&observer, report| {
-            now.since(report.made) < EXPIRY && lives(observer, report.generation)
+            now.since(report.made) < EXPIRY && is_current(observer, report.generation)
         });
     }
 
@@ -190,13 +196,13 @@ impl ReachReports {
 
 impl Report {
     /// Whether the content is equal, ignoring ages.
-    fn says(&self, unreached: &[(Unreached, Instant)]) -> bool {
-        let key = |(told, _): &(Unreached, Instant)| (told.subject, told.ways);
+    fn same_content(&self, unreached: &[(Unreached, Instant)]) -> bool {
+        let key = |(incoming, _): &(Unreached, Instant)| (incoming.subject, incoming.ways);
         self.unreached.iter().map(key).eq(unreached.iter().map(key))
     }
 
     fn tell(&self, observer: NameHash, now: Instant) -> ReachReport {
-        let told = |&(unreached, since): &(Unreached, Instant)| Unreached {
+        let incoming = |&(unreached, since): &(Unreached, Instant)| Unreached {
             age: Age::from_duration(self.made.since(since)),
             ..unreached
         };
@@ -205,14 +211,19 @@ impl Report {
             generation: self.generation,
             number: self.number,
             age: Centiseconds::from_duration(now.since(self.made)),
-            unreached: self.unreached.iter().map(told).collect::<Vec<_>>().into(),
+            unreached: self
+                .unreached
+                .iter()
+                .map(incoming)
+                .collect::<Vec<_>>()
+                .into(),
         }
     }
 }
 
 /// The number of times each node transmits a report in a cluster of `size`.
-fn rides(size: usize) -> u32 {
-    RIDES + RIDES_PER_DOUBLING * size.max(1).ilog2()
+fn transmits(size: usize) -> u32 {
+    TRANSMITS + TRANSMITS_PER_DOUBLING * size.max(1).ilog2()
 }
 
 #[cfg(test)]
@@ -242,7 +253,7 @@ mod tests {
         }
     }
 
-    fn told(observer: u64, number: u32, subjects: &[u64]) -> ReachReport {
+    fn incoming(observer: u64, number: u32, subjects: &[u64]) -> ReachReport {
         ReachReport {
             observer: who(observer),
             generation: LIFE,
@@ -264,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_told_where_all_is_well() {
+    fn healthy_paths_produce_no_report() {
         let mut reports = ReachReports::default();
         reports.observe(begin(), (who(1), LIFE), Vec::new(), 20);
-        assert!(reports.is_empty() && reports.riders(begin()).is_empty());
+        assert!(reports.is_empty() && reports.to_piggyback(begin()).is_empty());
     }
 
     #[test]
-    fn a_report_rides_some_times_and_again_after_a_while_until_it_is_empty() {
+    fn a_report_is_retransmitted_and_refreshed_until_empty() {
         let mut reports = ReachReports::default();
         let mut ridden = Vec::new();
         for second in 0..200 {
@@ -282,9 +293,9 @@ mod tests {
                 Vec::new()
             };
             reports.observe(now, (who(1), LIFE), all, 20);
-            for rider in reports.riders(now) {
-                ridden.push((rider.number, rider.unreached.len()));
-                reports.rode(rider.observer);
+            for report in reports.to_piggyback(now) {
+                ridden.push((report.number, report.unreached.len()));
+                reports.piggybacked(report.observer);
             }
         }
         let of = |wanted: u32| {
@@ -293,7 +304,7 @@ mod tests {
                 .filter(|(number, _)| *number == wanted)
                 .count()
         };
-        let each = rides(20) as usize;
+        let each = transmits(20) as usize;
         assert_eq!([1, 2, 3, 4, 5, 6].map(of), [each, each, each, 10, each, 0]);
         assert!(ridden.contains(&(5, 0)), "the last one takes all back");
     }
@@ -302,28 +313,35 @@ mod tests {
     fn the_newest_report_of_an_observer_replaces_the_others_and_old_ones_vanish() {
         let mut reports = ReachReports::default();
         let now = begin();
-        let hear = |reports: &mut ReachReports, report: &ReachReport, hand| {
-            reports.hear(now, report, hand, 20)
+        let merge = |reports: &mut ReachReports, report: &ReachReport, source| {
+            reports.merge(now, report, source, 20)
         };
         assert_eq!(
-            hear(&mut reports, &told(1, 5, &[2, 3]), Hand::Second),
-            Heard::Kept
+            merge(
+                &mut reports,
+                &incoming(1, 5, &[2, 3]),
+                ReportSource::Forwarded
+            ),
+            Merged::Kept
         );
         assert_eq!(
-            hear(&mut reports, &told(1, 4, &[4]), Hand::Second),
-            Heard::Known
+            merge(&mut reports, &incoming(1, 4, &[4]), ReportSource::Forwarded),
+            Merged::Known
         );
         assert_eq!(
-            hear(&mut reports, &told(1, 6, &[3]), Hand::Second),
-            Heard::Kept
+            merge(&mut reports, &incoming(1, 6, &[3]), ReportSource::Forwarded),
+            Merged::Kept
         );
         let held = reports.reports.get(&who(1)).expect("reported");
         assert_eq!(held.unreached.len(), 1);
         let old = ReachReport {
             age: Centiseconds(10_000),
-            ..told(1, 7, &[])
+            ..incoming(1, 7, &[])
         };
-        assert_eq!(hear(&mut reports, &old, Hand::Second), Heard::Known);
+        assert_eq!(
+            merge(&mut reports, &old, ReportSource::Forwarded),
+            Merged::Known
+        );
         reports.sweep(now + EXPIRY, |_, _| true);
         assert!(reports.is_empty());
     }
@@ -333,29 +351,46 @@ mod tests {
     fn made_up_reports_are_corrected_by_the_observer() {
         let mut reports = ReachReports::default();
         let now = begin();
-        reports.hear(now, &told(1, 5, &[]), Hand::First, 20);
-        let absurd = told(1, 5 + MISSED_MAX + 1, &[2]);
-        assert_eq!(reports.hear(now, &absurd, Hand::Second, 20), Heard::Refused);
-        let made_up = told(1, 500, &[2]);
-        assert_eq!(reports.hear(now, &made_up, Hand::Second, 20), Heard::Kept);
-        let word = told(1, 6, &[]);
-        assert_eq!(reports.hear(now, &word, Hand::Second, 20), Heard::Known);
-        assert_eq!(reports.hear(now, &word, Hand::First, 20), Heard::Kept);
+        reports.merge(now, &incoming(1, 5, &[]), ReportSource::Direct, 20);
+        let absurd = incoming(1, 5 + MISSED_MAX + 1, &[2]);
+        assert_eq!(
+            reports.merge(now, &absurd, ReportSource::Forwarded, 20),
+            Merged::Refused
+        );
+        let made_up = incoming(1, 500, &[2]);
+        assert_eq!(
+            reports.merge(now, &made_up, ReportSource::Forwarded, 20),
+            Merged::Kept
+        );
+        let word = incoming(1, 6, &[]);
+        assert_eq!(
+            reports.merge(now, &word, ReportSource::Forwarded, 20),
+            Merged::Known
+        );
+        assert_eq!(
+            reports.merge(now, &word, ReportSource::Direct, 20),
+            Merged::Kept
+        );
         assert_eq!(number(&reports, 1), Some(6));
         // The observer's next number exceeds the forged one.
         let mut own = ReachReports::default();
         own.observe(now, (who(1), LIFE), vec![(unreached(2), now)], 20);
-        own.hear_own(500);
-        own.hear_own(u32::MAX);
+        own.supersede(500);
+        own.supersede(u32::MAX);
         own.observe(now, (who(1), LIFE), vec![(unreached(2), now)], 20);
         assert_eq!(number(&own, 1), Some(501));
     }
 
     #[test]
-    fn reports_are_bounded_and_end_with_the_life_of_the_observer() {
+    fn reports_are_bounded_and_end_with_their_generation() {
         let mut reports = ReachReports::default();
         for observer in 0..1000 {
-            reports.hear(begin(), &told(observer, 1, &[2]), Hand::Second, 20);
+            reports.merge(
+                begin(),
+                &incoming(observer, 1, &[2]),
+                ReportSource::Forwarded,
+                20,
+            );
         }
         assert_eq!(reports.reports.len(), OBSERVERS_MAX);
         let many = (0..100).map(|n| (unreached(n), begin())).collect();
@@ -378,10 +413,10 @@ mod tests {
         let mut first = ReachReports::default();
         let since = begin().before(40 * SECOND);
         first.observe(begin(), (who(1), LIFE), vec![(unreached(2), since)], 20);
-        let passed_on = first.riders(begin() + 3 * SECOND);
+        let passed_on = first.to_piggyback(begin() + 3 * SECOND);
         let mut second = ReachReports::default();
         let now = begin() + 500 * SECOND;
-        second.hear(now, &passed_on[0], Hand::First, 20);
+        second.merge(now, &passed_on[0], ReportSource::Direct, 20);
         let (_, report) = second.iter().next().expect("one");
         assert_eq!(report.unreached[0].1, now.before(43 * SECOND));
     }

@@ -1,7 +1,7 @@
 //! Gossips reports of blocked paths and derives their likely causes.
 
 use super::Disseminator;
-use super::reach_reports::{Hand, Heard, ReachReports};
+use super::reach_reports::{Merged, ReachReports, ReportSource};
 use crate::member::{NameHash, NodeName};
 use crate::protocol::context::{Context, Life};
 use crate::protocol::stats::{Rejection, labels};
@@ -99,10 +99,10 @@ impl Disseminator {
         if self.reports.is_empty() {
             return None;
         }
-        let riders = self.reports.riders(cx.now);
-        let (extension, count) = Extension::reach(&riders, (*room).min(REPORT_BYTES_MAX))?;
-        for rider in &riders[..count] {
-            self.reports.rode(rider.observer);
+        let to_piggyback = self.reports.to_piggyback(cx.now);
+        let (extension, count) = Extension::reach(&to_piggyback, (*room).min(REPORT_BYTES_MAX))?;
+        for report in &to_piggyback[..count] {
+            self.reports.piggybacked(report.observer);
         }
         *room -= extension.encoded_bytes().min(*room);
         Some(extension)
@@ -110,8 +110,8 @@ impl Disseminator {
 
     /// Merges the reports piggybacked on the current message.
     pub fn on_reports(&mut self, cx: &mut Context, extensions: &[Extension]) {
-        for told in extensions.iter().filter_map(Extension::as_reach) {
-            match told {
+        for incoming in extensions.iter().filter_map(Extension::as_reach) {
+            match incoming {
                 Ok(reports) => reports
                     .iter()
                     .for_each(|report| self.merge_report(cx, report)),
@@ -123,26 +123,26 @@ impl Disseminator {
     fn merge_report(&mut self, cx: &mut Context, report: &ReachReport) {
         let observer = report.observer;
         let held = cx.table.get(observer);
-        let same_life = held.is_some_and(|entry| {
+        let same_instance = held.is_some_and(|entry| {
             GenerationLow::of(entry.record.standing.generation) == report.generation
         });
-        if !same_life || cx.life != Life::Ready {
+        if !same_instance || cx.life != Life::Ready {
             return;
         }
         if observer == cx.local.hash {
-            self.reports.hear_own(report.number);
+            self.reports.supersede(report.number);
             return;
         }
         if !cx.table.is_active(observer) {
             return;
         }
-        let hand = if cx.current_sender == Some(observer) {
-            Hand::First
+        let source = if cx.current_sender == Some(observer) {
+            ReportSource::Direct
         } else {
-            Hand::Second
+            ReportSource::Forwarded
         };
         let size = cx.table.size();
-        if self.reports.hear(cx.now, report, hand, size) == Heard::Refused {
+        if self.reports.merge(cx.now, report, source, size) == Merged::Refused {
             cx.reject(Rejection::Limit);
         }
     }
@@ -151,19 +151,19 @@ impl Disseminator {
     pub fn unreached(&self, cx: &Context) -> Vec<UnreachedPair> {
         let mut pairs = Vec::new();
         for (observer, report) in self.reports.iter() {
-            for (told, since) in &report.unreached {
-                let known = active_name(cx, observer).zip(active_name(cx, told.subject));
+            for (incoming, since) in &report.unreached {
+                let known = active_name(cx, observer).zip(active_name(cx, incoming.subject));
                 if let Some((observer_name, subject)) = known
-                    && told.subject != observer
+                    && incoming.subject != observer
                 {
                     pairs.push(UnreachedPair {
                         observer: observer_name,
                         subject,
-                        datagram: datagram_reach(told.ways),
-                        stream: stream_reach(told.ways),
-                        heard: told.ways.heard,
+                        datagram: datagram_reach(incoming.ways),
+                        stream: stream_reach(incoming.ways),
+                        heard: incoming.ways.heard,
                         since: *since,
-                        cause: self.cause(observer, told),
+                        cause: self.cause(observer, incoming),
                     });
                 }
             }
@@ -175,9 +175,9 @@ impl Disseminator {
     }
 
     /// Infers the cause from the reports of both ends.
-    fn cause(&self, observer: NameHash, told: &Unreached) -> ReachCause {
-        let ways = told.ways;
-        let back = self.reports.get(told.subject).and_then(|report| {
+    fn cause(&self, observer: NameHash, incoming: &Unreached) -> ReachCause {
+        let ways = incoming.ways;
+        let back = self.reports.get(incoming.subject).and_then(|report| {
             let about = |(back, _): &&(Unreached, Instant)| back.subject == observer;
             report.unreached.iter().find(about)
         });

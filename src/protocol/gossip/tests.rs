@@ -47,7 +47,7 @@ fn a_suspicion_of_the_receiver_precedes_all_other_updates() {
         Some(member(1)),
         400,
         Flags { quiet: false },
-        Fill::Riders,
+        Fill::Updates,
     );
     assert!(matches!(&built.updates[0], Update::Status(it) if it.member == member(1)));
     assert!((2..20).contains(&built.updates.len()));

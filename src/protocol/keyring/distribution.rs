@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rand::RngExt;
 
-use super::{KeyManager, SELDOM};
+use super::{CHECKSUM_ONE_IN, KeyManager};
 use crate::member::{Keyring, KeyringChange, NameHash};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::Event;
@@ -45,10 +45,11 @@ impl KeyManager {
 
     /// Sends the keyring to `member`. With `asks`, the member replies with its key ids.
     pub(super) fn send_ring(&self, cx: &mut Context, member: NameHash, asks: bool) {
-        let (Some(to), Some(told)) = (cx.address_of(member), self.ring_message(cx, asks)) else {
+        let (Some(to), Some(incoming)) = (cx.address_of(member), self.ring_message(cx, asks))
+        else {
             return;
         };
-        cx.send(to, &told);
+        cx.send(to, &incoming);
     }
 
     fn ring_message(&self, cx: &Context, asks: bool) -> Option<Message> {
@@ -69,8 +70,8 @@ impl KeyManager {
     /// The keyring checksum, if it is due and fits into `room`, which is reduced accordingly.
     pub fn piggyback(&mut self, cx: &mut Context, room: &mut usize) -> Option<Extension> {
         self.ring()?;
-        let drawn = cx.rngs.keys.random_ratio(1, SELDOM);
-        if !self.is_to_be_told(drawn) {
+        let drawn = cx.rngs.keys.random_ratio(1, CHECKSUM_ONE_IN);
+        if !self.is_checksum_due(drawn) {
             return None;
         }
         let extension = Extension::keys(self.sum());
@@ -85,36 +86,36 @@ impl KeyManager {
 
     /// Sends the keyring to a member whose checksum differs. The member replies with its own.
     pub fn on_ack(&self, cx: &mut Context, member: NameHash, gossip: &Gossip) {
-        let told = gossip.extensions.iter().find_map(Extension::as_keys);
-        if told.is_some_and(|sum| sum != self.sum()) && cx.table.is_active(member) {
+        let incoming = gossip.extensions.iter().find_map(Extension::as_keys);
+        if incoming.is_some_and(|sum| sum != self.sum()) && cx.table.is_active(member) {
             self.send_ring(cx, member, false);
         }
     }
 
     /// Handles a keyring received over UDP.
-    pub fn on_keyring(&mut self, cx: &mut Context, told: &KeyringTold) {
-        let sender = told.sender.member;
-        if !is_active_sender(cx, &told.sender) || !self.merge(cx, told) {
+    pub fn on_keyring(&mut self, cx: &mut Context, incoming: &KeyringTold) {
+        let sender = incoming.sender.member;
+        if !is_active_sender(cx, &incoming.sender) || !self.merge(cx, incoming) {
             cx.reject(Rejection::Unsolicited);
             return;
         }
-        cx.observe_sender(&told.sender);
+        cx.observe_sender(&incoming.sender);
         // The reply may be larger than the request, so it requires a verified address.
-        if told.ring.sum() != self.sum() && cx.answered_recently(sender) {
+        if incoming.ring.sum() != self.sum() && cx.answered_recently(sender) {
             self.send_ring(cx, sender, false);
         }
-        if told.asks {
+        if incoming.asks {
             self.send_key_ids(cx, sender);
         }
     }
 
     /// Merges a received keyring. Returns `false` if encryption is off.
-    pub fn merge(&mut self, cx: &mut Context, told: &KeyringTold) -> bool {
+    pub fn merge(&mut self, cx: &mut Context, incoming: &KeyringTold) -> bool {
         let Some(held) = self.ring() else {
             return false;
         };
         let mut ring = (**held).clone();
-        if ring.merge(&told.ring) {
+        if ring.merge(&incoming.ring) {
             self.replace_ring(cx, ring.into());
         }
         true

@@ -214,8 +214,8 @@ pub fn check_generation(cx: &mut Context, stream: StreamId, joiner: &RecordUpdat
             cx.refuse(stream, RefusalCode::FORGOTTEN, Some(member));
             return false;
         }
-        let same_life = held.instance() == claimed.instance() && !elsewhere;
-        if held.generation >= claimed.generation && !same_life {
+        let same_instance = held.instance() == claimed.instance() && !elsewhere;
+        if held.generation >= claimed.generation && !same_instance {
             supersede(cx, stream, held.generation);
             return false;
         }

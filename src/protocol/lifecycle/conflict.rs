@@ -73,15 +73,15 @@ impl Lifecycle {
         cx: &mut Context,
         prober: &mut Prober,
         membership: &mut Membership,
-        told: &Record,
+        incoming: &Record,
     ) -> bool {
-        match self.rank(cx, told) {
+        match self.rank(cx, incoming) {
             // This process or a predecessor.
             None | Some(Ordering::Less) => false,
             Some(order) => {
                 // A joining node learns of a conflict from the refusal of its join.
                 if cx.life == Life::Ready || cx.is_silent() {
-                    self.on_rival(cx, prober, membership, told, order);
+                    self.on_rival(cx, prober, membership, incoming, order);
                 }
                 order == Ordering::Greater
             }
@@ -89,18 +89,18 @@ impl Lifecycle {
     }
 
     /// Ranks the process of a record against this one, or returns `None` if it is this one.
-    fn rank(&self, cx: &Context, told: &Record) -> Option<Ordering> {
+    fn rank(&self, cx: &Context, incoming: &Record) -> Option<Ordering> {
         let own = &cx.table.get(cx.local.hash)?.record;
-        let (own_life, life) = (own.standing.instance(), told.standing.instance());
-        if own_life != life {
-            return Some(life.cmp(&own_life));
+        let (own_instance, instance) = (own.standing.instance(), incoming.standing.instance());
+        if own_instance != instance {
+            return Some(instance.cmp(&own_instance));
         }
-        if self.predates_address(cx, told) {
+        if self.predates_address(cx, incoming) {
             return None;
         }
         // The same identity at another address is a copy of this process.
-        let (own, told) = (own.current_metadata()?, told.current_metadata()?);
-        (told.address != own.address).then(|| match told.cmp(own) {
+        let (own, incoming) = (own.current_metadata()?, incoming.current_metadata()?);
+        (incoming.address != own.address).then(|| match incoming.cmp(own) {
             Ordering::Greater => Ordering::Greater,
             // The copy exists but ranks lower.
             _ => Ordering::Equal,
@@ -108,8 +108,8 @@ impl Lifecycle {
     }
 
     /// Whether the record describes this process.
-    pub(super) fn is_own_process(&self, cx: &Context, told: &Record) -> bool {
-        told.name.hash() == cx.local.hash && self.rank(cx, told).is_none()
+    pub(super) fn is_own_process(&self, cx: &Context, incoming: &Record) -> bool {
+        incoming.name.hash() == cx.local.hash && self.rank(cx, incoming).is_none()
     }
 
     /// Yields to the running `holder` because of which a join was refused.
@@ -129,7 +129,7 @@ impl Lifecycle {
         cx: &mut Context,
         prober: &mut Prober,
         membership: &mut Membership,
-        told: &Record,
+        incoming: &Record,
         order: Ordering,
     ) {
         if cx.life == Life::Leaving {
@@ -139,16 +139,16 @@ impl Lifecycle {
         if falls_silent {
             self.fall_silent(cx, membership);
         }
-        if !told.standing.status.is_active() {
+        if !incoming.standing.status.is_active() {
             // The rival has already gone, so the name is free.
             let soon = cx.now + cx.config.probe_period;
             self.conflict.return_at = self.conflict.return_at.min(soon);
             return;
         }
-        let (generation, node_id) = told.standing.instance();
+        let (generation, node_id) = incoming.standing.instance();
         self.conflict.met_at = cx.now;
         self.conflict.rival = Some(Rival {
-            address: told.current_metadata().map(|metadata| metadata.address),
+            address: incoming.current_metadata().map(|metadata| metadata.address),
             generation,
             node_id,
             prevails: order == Ordering::Greater,
@@ -214,22 +214,22 @@ impl Lifecycle {
             return false;
         }
         let own = |update: &&Update| match update {
-            Update::Record(told) => told.record.name.hash() == cx.local.hash,
+            Update::Record(incoming) => incoming.record.name.hash() == cx.local.hash,
             Update::Status(_) | Update::Announced(_) => false,
         };
-        let told = match ping.gossip.updates.iter().find(own) {
-            Some(Update::Record(told)) => Arc::clone(&told.record),
+        let incoming = match ping.gossip.updates.iter().find(own) {
+            Some(Update::Record(incoming)) => Arc::clone(&incoming.record),
             _ => return true,
         };
         let yields = |extension: &Extension| extension.tag == Extension::YIELDS;
-        let sound = cx.check_record(&told).is_ok();
+        let sound = cx.check_record(&incoming).is_ok();
         if sound && ping.gossip.extensions.iter().any(yields) && !cx.is_silent() {
-            self.on_rival(cx, prober, membership, &told, Ordering::Equal);
-        } else if let Some(order) = self.rank(cx, &told).filter(|_| sound) {
+            self.on_rival(cx, prober, membership, &incoming, Ordering::Equal);
+        } else if let Some(order) = self.rank(cx, &incoming).filter(|_| sound) {
             // A joining node yields to an admitted one regardless of generations.
             let joining = cx.life == Life::Joining;
             let order = if joining { Ordering::Greater } else { order };
-            self.on_rival(cx, prober, membership, &told, order);
+            self.on_rival(cx, prober, membership, &incoming, order);
         }
         true
     }
@@ -262,7 +262,7 @@ impl Lifecycle {
         let Some(address) = member.and_then(|member| cx.address_of(member)) else {
             return;
         };
-        if !self.seeds.hear(address, cx.now) {
+        if !self.seeds.discover(address, cx.now) {
             self.seeds.settle(address, JoinState::Waiting(cx.now));
         }
         self.try_seeds(cx);
@@ -279,8 +279,8 @@ impl Lifecycle {
 
 /// The local record without tags and services, which might not fit into a ping.
 fn bare_record(cx: &Context, own: &Entry<ArrivalWindow>) -> RecordUpdate {
-    let mut told = cx.record_update(own);
-    let mut record = Record::clone(&told.record);
+    let mut incoming = cx.record_update(own);
+    let mut record = Record::clone(&incoming.record);
     record.metadata = own.record.current_metadata().map(|metadata| {
         let bare = Metadata {
             tags: Tags::new(),
@@ -290,6 +290,6 @@ fn bare_record(cx: &Context, own: &Entry<ArrivalWindow>) -> RecordUpdate {
         };
         bare.into()
     });
-    told.record = record.into();
-    told
+    incoming.record = record.into();
+    incoming
 }

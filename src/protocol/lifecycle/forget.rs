@@ -22,7 +22,7 @@ use crate::time::Instant;
 use crate::wire::Update;
 
 /// The maximum number of removals tracked at once.
-pub const FORGETTINGS_MAX: usize = 64;
+pub const REMOVALS_MAX: usize = 64;
 /// The time that the member gets to answer, in addition to the pause tolerance.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 /// The interval between liveness probes, and the number of relays for each.
@@ -31,29 +31,29 @@ const ASK_RELAYS: usize = 3;
 /// The time for which an answer blocks another liveness check.
 const REFUSED_FOR: Duration = Duration::from_secs(60);
 /// The interval, batch size and timeout for confirming a tombstone.
-const TELL_PAUSE: Duration = Duration::from_millis(200);
-const TOLD_AT_ONCE: usize = 100;
-const TELL_FOR: Duration = Duration::from_secs(600);
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(200);
+const CONFIRM_BATCH: usize = 100;
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The stage of one removal.
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
     /// The member is being probed.
     Asking {
-        life: Generation,
+        generation: Generation,
         since: Instant,
         until: Instant,
     },
     /// The member answered, so it stays.
-    Refused { life: Generation, at: Instant },
+    Refused { generation: Generation, at: Instant },
     /// The tombstone is sent to each member until it acknowledges.
-    Telling {
-        told: SortedSet<NameHash>,
+    Confirming {
+        confirmed: SortedSet<NameHash>,
         cursor: NameHash,
         since: Instant,
     },
     /// All alive members have acknowledged.
-    Told,
+    Confirmed,
 }
 
 /// The progress of forgetting a member, as seen by the node that was asked.
@@ -104,13 +104,13 @@ impl Lifecycle {
         };
         let alive = cx.table.size();
         match self.removals.get(&member) {
-            Some(Stage::Told) => Forgetting::Spreading {
+            Some(Stage::Confirmed) => Forgetting::Spreading {
                 known: alive,
                 alive,
             },
-            Some(Stage::Telling { told, .. }) => {
+            Some(Stage::Confirming { confirmed, .. }) => {
                 let knows = |member: &&NameHash| cx.table.is_active(**member);
-                let known = 1 + told.iter().filter(knows).count();
+                let known = 1 + confirmed.iter().filter(knows).count();
                 Forgetting::Spreading { known, alive }
             }
             _ if entry.is_forgotten() => Forgetting::Spreading { known: 1, alive },
@@ -156,15 +156,20 @@ impl Lifecycle {
 
     /// Whether this generation is being probed or has answered recently. An answer expires sooner
     /// during maintenance, when nobody would report the member's failure.
-    fn is_decided(&self, cx: &Context, member: NameHash, life: Generation) -> bool {
+    fn is_decided(&self, cx: &Context, member: NameHash, generation: Generation) -> bool {
         match self.removals.get(&member) {
-            Some(Stage::Asking { life: asked, .. }) => *asked == life,
-            Some(Stage::Refused { life: asked, at }) => {
+            Some(Stage::Asking {
+                generation: asked, ..
+            }) => *asked == generation,
+            Some(Stage::Refused {
+                generation: asked,
+                at,
+            }) => {
                 let excused = cx.in_maintenance(member);
                 let brief = excused.then_some(cx.config.pause_tolerance);
-                *asked == life && cx.now.since(*at) < brief.unwrap_or(REFUSED_FOR)
+                *asked == generation && cx.now.since(*at) < brief.unwrap_or(REFUSED_FOR)
             }
-            Some(Stage::Telling { .. } | Stage::Told) | None => false,
+            Some(Stage::Confirming { .. } | Stage::Confirmed) | None => false,
         }
     }
 
@@ -174,7 +179,7 @@ impl Lifecycle {
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         member: NameHash,
-        life: Generation,
+        generation: Generation,
     ) {
         if !self.make_room_for(member) {
             cx.drop_for_limit(Queue::Forgettings);
@@ -182,18 +187,24 @@ impl Lifecycle {
         }
         let (since, patience) = (cx.now, cx.config.pause_tolerance + ANSWER_MARGIN);
         let until = since + patience;
-        self.removals
-            .insert(member, Stage::Asking { life, since, until });
+        self.removals.insert(
+            member,
+            Stage::Asking {
+                generation,
+                since,
+                until,
+            },
+        );
         prober.ping_over_tcp(cx, piggyback, member);
         probe_liveness(cx, piggyback, prober, member, patience);
     }
 
     /// Makes room to track `member` by dropping a finished removal. Returns whether there is room.
     fn make_room_for(&mut self, member: NameHash) -> bool {
-        if self.removals.len() < FORGETTINGS_MAX || self.removals.contains_key(&member) {
+        if self.removals.len() < REMOVALS_MAX || self.removals.contains_key(&member) {
             return true;
         }
-        let over = |stage: &Stage| matches!(stage, Stage::Told | Stage::Refused { .. });
+        let over = |stage: &Stage| matches!(stage, Stage::Confirmed | Stage::Refused { .. });
         let finished = self.removals.iter().find(|(_, stage)| over(stage));
         let finished = finished.map(|(&member, _)| member);
         finished.is_some_and(|member| self.removals.remove(&member).is_some())
@@ -201,11 +212,13 @@ impl Lifecycle {
 
     /// Refuses to forget `member`, which answered a probe sent at `asked_at`.
     pub fn on_alive(&mut self, cx: &mut Context, member: NameHash, asked_at: Instant) {
-        if let Some(Stage::Asking { life, since, .. }) = self.removals.get(&member)
+        if let Some(Stage::Asking {
+            generation, since, ..
+        }) = self.removals.get(&member)
             && asked_at >= *since
         {
             let refused = Stage::Refused {
-                life: *life,
+                generation: *generation,
                 at: cx.now,
             };
             self.removals.insert(member, refused);
@@ -225,7 +238,11 @@ impl Lifecycle {
     ) {
         let now = cx.now;
         match self.removals.get_mut(&member) {
-            Some(Stage::Asking { life, since, until }) => {
+            Some(Stage::Asking {
+                generation,
+                since,
+                until,
+            }) => {
                 // After a local stall the answer may still be queued.
                 if punctuality == Punctuality::Late {
                     *until = (*until).max(now + ANSWER_MARGIN);
@@ -234,11 +251,11 @@ impl Lifecycle {
                 if membership.last_contact() < *since && cx.table.active().len() > 1 {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
-                let (life, left) = (*life, until.since(now));
-                self.decide_forgetting(cx, piggyback, prober, membership, member, life, left);
+                let (generation, left) = (*generation, until.since(now));
+                self.decide_forgetting(cx, piggyback, prober, membership, member, generation, left);
             }
-            Some(Stage::Telling { .. }) => self.confirm_round(cx, prober, member),
-            Some(Stage::Refused { .. } | Stage::Told) | None => {}
+            Some(Stage::Confirming { .. }) => self.confirm_round(cx, prober, member),
+            Some(Stage::Refused { .. } | Stage::Confirmed) | None => {}
         }
     }
 
@@ -249,7 +266,7 @@ impl Lifecycle {
         prober: &mut Prober,
         membership: &mut Membership,
         member: NameHash,
-        life: Generation,
+        generation: Generation,
         left: Duration,
     ) {
         let Some(entry) = cx.table.get(member) else {
@@ -257,10 +274,10 @@ impl Lifecycle {
             return;
         };
         let held = entry.record.standing;
-        if held.generation != life {
+        if held.generation != generation {
             // A new generation shows that the member is running.
             let refused = Stage::Refused {
-                life: held.generation,
+                generation: held.generation,
                 at: cx.now,
             };
             self.removals.insert(member, refused);
@@ -288,13 +305,13 @@ impl Lifecycle {
     fn start_confirming(&mut self, cx: &mut Context, member: NameHash) {
         let followed = matches!(
             self.removals.get(&member),
-            Some(Stage::Telling { .. } | Stage::Told)
+            Some(Stage::Confirming { .. } | Stage::Confirmed)
         );
         if followed || !self.make_room_for(member) {
             return;
         }
-        let stage = Stage::Telling {
-            told: SortedSet::new(),
+        let stage = Stage::Confirming {
+            confirmed: SortedSet::new(),
             cursor: cx.local.hash,
             since: cx.now,
         };
@@ -307,8 +324,8 @@ impl Lifecycle {
     /// Pings members that have not acknowledged. The ping carries the tombstone, so its ack proves
     /// the merge.
     fn confirm_round(&mut self, cx: &mut Context, prober: &mut Prober, member: NameHash) {
-        let Some(Stage::Telling {
-            told,
+        let Some(Stage::Confirming {
+            confirmed,
             cursor,
             since,
         }) = self.removals.get_mut(&member)
@@ -318,13 +335,13 @@ impl Lifecycle {
         let active = cx.table.active();
         let split = cx.table.ring_after(*cursor);
         let around = active[split..].iter().chain(&active[..split]);
-        let untold = around.filter(|member| !told.contains(member));
-        let round: Vec<NameHash> = untold.take(TOLD_AT_ONCE).copied().collect();
+        let unconfirmed = around.filter(|member| !confirmed.contains(member));
+        let round: Vec<NameHash> = unconfirmed.take(CONFIRM_BATCH).copied().collect();
         if round.is_empty() {
-            self.removals.insert(member, Stage::Told);
+            self.removals.insert(member, Stage::Confirmed);
             return;
         }
-        if cx.now.since(*since) >= TELL_FOR {
+        if cx.now.since(*since) >= CONFIRM_TIMEOUT {
             self.removals.remove(&member);
             return;
         }
@@ -332,33 +349,34 @@ impl Lifecycle {
         for peer in round {
             send_tombstone(cx, prober, peer, member);
         }
-        cx.timers.set(Timer::Forget(member), cx.now, TELL_PAUSE);
+        cx.timers
+            .set(Timer::Forget(member), cx.now, CONFIRM_INTERVAL);
     }
 
     /// Records that `peer` has the tombstone of `member`.
     pub fn on_tombstone_ack(&mut self, cx: &mut Context, member: NameHash, peer: NameHash) {
-        if let Some(Stage::Telling { told, .. }) = self.removals.get_mut(&member) {
-            told.insert(peer);
-            let is_told = |peer: &NameHash| told.contains(peer);
-            if cx.table.active().iter().all(is_told) {
-                self.removals.insert(member, Stage::Told);
+        if let Some(Stage::Confirming { confirmed, .. }) = self.removals.get_mut(&member) {
+            confirmed.insert(peer);
+            let has_confirmed = |peer: &NameHash| confirmed.contains(peer);
+            if cx.table.active().iter().all(has_confirmed) {
+                self.removals.insert(member, Stage::Confirmed);
                 cx.timers.cancel(Timer::Forget(member));
             }
         }
     }
 
     /// Marks this node as forgotten and answers its pending joins. The state has been reset before.
-    pub fn on_forgotten(&mut self, cx: &mut Context, fence: Generation) {
+    pub fn on_forgotten(&mut self, cx: &mut Context, tombstone: Generation) {
         let from = cx.own_standing();
         let left = from.with_status(Status::Left);
         cx.life = Life::Forgotten;
         for address in self.seeds.pending() {
             report_join(cx, address, JoinOutcome::Refused(RefusalReason::Forgotten));
         }
-        self.forgotten_upto = fence.max(cx.local.generation);
+        self.forgotten_upto = tombstone.max(cx.local.generation);
         if let Some(entry) = cx.table.get(cx.local.hash) {
-            let told = restated(entry, left);
-            cx.merge(&told);
+            let update = restated(entry, left);
+            cx.merge(&update);
         }
         cx.emit(Event::Member(MemberEvent {
             kind: EventKind::MemberForgotten,

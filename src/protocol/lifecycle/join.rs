@@ -20,13 +20,13 @@ impl Lifecycle {
     pub fn join(&mut self, cx: &mut Context, addresses: &[SocketAddr]) {
         let origin = match cx.life {
             Life::Joining => Origin::Listed,
-            Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Origin::Wished,
+            Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Origin::Requested,
         };
         for &address in addresses {
             if cx.life == Life::Forgotten {
                 let refused = JoinOutcome::Refused(RefusalReason::Forgotten);
                 report_join(cx, address, refused);
-            } else if !self.seeds.wish(address, cx.now, origin) {
+            } else if !self.seeds.add(address, cx.now, origin) {
                 cx.drop_for_limit(Queue::Joins);
                 report_join(
                     cx,
@@ -44,8 +44,8 @@ impl Lifecycle {
             return;
         }
         loop {
-            let manner = join_concurrency(cx);
-            let due = self.seeds.take_due(cx.now, manner, &mut cx.rngs.join);
+            let concurrency = join_concurrency(cx);
+            let due = self.seeds.take_due(cx.now, concurrency, &mut cx.rngs.join);
             let Some((address, origin)) = due else {
                 break;
             };
@@ -70,7 +70,7 @@ impl Lifecycle {
             member: cx.local.hash,
             generation: cx.local.generation,
         };
-        if cx.life == Life::Joining && target == own && self.seeds.hear(from, cx.now) {
+        if cx.life == Life::Joining && target == own && self.seeds.discover(from, cx.now) {
             self.try_seeds(cx);
         }
     }
@@ -117,7 +117,7 @@ impl Lifecycle {
         self.admitted = true;
         self.end_conflict(cx);
         become_ready(cx, &mut piggyback.events);
-        // The own record is news here too: the server tells it, and so does the joiner.
+        // Both the seed and the joiner gossip the new record.
         piggyback
             .gossip
             .publish(cx, cx.local.hash, Form::Record, Urgency::First);
@@ -128,7 +128,7 @@ impl Lifecycle {
 
     /// Handles a join without an answer: tries the next redirect, or retries later.
     pub fn on_join_failed(&mut self, cx: &mut Context, address: SocketAddr) {
-        match self.seeds.detour(address, cx.now) {
+        match self.seeds.next_redirect(address, cx.now) {
             Some(other) => send_join(cx, address, other),
             None => {
                 report_join(cx, address, JoinOutcome::Unreachable);
@@ -160,9 +160,9 @@ impl Lifecycle {
         refused: &Refused,
     ) -> Option<Generation> {
         if refused.reason == RefusalCode::FORGOTTEN
-            && let Some(fence) = refused.holder.iter().next()
+            && let Some(tombstone) = refused.holder.iter().next()
         {
-            return self.on_removed(cx, address, fence.record.standing.generation);
+            return self.on_removed(cx, address, tombstone.record.standing.generation);
         }
         self.on_other_refusal(cx, events, prober, membership, (address, asked), refused);
         None
@@ -235,7 +235,7 @@ impl Lifecycle {
         generation: Generation,
     ) {
         if generation < cx.local.generation {
-            // An answer to a question from before it was raised.
+            // The request was sent before the generation was raised.
             self.seeds.settle(address, JoinState::Waiting(cx.now));
             self.try_seeds(cx);
             return;
@@ -263,20 +263,20 @@ impl Lifecycle {
         !cx.wall.is_ahead(cx.now, generation)
     }
 
-    /// Handles a tombstone for this name up to `fence`. A new node takes a later generation; for a
-    /// former member this returns `fence`.
+    /// Handles a tombstone for this name up to `tombstone`. A new node takes a later generation; for a
+    /// former member this returns `tombstone`.
     fn on_removed(
         &mut self,
         cx: &mut Context,
         address: SocketAddr,
-        fence: Generation,
+        tombstone: Generation,
     ) -> Option<Generation> {
-        if fence < cx.local.generation || self.may_raise_past(cx, fence) {
-            self.on_superseded(cx, (address, address), fence);
+        if tombstone < cx.local.generation || self.may_raise_past(cx, tombstone) {
+            self.on_superseded(cx, (address, address), tombstone);
             None
         } else {
             self.on_join_refused(cx, address, RefusalReason::Forgotten);
-            Some(fence)
+            Some(tombstone)
         }
     }
 
@@ -292,7 +292,7 @@ impl Lifecycle {
         record.metadata = record.metadata.map(|metadata| {
             Metadata {
                 generation,
-                // A maintenance ends with the life that announced it.
+                // A lease ends with its generation.
                 maintenance: None,
                 ..(*metadata).clone()
             }
@@ -310,8 +310,8 @@ impl Lifecycle {
 /// A joining node needs only one table, so it tries seeds in turn. Others try all at once.
 fn join_concurrency(cx: &Context) -> Concurrency {
     match cx.life {
-        Life::Joining => Concurrency::InTurn,
-        Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Concurrency::AtOnce,
+        Life::Joining => Concurrency::Sequential,
+        Life::Ready | Life::Silent | Life::Leaving | Life::Forgotten => Concurrency::Parallel,
     }
 }
 

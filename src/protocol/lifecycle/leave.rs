@@ -25,7 +25,7 @@ pub(super) struct Leaving {
     /// The members to notify.
     expected: SortedSet<NameHash>,
     /// The members that have not acknowledged.
-    untold: SortedSet<NameHash>,
+    unconfirmed: SortedSet<NameHash>,
     acknowledged: usize,
     /// Whether to notify nobody, because another process holds the name.
     silent: bool,
@@ -54,7 +54,7 @@ impl Lifecycle {
         }
         self.leaving = Some(Leaving {
             expected: SortedSet::new(),
-            untold: SortedSet::new(),
+            unconfirmed: SortedSet::new(),
             acknowledged: 0,
             silent,
             since: cx.now,
@@ -79,17 +79,19 @@ impl Lifecycle {
         let active = cx.table.active().iter().copied();
         for member in active.filter(|_| !leaving.silent) {
             if leaving.expected.insert(member) {
-                leaving.untold.insert(member);
+                leaving.unconfirmed.insert(member);
             }
         }
-        leaving.untold.retain(|&member| cx.table.is_active(member));
+        leaving
+            .unconfirmed
+            .retain(|&member| cx.table.is_active(member));
         let waits = joining && cx.now.since(leaving.since) < ADMISSION_WAIT;
-        if (leaving.untold.is_empty() && !waits) || cx.now >= leaving.until {
+        if (leaving.unconfirmed.is_empty() && !waits) || cx.now >= leaving.until {
             self.complete_leave(cx);
             return;
         }
         let round: Vec<NameHash> = leaving
-            .untold
+            .unconfirmed
             .iter()
             .copied()
             .take(ROUND_MEMBERS_MAX)
@@ -124,10 +126,10 @@ impl Lifecycle {
         let Some(leaving) = &mut self.leaving else {
             return;
         };
-        if leaving.untold.remove(&member) {
+        if leaving.unconfirmed.remove(&member) {
             leaving.acknowledged += 1;
         }
-        if leaving.untold.is_empty() {
+        if leaving.unconfirmed.is_empty() {
             self.on_leave_round(cx, piggyback, prober);
         }
     }

@@ -162,50 +162,53 @@ mod tests {
 
     #[test]
     fn a_silent_address_is_asked_every_half_minute_after_ten_minutes() {
-        let mut book = PeerCache::default();
+        let mut cache = PeerCache::default();
         let start = Instant::ORIGIN;
-        book.remember(member(1, HOUR, false), start);
+        cache.remember(member(1, HOUR, false), start);
         let hash = member(1, HOUR, false).name.hash();
-        book.asked(hash, start);
-        assert_eq!(book.due(start).len(), 1, "at a constant rate at first");
+        cache.asked(hash, start);
+        assert_eq!(cache.due(start).len(), 1, "at a constant rate at first");
         let later = start + PATIENCE;
-        book.asked(hash, later);
-        assert!(book.due(later + SILENT_PAUSE / 2).is_empty());
-        assert_eq!(book.due(later + SILENT_PAUSE).len(), 1);
-        book.answered(hash, later);
-        assert!(book.due(later + ANSWERED_PAUSE / 2).is_empty());
-        book.asked(hash, later + ANSWERED_PAUSE);
-        assert_eq!(book.due(later + ANSWERED_PAUSE).len(), 1);
+        cache.asked(hash, later);
+        assert!(cache.due(later + SILENT_PAUSE / 2).is_empty());
+        assert_eq!(cache.due(later + SILENT_PAUSE).len(), 1);
+        cache.answered(hash, later);
+        assert!(cache.due(later + ANSWERED_PAUSE / 2).is_empty());
+        cache.asked(hash, later + ANSWERED_PAUSE);
+        assert_eq!(cache.due(later + ANSWERED_PAUSE).len(), 1);
     }
 
     #[test]
     fn the_shown_ones_are_hidden_in_time_and_the_hidden_ones_are_bounded() {
-        let mut book = PeerCache::default();
+        let mut cache = PeerCache::default();
         let start = Instant::ORIGIN;
         for n in 0..300 {
-            book.remember(member(n, HOUR * u32::from(n % 30), true), start);
+            cache.remember(member(n, HOUR * u32::from(n % 30), true), start);
         }
-        let revision = book.revision();
-        let shown = |book: &PeerCache, now| book.iter(now).filter(|(_, m)| m.stored).count();
-        book.tidy(start, 24 * HOUR, |_| false);
-        assert_eq!((shown(&book, start), book.iter(start).count()), (240, 300));
-        assert_eq!(book.revision(), revision + 60);
+        let revision = cache.revision();
+        let shown = |cache: &PeerCache, now| cache.iter(now).filter(|(_, m)| m.stored).count();
+        cache.tidy(start, 24 * HOUR, |_| false);
+        assert_eq!(
+            (shown(&cache, start), cache.iter(start).count()),
+            (240, 300)
+        );
+        assert_eq!(cache.revision(), revision + 60);
         let later = start + 24 * HOUR;
-        let dropped = book.tidy(later, 24 * HOUR, |_| false);
+        let dropped = cache.tidy(later, 24 * HOUR, |_| false);
         assert_eq!(dropped, 300 - ADDRESSES_MAX);
-        assert_eq!(shown(&book, later), 0);
-        assert_eq!(book.iter(later).count(), ADDRESSES_MAX);
-        let oldest = book.iter(later).map(|(_, m)| m.silence).max();
+        assert_eq!(shown(&cache, later), 0);
+        assert_eq!(cache.iter(later).count(), ADDRESSES_MAX);
+        let oldest = cache.iter(later).map(|(_, m)| m.silence).max();
         assert!(oldest < Some(53 * HOUR), "{oldest:?}");
     }
 
     #[test]
-    fn whom_the_table_lists_is_forgotten_here() {
-        let mut book = PeerCache::default();
-        book.remember(member(1, HOUR, true), Instant::ORIGIN);
+    fn listed_members_leave_the_cache() {
+        let mut cache = PeerCache::default();
+        cache.remember(member(1, HOUR, true), Instant::ORIGIN);
         let hash = member(1, HOUR, true).name.hash();
-        book.tidy(Instant::ORIGIN, 24 * HOUR, |member| member == hash);
-        assert!(book.is_empty());
-        assert_eq!(book.reached(hash), None);
+        cache.tidy(Instant::ORIGIN, 24 * HOUR, |member| member == hash);
+        assert!(cache.is_empty());
+        assert_eq!(cache.reached(hash), None);
     }
 }

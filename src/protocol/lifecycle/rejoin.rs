@@ -28,14 +28,14 @@ const RETURN_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of members to rejoin through after a reset, in addition to the seeds.
 const KNOWN_MAX: usize = 16;
 /// The time for which input is discarded after a long suspension, to drain stale queues.
-const DEAF: Duration = Duration::from_secs(1);
+const DISCARD_FOR: Duration = Duration::from_secs(1);
 
 impl Lifecycle {
     /// Rejoins through the seeds and the `known` addresses after a long suspension.
     pub fn rejoin(&mut self, cx: &mut Context, known: Vec<SocketAddr>) {
-        self.discard_until = cx.now + DEAF;
+        self.discard_until = cx.now + DISCARD_FOR;
         for address in known {
-            self.seeds.wish(address, cx.now, Origin::Wished);
+            self.seeds.add(address, cx.now, Origin::Requested);
         }
         self.seeds.resume(cx.now);
         self.try_seeds(cx);

@@ -19,18 +19,18 @@ const PAUSE_MAX_LATER: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The maximum number of seeds learned from source addresses, which can be forged.
-const HEARD_MAX: usize = 4;
+const DISCOVERED_MAX: usize = 4;
 
 /// The maximum number of redirects followed before the seed itself is retried.
-const DETOURS_MAX: u8 = 16;
+const REDIRECTS_MAX: u8 = 16;
 
 /// The number of seeds tried at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Concurrency {
     /// One at a time, moving on if it does not answer quickly.
-    InTurn,
+    Sequential,
     /// All that are due.
-    AtOnce,
+    Parallel,
 }
 
 /// The state of a seed.
@@ -55,18 +55,18 @@ struct JoinAddress {
     /// The remaining redirect targets.
     others: Vec<SocketAddr>,
     /// The number of redirects followed in this attempt.
-    detours: u8,
+    redirects: u8,
 }
 
 /// The reason why an address is a seed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
     /// Explicitly requested. It is tried even if a known member has that address.
-    Wished,
+    Requested,
     /// One of several alternatives. It is skipped if a known member has that address.
     Listed,
     /// Learned from the source of a ping, and not yet joined through.
-    Heard,
+    Discovered,
 }
 
 /// All seeds. They are retried forever, so that separate groups find each other. At the limit,
@@ -88,7 +88,7 @@ impl Seeds {
     }
 
     /// Schedules `address` immediately. Returns `false` if there is no room.
-    pub fn wish(&mut self, address: SocketAddr, now: Instant, origin: Origin) -> bool {
+    pub fn add(&mut self, address: SocketAddr, now: Instant, origin: Origin) -> bool {
         if let Some(held) = self.addresses.get_mut(&address) {
             held.origin = origin;
             if !matches!(held.state, JoinState::Asking(_)) {
@@ -105,19 +105,19 @@ impl Seeds {
 
     /// Schedules a single attempt at the source of a ping, unless a join is in flight. Returns
     /// whether it did.
-    pub fn hear(&mut self, address: SocketAddr, now: Instant) -> bool {
+    pub fn discover(&mut self, address: SocketAddr, now: Instant) -> bool {
         let asking = self
             .addresses
             .values()
             .any(|held| matches!(held.state, JoinState::Asking(_)));
-        let heard = |held: &&JoinAddress| held.origin == Origin::Heard;
+        let heard = |held: &&JoinAddress| held.origin == Origin::Discovered;
         let heard = self.addresses.values().filter(heard).count();
         let fresh = !asking
-            && heard < HEARD_MAX
+            && heard < DISCOVERED_MAX
             && self.addresses.len() < JOIN_ADDRESSES_MAX
             && !self.addresses.contains_key(&address);
         if fresh {
-            self.insert(address, now, Origin::Heard);
+            self.insert(address, now, Origin::Discovered);
         }
         fresh
     }
@@ -129,7 +129,7 @@ impl Seeds {
             silent_since: now,
             origin,
             others: Vec::new(),
-            detours: 0,
+            redirects: 0,
         };
         self.addresses.insert(address, fresh);
     }
@@ -148,9 +148,9 @@ impl Seeds {
     }
 
     /// The earliest time at which another attempt may start.
-    fn not_before(&self, manner: Concurrency) -> Option<Instant> {
+    fn not_before(&self, concurrency: Concurrency) -> Option<Instant> {
         let asked = self.addresses.values().filter_map(|held| match held.state {
-            JoinState::Asking(since) if manner == Concurrency::InTurn => Some(since),
+            JoinState::Asking(since) if concurrency == Concurrency::Sequential => Some(since),
             _ => None,
         });
         asked.max().map(|since| since + self.first_pause)
@@ -158,13 +158,13 @@ impl Seeds {
 
     /// The time of the next attempt.
     #[must_use]
-    pub fn next_due(&self, manner: Concurrency) -> Option<Instant> {
+    pub fn next_due(&self, concurrency: Concurrency) -> Option<Instant> {
         let due = |address: &JoinAddress| match address.state {
             JoinState::Waiting(at) => Some(at),
             _ => None,
         };
         let first = self.addresses.values().filter_map(due).min()?;
-        Some(first.max(self.not_before(manner).unwrap_or(first)))
+        Some(first.max(self.not_before(concurrency).unwrap_or(first)))
     }
 
     /// Takes a due seed and marks it as in flight. The choice is random, because a fleet shares one
@@ -172,10 +172,10 @@ impl Seeds {
     pub fn take_due(
         &mut self,
         now: Instant,
-        manner: Concurrency,
+        concurrency: Concurrency,
         rng: &mut Xoshiro256PlusPlus,
     ) -> Option<(SocketAddr, Origin)> {
-        if self.not_before(manner).is_some_and(|at| now < at) {
+        if self.not_before(concurrency).is_some_and(|at| now < at) {
             return None;
         }
         let due = |held: &JoinAddress| matches!(held.state, JoinState::Waiting(at) if at <= now);
@@ -193,16 +193,16 @@ impl Seeds {
         now: Instant,
     ) -> Option<SocketAddr> {
         self.addresses.get_mut(&address)?.others = others;
-        self.detour(address, now)
+        self.next_redirect(address, now)
     }
 
     /// Takes the next redirect target of `address`.
-    pub fn detour(&mut self, address: SocketAddr, now: Instant) -> Option<SocketAddr> {
+    pub fn next_redirect(&mut self, address: SocketAddr, now: Instant) -> Option<SocketAddr> {
         let held = self.addresses.get_mut(&address)?;
         let other = held.others.pop()?;
-        held.detours += 1;
+        held.redirects += 1;
         held.state = JoinState::Asking(now);
-        (held.detours <= DETOURS_MAX).then_some(other)
+        (held.redirects <= REDIRECTS_MAX).then_some(other)
     }
 
     /// Sets the state of `address` and resets its backoff.
@@ -210,9 +210,9 @@ impl Seeds {
         if let Some(held) = self.addresses.get_mut(&address) {
             held.state = state;
             held.tries = 0;
-            held.detours = 0;
+            held.redirects = 0;
             held.others.clear();
-            if matches!(state, JoinState::Joined(_)) && held.origin == Origin::Heard {
+            if matches!(state, JoinState::Joined(_)) && held.origin == Origin::Discovered {
                 held.origin = Origin::Listed;
             }
         }
@@ -220,7 +220,7 @@ impl Seeds {
 
     /// Schedules a retry with backoff, and with jitter so that a fleet does not retry in step.
     pub fn retry(&mut self, address: SocketAddr, now: Instant, rng: &mut Xoshiro256PlusPlus) {
-        let heard = |held: &JoinAddress| held.origin == Origin::Heard;
+        let heard = |held: &JoinAddress| held.origin == Origin::Discovered;
         if self.addresses.get(&address).is_some_and(heard) {
             self.addresses.remove(&address);
             return;
@@ -231,7 +231,7 @@ impl Seeds {
             let max = if patient { PAUSE_MAX_LATER } else { PAUSE_MAX };
             let pause = first_pause.saturating_mul(1 << held.tries.min(16)).min(max);
             held.tries += 1;
-            held.detours = 0;
+            held.redirects = 0;
             held.others.clear();
             held.state = JoinState::Waiting(now + pause.mul_f64(rng.random_range(0.75..1.25)));
         }
@@ -281,7 +281,7 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-    use Concurrency::{AtOnce, InTurn};
+    use Concurrency::{Parallel, Sequential};
 
     const MS: Duration = Duration::from_millis(1);
 
@@ -293,24 +293,24 @@ mod tests {
         ([127, 0, 0, 1], port).into()
     }
 
-    fn taken(book: &mut Seeds, now: Instant, manner: Concurrency) -> Option<SocketAddr> {
-        let due = book.take_due(now, manner, &mut rng());
+    fn taken(seeds: &mut Seeds, now: Instant, concurrency: Concurrency) -> Option<SocketAddr> {
+        let due = seeds.take_due(now, concurrency, &mut rng());
         due.map(|(address, _)| address)
     }
 
     #[test]
     fn an_address_is_retried_for_ever_with_growing_pauses() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut book = Seeds::new(Duration::from_millis(300));
+        let mut seeds = Seeds::new(Duration::from_millis(300));
         let address = "127.0.0.1:1".parse().expect("valid");
         let mut now = Instant::ORIGIN;
-        book.wish(address, now, Origin::Wished);
+        seeds.add(address, now, Origin::Requested);
         let mut pauses = Vec::new();
         for _ in 0..200 {
-            assert_eq!(taken(&mut book, now, AtOnce), Some(address));
-            assert_eq!(taken(&mut book, now, AtOnce), None, "it is being asked");
-            book.retry(address, now, &mut rng);
-            let due = book.next_due(AtOnce).expect("never given up");
+            assert_eq!(taken(&mut seeds, now, Parallel), Some(address));
+            assert_eq!(taken(&mut seeds, now, Parallel), None, "it is being asked");
+            seeds.retry(address, now, &mut rng);
+            let due = seeds.next_due(Parallel).expect("never given up");
             pauses.push(due.since(now));
             now = due;
         }
@@ -321,120 +321,121 @@ mod tests {
 
     /// hashicorp/consul#2868, grafana/agent#4465: a join list that named only the node itself.
     #[test]
-    fn a_list_of_oneself_is_being_alone() {
-        let mut book = Seeds::new(Duration::from_millis(300));
-        assert!(book.is_alone());
+    fn a_node_that_is_its_only_seed_is_alone() {
+        let mut seeds = Seeds::new(Duration::from_millis(300));
+        assert!(seeds.is_alone());
         let own = "127.0.0.1:1".parse().expect("valid");
-        book.wish(own, Instant::ORIGIN, Origin::Wished);
-        assert!(!book.is_alone());
-        book.settle(own, JoinState::Itself);
-        assert!(book.is_alone());
+        seeds.add(own, Instant::ORIGIN, Origin::Requested);
+        assert!(!seeds.is_alone());
+        seeds.settle(own, JoinState::Itself);
+        assert!(seeds.is_alone());
     }
 
     /// Forged source addresses must not displace configured seeds.
     #[test]
-    fn few_heard_addresses_are_tried_and_each_once() {
+    fn discovered_seeds_are_bounded_and_tried_once() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut book = Seeds::new(Duration::from_millis(300));
+        let mut seeds = Seeds::new(Duration::from_millis(300));
         let now = Instant::ORIGIN;
         let given = ([127, 0, 0, 1], 1).into();
-        book.wish(given, now, Origin::Wished);
-        assert_eq!(taken(&mut book, now, AtOnce), Some(given));
+        seeds.add(given, now, Origin::Requested);
+        assert_eq!(taken(&mut seeds, now, Parallel), Some(given));
         let heard = |n: u16| SocketAddr::from(([127, 0, 0, 2], n));
-        assert!(!book.hear(heard(1), now), "one is being asked");
-        book.retry(given, now, &mut rng);
-        let heard_of = (1..100).filter(|&n| book.hear(heard(n), now)).count();
-        assert_eq!(heard_of, HEARD_MAX);
-        for _ in 0..HEARD_MAX {
-            let tried = taken(&mut book, now, AtOnce).expect("heard addresses are due");
-            book.retry(tried, now, &mut rng);
+        assert!(!seeds.discover(heard(1), now), "one is being asked");
+        seeds.retry(given, now, &mut rng);
+        let heard_of = (1..100).filter(|&n| seeds.discover(heard(n), now)).count();
+        assert_eq!(heard_of, DISCOVERED_MAX);
+        for _ in 0..DISCOVERED_MAX {
+            let tried = taken(&mut seeds, now, Parallel).expect("heard addresses are due");
+            seeds.retry(tried, now, &mut rng);
         }
         assert_eq!(
-            book.addresses.len(),
+            seeds.addresses.len(),
             1,
             "only what was given is tried again"
         );
-        assert!(!book.hear(given, now));
+        assert!(!seeds.discover(given, now));
     }
 
     #[test]
     fn the_number_of_addresses_is_bounded() {
-        let mut book = Seeds::new(Duration::from_millis(300));
+        let mut seeds = Seeds::new(Duration::from_millis(300));
         for port in 1..=JOIN_ADDRESSES_MAX as u16 {
-            assert!(book.wish(
+            assert!(seeds.add(
                 ([127, 0, 0, 1], port).into(),
                 Instant::ORIGIN,
-                Origin::Wished
+                Origin::Requested
             ));
         }
         let further = ([127, 0, 0, 2], 1).into();
-        assert!(!book.wish(further, Instant::ORIGIN, Origin::Wished));
+        assert!(!seeds.add(further, Instant::ORIGIN, Origin::Requested));
         // A name in DNS may have another address every day.
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let first = taken(&mut book, Instant::ORIGIN, AtOnce).expect("all are due");
-        book.retry(first, Instant::ORIGIN, &mut rng);
-        assert!(book.wish(further, Instant::ORIGIN, Origin::Wished));
-        assert_eq!(book.addresses.len(), JOIN_ADDRESSES_MAX);
-        assert!(!book.addresses.contains_key(&first));
+        let first = taken(&mut seeds, Instant::ORIGIN, Parallel).expect("all are due");
+        seeds.retry(first, Instant::ORIGIN, &mut rng);
+        assert!(seeds.add(further, Instant::ORIGIN, Origin::Requested));
+        assert_eq!(seeds.addresses.len(), JOIN_ADDRESSES_MAX);
+        assert!(!seeds.addresses.contains_key(&first));
     }
 
     #[test]
-    fn what_was_given_while_it_was_asked_as_heard_is_tried_for_ever() {
+    fn a_discovered_seed_becomes_permanent_when_requested() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        let mut book = Seeds::new(Duration::from_millis(300));
+        let mut seeds = Seeds::new(Duration::from_millis(300));
         let (address, now) = (([127, 0, 0, 1], 1).into(), Instant::ORIGIN);
-        assert!(book.hear(address, now));
-        assert_eq!(taken(&mut book, now, AtOnce), Some(address));
-        assert!(book.wish(address, now, Origin::Wished));
-        book.retry(address, now, &mut rng);
-        assert!(book.next_due(AtOnce).is_some());
+        assert!(seeds.discover(address, now));
+        assert_eq!(taken(&mut seeds, now, Parallel), Some(address));
+        assert!(seeds.add(address, now, Origin::Requested));
+        seeds.retry(address, now, &mut rng);
+        assert!(seeds.next_due(Parallel).is_some());
     }
 
     /// One table is enough to join, but a silent seed must not delay the others.
     #[test]
-    fn in_turn_the_next_is_asked_when_one_does_not_answer_soon() {
-        let mut book = Seeds::new(300 * MS);
+    fn a_silent_seed_does_not_delay_the_next() {
+        let mut seeds = Seeds::new(300 * MS);
         let now = Instant::ORIGIN;
         for port in 1..=3 {
-            book.wish(local(port), now, Origin::Listed);
+            seeds.add(local(port), now, Origin::Listed);
         }
-        let first = taken(&mut book, now, InTurn).expect("all are due");
-        assert_eq!(taken(&mut book, now + 299 * MS, InTurn), None);
-        assert_eq!(book.next_due(InTurn), Some(now + 300 * MS));
-        assert!(taken(&mut book, now + 300 * MS, InTurn).is_some_and(|next| next != first));
-        assert_eq!(taken(&mut book, now + 301 * MS, InTurn), None);
-        assert!(taken(&mut book, now + 301 * MS, AtOnce).is_some());
+        let first = taken(&mut seeds, now, Sequential).expect("all are due");
+        assert_eq!(taken(&mut seeds, now + 299 * MS, Sequential), None);
+        assert_eq!(seeds.next_due(Sequential), Some(now + 300 * MS));
+        assert!(taken(&mut seeds, now + 300 * MS, Sequential).is_some_and(|next| next != first));
+        assert_eq!(taken(&mut seeds, now + 301 * MS, Sequential), None);
+        assert!(taken(&mut seeds, now + 301 * MS, Parallel).is_some());
     }
 
     #[test]
     fn a_refused_address_makes_room_for_the_next_at_once() {
-        let mut book = Seeds::new(300 * MS);
+        let mut seeds = Seeds::new(300 * MS);
         let now = Instant::ORIGIN;
-        book.wish(local(1), now, Origin::Listed);
-        book.wish(local(2), now, Origin::Listed);
-        let first = taken(&mut book, now, InTurn).expect("all are due");
-        book.retry(first, now, &mut rng());
-        assert!(taken(&mut book, now, InTurn).is_some_and(|next| next != first));
+        seeds.add(local(1), now, Origin::Listed);
+        seeds.add(local(2), now, Origin::Listed);
+        let first = taken(&mut seeds, now, Sequential).expect("all are due");
+        seeds.retry(first, now, &mut rng());
+        assert!(taken(&mut seeds, now, Sequential).is_some_and(|next| next != first));
     }
 
     /// Endless redirects must not be followed.
     #[test]
-    fn detours_end() {
-        let mut book = Seeds::new(300 * MS);
+    fn redirects_are_bounded() {
+        let mut seeds = Seeds::new(300 * MS);
         let now = Instant::ORIGIN;
-        book.wish(local(1), now, Origin::Listed);
-        taken(&mut book, now, InTurn);
+        seeds.add(local(1), now, Origin::Listed);
+        taken(&mut seeds, now, Sequential);
         assert_eq!(
-            book.redirect(local(1), vec![local(3), local(2)], now),
+            seeds.redirect(local(1), vec![local(3), local(2)], now),
             Some(local(2))
         );
-        assert_eq!(book.detour(local(1), now), Some(local(3)));
-        assert_eq!(book.detour(local(1), now), None);
-        let more = (0..1000).take_while(|_| book.redirect(local(1), vec![local(9)], now).is_some());
-        assert_eq!(more.count() + 2, usize::from(DETOURS_MAX));
-        book.retry(local(1), now, &mut rng());
+        assert_eq!(seeds.next_redirect(local(1), now), Some(local(3)));
+        assert_eq!(seeds.next_redirect(local(1), now), None);
+        let more =
+            (0..1000).take_while(|_| seeds.redirect(local(1), vec![local(9)], now).is_some());
+        assert_eq!(more.count() + 2, usize::from(REDIRECTS_MAX));
+        seeds.retry(local(1), now, &mut rng());
         assert!(
-            book.redirect(local(1), vec![local(9)], now).is_some(),
+            seeds.redirect(local(1), vec![local(9)], now).is_some(),
             "tried anew"
         );
     }

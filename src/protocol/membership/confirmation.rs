@@ -31,7 +31,7 @@ const SMALL_CLUSTER_STAGES: usize = 40;
 const ROUND: Duration = Duration::from_millis(500);
 const ROUND_OF_FEW: Duration = Duration::from_millis(250);
 /// The ping interval during maintenance, which may last long.
-const EXCUSED_ROUND: Duration = Duration::from_secs(10);
+const MAINTENANCE_ROUND: Duration = Duration::from_secs(10);
 /// The relays per round during the pause tolerance.
 const ROUND_RELAYS: usize = 2;
 /// The stage of the first TCP ping, and the rounds between later ones, in case only UDP is blocked.
@@ -45,9 +45,9 @@ const CANDIDATES_PER_RELAY: usize = 3;
 const CANDIDATES_MIN: usize = 32;
 /// The largest cluster in which missing heartbeats count as evidence, and their maximum phi.
 const HEARTBEAT_CLUSTER_MAX: usize = 20;
-const HEARTBEAT_DECADES_MAX: f64 = 2.0;
+const HEARTBEAT_PHI_MAX: f64 = 2.0;
 /// The number of relays that a zone needs to test its own members.
-const BESIDE_MIN: usize = 3;
+const ZONE_RELAYS_MIN: usize = 3;
 /// Added to the pause tolerance, so that a pause of exactly that length is tolerated.
 const FINAL_MARGIN: Duration = Duration::from_millis(5);
 /// The tag that names a member's zone.
@@ -63,16 +63,16 @@ impl Membership {
         member: NameHash,
         punctuality: Punctuality,
     ) {
-        let Some(case) = self.suspicions.get_mut(&member) else {
+        let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
         if punctuality == Punctuality::Late {
-            case.fall_back();
+            suspicion.fall_back();
             cx.timers
                 .set(Timer::Suspicion(member), cx.now, probe::relay_timeout(cx));
             return;
         }
-        let phase = case.phase;
+        let phase = suspicion.phase;
         match phase {
             Phase::Open => self.escalate(cx, piggyback, prober, member),
             Phase::Suspect { since }
@@ -99,13 +99,13 @@ impl Membership {
         member: NameHash,
     ) {
         let calm = cx.loss.share() < CALM;
-        let Some(case) = self.suspicions.get_mut(&member) else {
+        let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
         let plan = if calm { STAGES_OF_CALM } else { STAGES };
-        let units = plan.get(case.stages).copied().unwrap_or(LATER_STAGE);
-        case.stages += 1;
-        let stages = case.stages;
+        let units = plan.get(suspicion.stages).copied().unwrap_or(LATER_STAGE);
+        suspicion.stages += 1;
+        let stages = suspicion.stages;
         let relays = (cx.config.relays * units / STAGE_UNIT).max(1);
         self.ask_relays(cx, piggyback, prober, member, relays);
         prober.ping(cx, piggyback, member, Purpose::Suspicion);
@@ -134,11 +134,11 @@ impl Membership {
         member: NameHash,
         since: Instant,
     ) {
-        let Some(case) = self.suspicions.get_mut(&member) else {
+        let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        case.rounds += 1;
-        let (rounds, seconded) = (case.rounds, case.seconds_others);
+        suspicion.rounds += 1;
+        let (rounds, seconded) = (suspicion.rounds, suspicion.already_suspect);
         prober.ping(cx, piggyback, member, Purpose::Suspicion);
         if !seconded {
             self.ask_relays(cx, piggyback, prober, member, ROUND_RELAYS);
@@ -165,13 +165,16 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
-        if let Some(case) = self.suspicions.get_mut(&member) {
-            case.fall_back();
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            suspicion.fall_back();
         }
         prober.ping(cx, piggyback, member, Purpose::Suspicion);
         let left = cx.lease_left(member);
-        cx.timers
-            .set(Timer::Suspicion(member), cx.now, left.min(EXCUSED_ROUND));
+        cx.timers.set(
+            Timer::Suspicion(member),
+            cx.now,
+            left.min(MAINTENANCE_ROUND),
+        );
     }
 
     /// Runs a round after the pause tolerance, with as many relays as the verdict still needs.
@@ -182,21 +185,21 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
-        let circumstances = self.circumstances(cx, member);
+        let conditions = self.conditions(cx, member);
         let heartbeats = excess_heartbeat_phi(cx, member);
-        let Some(case) = self.suspicions.get_mut(&member) else {
+        let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
         };
-        let first = matches!(case.phase, Phase::Suspect { .. });
-        case.begin_final_round();
+        let first = matches!(suspicion.phase, Phase::Suspect { .. });
+        suspicion.begin_final_round();
         if first {
-            case.missed_heartbeats(heartbeats);
+            suspicion.missed_heartbeats(heartbeats);
         }
-        let share = cx.loss.share().max(case.unheard_share(&circumstances));
-        let decades = context::decades(share);
-        let relays = case.relays_needed(&circumstances, decades, share, FINAL_RELAYS_MAX);
+        let share = cx.loss.share().max(suspicion.silent_share(&conditions));
+        let weight = context::miss_phi(share);
+        let relays = suspicion.relays_needed(&conditions, weight, share, FINAL_RELAYS_MAX);
         let quick = matches!(
-            case.phase,
+            suspicion.phase,
             Phase::Final {
                 rounds: ..=QUICK_FINAL_ROUNDS,
                 ..
@@ -222,8 +225,8 @@ impl Membership {
         wanted: usize,
     ) {
         for relay in self.choose_relays(cx, member, wanted) {
-            if let Some(case) = self.suspicions.get_mut(&member) {
-                case.note_asked(relay);
+            if let Some(suspicion) = self.suspicions.get_mut(&member) {
+                suspicion.note_asked(relay);
             }
             prober.ping_through(cx, piggyback, relay, member);
         }
@@ -248,7 +251,7 @@ impl Membership {
             beside = cx.table.active().to_vec();
             beside.retain(stands_there);
         }
-        if beside.len() < BESIDE_MIN {
+        if beside.len() < ZONE_RELAYS_MIN {
             self.ask_relays(cx, piggyback, prober, member, wanted);
             return;
         }
@@ -278,12 +281,12 @@ impl Membership {
         let drawn = active.sample(&mut cx.rngs.relays, looked_at);
         let mut others: Vec<NameHash> = drawn.copied().collect();
         others.retain(|other| !observers.contains(other));
-        let case = self.suspicions.get(&member);
+        let suspicion = self.suspicions.get(&member);
         let candidate = |(&other, observer): (&NameHash, bool)| {
             let entry = self.eligible_relay(cx, other, member)?;
             Some(Candidate {
                 member: other,
-                asked: case.is_some_and(|case| case.has_asked(other)),
+                asked: suspicion.is_some_and(|suspicion| suspicion.has_asked(other)),
                 observer,
                 zone: zone_of(entry),
             })
@@ -322,7 +325,7 @@ fn excess_heartbeat_phi(cx: &Context, member: NameHash) -> f64 {
     let mut usual: Vec<f64> = others.map(|&other| cx.heartbeat_phi(other)).collect();
     usual.sort_unstable_by(f64::total_cmp);
     let median = usual.get(usual.len() / 2).copied().unwrap_or_default();
-    (cx.heartbeat_phi(member) - median).clamp(0.0, HEARTBEAT_DECADES_MAX)
+    (cx.heartbeat_phi(member) - median).clamp(0.0, HEARTBEAT_PHI_MAX)
 }
 
 /// The time between probe rounds.

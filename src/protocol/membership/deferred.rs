@@ -23,11 +23,11 @@ const RETURNED_MAX: usize = 65_536;
 const ASKED_AT_ONCE: usize = 16;
 const PACE: Duration = Duration::from_millis(5);
 /// The number of times each verdict is sent, since it or the refutation may be lost.
-const QUESTIONS: u32 = 4;
+const ATTEMPTS: u32 = 4;
 
 /// A deferred verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Kept {
+pub struct Deferred {
     pub standing: Standing,
     /// The time of the decision by the local clock, so that the verdict keeps ageing.
     pub decided: Instant,
@@ -40,7 +40,7 @@ pub struct Kept {
 pub struct DeferredVerdicts {
     local: NameHash,
     patience: Duration,
-    kept: BTreeMap<NameHash, Kept>,
+    kept: BTreeMap<NameHash, Deferred>,
     returned: BTreeMap<NameHash, Instant>,
     /// The time at which the latest batch was sent.
     asked_at: Instant,
@@ -98,7 +98,7 @@ impl DeferredVerdicts {
         if self.kept.len() >= KEPT_MAX {
             return false;
         }
-        let kept = Kept {
+        let kept = Deferred {
             standing,
             decided,
             until: now + self.patience,
@@ -123,8 +123,8 @@ impl DeferredVerdicts {
     }
 
     /// Takes the verdicts that were not refuted in time.
-    pub fn take_unrefuted(&mut self, now: Instant) -> Vec<(NameHash, Kept)> {
-        let ripe = |kept: &Kept| kept.until <= now;
+    pub fn take_unrefuted(&mut self, now: Instant) -> Vec<(NameHash, Deferred)> {
+        let ripe = |kept: &Deferred| kept.until <= now;
         if !self.kept.values().any(ripe) {
             return Vec::new();
         }
@@ -136,8 +136,8 @@ impl DeferredVerdicts {
 
     /// The next batch of verdicts to send. Each node starts at its own ring position, so that nodes
     /// with the same verdicts contact different members first.
-    pub fn ask_now(&mut self, now: Instant) -> Vec<(NameHash, Kept)> {
-        let (local, pause) = (self.local, self.patience / QUESTIONS);
+    pub fn ask_now(&mut self, now: Instant) -> Vec<(NameHash, Deferred)> {
+        let (local, pause) = (self.local, self.patience / ATTEMPTS);
         let mut asked = Vec::new();
         let behind = (Bound::Excluded(local), Bound::Unbounded);
         let before = (Bound::Unbounded, Bound::Included(local));
@@ -162,7 +162,7 @@ impl DeferredVerdicts {
             return None;
         }
         let paced = self.asked_at + PACE;
-        let next = |kept: &Kept| kept.until.min(kept.ask_at.max(paced));
+        let next = |kept: &Deferred| kept.until.min(kept.ask_at.max(paced));
         self.kept.values().map(next).min()
     }
 }
@@ -183,50 +183,54 @@ mod tests {
         Standing::alive(Generation(1), NodeId(1)).with_status(Status::Dead)
     }
 
-    fn hold() -> DeferredVerdicts {
+    fn deferred() -> DeferredVerdicts {
         DeferredVerdicts::new(who(3), 1000 * MS)
     }
 
     #[test]
-    fn a_verdict_is_adopted_after_the_patience_and_not_later_for_being_repeated() {
-        let mut hold = hold();
-        assert!(hold.keep(who(1), dead(), NOW, NOW));
-        assert!(hold.take_unrefuted(NOW + 999 * MS).is_empty());
-        assert!(hold.keep(who(1), dead(), NOW + 900 * MS, NOW + 900 * MS));
-        let unrefuted = hold.take_unrefuted(NOW + 1000 * MS);
+    fn repeating_a_verdict_does_not_extend_its_deadline() {
+        let mut deferred = deferred();
+        assert!(deferred.keep(who(1), dead(), NOW, NOW));
+        assert!(deferred.take_unrefuted(NOW + 999 * MS).is_empty());
+        assert!(deferred.keep(who(1), dead(), NOW + 900 * MS, NOW + 900 * MS));
+        let unrefuted = deferred.take_unrefuted(NOW + 1000 * MS);
         assert_eq!(unrefuted.len(), 1);
         assert_eq!(unrefuted[0].1.decided, NOW, "the death is no younger");
-        assert_eq!((hold.len(), hold.next_at()), (0, None));
+        assert_eq!((deferred.len(), deferred.next_at()), (0, None));
     }
 
     #[test]
     fn a_refutation_voids_the_verdict_and_a_lesser_claim_does_not() {
-        let mut hold = hold();
-        hold.keep(who(1), dead(), NOW, NOW);
-        hold.settle(who(1), dead().with_status(Status::Suspect));
-        assert_eq!(hold.len(), 1);
+        let mut deferred = deferred();
+        deferred.keep(who(1), dead(), NOW, NOW);
+        deferred.settle(who(1), dead().with_status(Status::Suspect));
+        assert_eq!(deferred.len(), 1);
         let refuted = Standing {
             incarnation: dead().incarnation.past(),
             ..dead().with_status(Status::Alive)
         };
-        hold.settle(who(1), refuted);
-        assert_eq!(hold.len(), 0);
+        deferred.settle(who(1), refuted);
+        assert_eq!(deferred.len(), 0);
     }
 
     /// Each verdict is sent several times, in small batches, starting at the sender's ring
     /// position.
     #[test]
-    fn the_accused_are_asked_in_turn_and_again() {
-        let mut hold = hold();
+    fn verdicts_are_sent_in_batches_and_retried() {
+        let mut deferred = deferred();
         for n in 0..40 {
-            hold.keep(who(n), dead(), NOW, NOW);
+            deferred.keep(who(n), dead(), NOW, NOW);
         }
         let (mut times, mut now) = (BTreeMap::new(), NOW);
-        let first: Vec<_> = hold.ask_now(now).into_iter().map(|(who, _)| who).collect();
+        let first: Vec<_> = deferred
+            .ask_now(now)
+            .into_iter()
+            .map(|(who, _)| who)
+            .collect();
         assert_eq!(first, (4..20).map(who).collect::<Vec<_>>());
         while now < NOW + 1000 * MS {
-            now = hold.next_at().expect("all are kept");
-            for (member, _) in hold.ask_now(now) {
+            now = deferred.next_at().expect("all are kept");
+            for (member, _) in deferred.ask_now(now) {
                 *times.entry(member).or_insert(0) += 1;
             }
         }
@@ -235,26 +239,26 @@ mod tests {
     }
 
     #[test]
-    fn who_came_back_counts_as_returning_for_ten_seconds() {
-        let mut hold = hold();
-        hold.note_return(who(1), NOW);
-        assert!(hold.is_returning(who(1), NOW + 9999 * MS));
-        assert!(!hold.is_returning(who(1), NOW + 10_000 * MS));
-        assert!(!hold.is_returning(who(2), NOW));
-        hold.expire(NOW + 10_000 * MS);
-        assert!(hold.returned.is_empty());
+    fn a_return_expires_after_ten_seconds() {
+        let mut deferred = deferred();
+        deferred.note_return(who(1), NOW);
+        assert!(deferred.is_returning(who(1), NOW + 9999 * MS));
+        assert!(!deferred.is_returning(who(1), NOW + 10_000 * MS));
+        assert!(!deferred.is_returning(who(2), NOW));
+        deferred.expire(NOW + 10_000 * MS);
+        assert!(deferred.returned.is_empty());
     }
 
     #[test]
-    fn what_is_kept_has_a_limit() {
-        let mut hold = hold();
+    fn verdicts_and_returns_are_bounded() {
+        let mut deferred = deferred();
         for n in 0..KEPT_MAX as u64 {
-            assert!(hold.keep(who(n), dead(), NOW, NOW));
+            assert!(deferred.keep(who(n), dead(), NOW, NOW));
         }
-        assert!(!hold.keep(who(u64::MAX), dead(), NOW, NOW));
+        assert!(!deferred.keep(who(u64::MAX), dead(), NOW, NOW));
         for n in 0..2 * RETURNED_MAX as u64 {
-            hold.note_return(who(n), NOW);
+            deferred.note_return(who(n), NOW);
         }
-        assert_eq!(hold.returned.len(), RETURNED_MAX);
+        assert_eq!(deferred.returned.len(), RETURNED_MAX);
     }
 }

@@ -17,9 +17,9 @@ use crate::time::Instant;
 use crate::wire::Nack;
 
 /// The maximum number of open suspicions. Further misses are ignored until the next probe.
-pub const CASES_MAX: usize = 64;
+pub const SUSPICIONS_MAX: usize = 64;
 /// A separate limit for members in maintenance, so that planned absences cannot block detection.
-pub const EXCUSED_CASES_MAX: usize = 1024;
+pub const MAINTENANCE_SUSPICIONS_MAX: usize = 1024;
 /// Counting reachable members stops here.
 const REACHABLE_ENOUGH: usize = 3;
 /// Scales the death threshold to one false death per cluster and year, at one decision per member
@@ -28,7 +28,7 @@ const SECONDS_PER_YEAR: f64 = 3.15e7;
 /// An ack slower than this may have been in flight since before the member failed.
 const STALE_PROOF: Duration = Duration::from_secs(1);
 /// With more open suspicions than this, the members that a suspect monitored are not probed early.
-const WARDED_CASES_MAX: usize = 8;
+const BUSY_SUSPICIONS: usize = 8;
 
 impl Membership {
     /// Handles a probe that was missed or void.
@@ -42,7 +42,7 @@ impl Membership {
     ) {
         match probe.purpose {
             _ if outcome == ProbeOutcome::Void => self.count_probe(cx, probe, outcome),
-            Purpose::Scheduled | Purpose::Suspicion | Purpose::Prompted => {
+            Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {
                 self.count_probe(cx, probe, outcome);
                 self.on_miss(cx, piggyback, prober, probe);
             }
@@ -75,12 +75,12 @@ impl Membership {
         if opened && !self.open_suspicion(cx, member, probe) {
             return;
         }
-        let circumstances = self.circumstances(cx, member);
+        let conditions = self.conditions(cx, member);
         let share = cx.loss.share().max(cx.health.miss_floor(cx.now));
         let (own, times) = (cx.local.hash, (cx.now, self.contact_at));
-        if let Some(case) = self.suspicions.get_mut(&member) {
-            let decades = context::decades(share.max(case.unheard_share(&circumstances)));
-            case.missed(own, probe.sent_at, decades, times, &circumstances);
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            let weight = context::miss_phi(share.max(suspicion.silent_share(&conditions)));
+            suspicion.missed(own, probe.sent_at, weight, times, &conditions);
         }
         if opened {
             self.escalate(cx, piggyback, prober, member);
@@ -91,9 +91,9 @@ impl Membership {
     /// Counts a relay that sent neither an ack nor a nack.
     fn record_silent_relay(&mut self, probe: &Probe) {
         if let Purpose::Relayed { .. } = probe.purpose
-            && let Some(case) = self.suspicions.get_mut(&probe.target.member)
+            && let Some(suspicion) = self.suspicions.get_mut(&probe.target.member)
         {
-            case.unheard();
+            suspicion.note_silent_relay();
         }
     }
 
@@ -118,22 +118,22 @@ impl Membership {
 
     fn has_room_for(&self, cx: &Context, accused: NameHash) -> bool {
         if !cx.has_leases() {
-            return self.suspicions.len() < CASES_MAX;
+            return self.suspicions.len() < SUSPICIONS_MAX;
         }
-        let excused = self
+        let in_maintenance = self
             .suspicions
             .keys()
             .filter(|&&member| cx.in_maintenance(member));
-        let excused = excused.count();
+        let in_maintenance = in_maintenance.count();
         if cx.in_maintenance(accused) {
-            excused < EXCUSED_CASES_MAX
+            in_maintenance < MAINTENANCE_SUSPICIONS_MAX
         } else {
-            self.suspicions.len() - excused < CASES_MAX
+            self.suspicions.len() - in_maintenance < SUSPICIONS_MAX
         }
     }
 
     /// The thresholds and connectivity under which `member` is judged.
-    pub(super) fn circumstances(&self, cx: &Context, member: NameHash) -> Conditions {
+    pub(super) fn conditions(&self, cx: &Context, member: NameHash) -> Conditions {
         let cluster = cx.table.size();
         let recent = cx.config.pause_tolerance / 2 + cx.config.probe_period;
         let answering = cx.contacts.iter().filter(|&(other, contact)| {
@@ -181,7 +181,7 @@ impl Membership {
             && self
                 .suspicions
                 .get(&member)
-                .is_some_and(|case| at > case.began)
+                .is_some_and(|suspicion| at > suspicion.began)
         {
             // The member answered the relay after this suspicion began.
             self.clear_suspicion(cx, prober, member);
@@ -208,11 +208,11 @@ impl Membership {
         miss_rate: f64,
     ) {
         self.record_witness(cx, witness, member, miss_rate);
-        let circumstances = self.circumstances(cx, member);
-        if let Some(case) = self.suspicions.get_mut(&member) {
-            let decades = context::decades(miss_rate.max(case.unheard_share(&circumstances)));
-            case.witnessed(witness, decades, cx.now, &circumstances);
-            case.note_witness_misses(miss_rate);
+        let conditions = self.conditions(cx, member);
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            let weight = context::miss_phi(miss_rate.max(suspicion.silent_share(&conditions)));
+            suspicion.witnessed(witness, weight, cx.now, &conditions);
+            suspicion.note_witness_misses(miss_rate);
             self.evaluate(cx, piggyback, prober, member);
         }
     }
@@ -226,8 +226,8 @@ impl Membership {
         asked_at: Instant,
     ) {
         let stale = cx.now.since(asked_at) > STALE_PROOF;
-        let case = self.suspicions.get(&member);
-        if case.is_some_and(|case| case.is_disproved_by(asked_at, stale)) {
+        let suspicion = self.suspicions.get(&member);
+        if suspicion.is_some_and(|suspicion| suspicion.is_disproved_by(asked_at, stale)) {
             self.clear_suspicion(cx, prober, member);
         }
     }
@@ -275,9 +275,9 @@ impl Membership {
             .filter(|&member| member != except)
             .collect();
         for member in members {
-            let circumstances = self.circumstances(cx, member);
-            if let Some(case) = self.suspicions.get_mut(&member) {
-                case.vouched(cx.local.hash, cx.now, &circumstances);
+            let conditions = self.conditions(cx, member);
+            if let Some(suspicion) = self.suspicions.get_mut(&member) {
+                suspicion.validate_miss(cx.local.hash, cx.now, &conditions);
             }
             self.evaluate(cx, piggyback, prober, member);
         }
@@ -292,11 +292,11 @@ impl Membership {
         member: NameHash,
     ) {
         self.sample_phi(cx, member);
-        let circumstances = self.circumstances(cx, member);
-        let Some(case) = self.suspicions.get(&member) else {
+        let conditions = self.conditions(cx, member);
+        let Some(suspicion) = self.suspicions.get(&member) else {
             return;
         };
-        match case.verdict(&circumstances) {
+        match suspicion.verdict(&conditions) {
             Verdict::Undecided => {}
             Verdict::Suspect => self.suspect(cx, piggyback, prober, member),
             // The lease arrived only just now.
@@ -314,9 +314,9 @@ impl Membership {
     ) {
         let evidence = self.evidence(cx, "own", member);
         let (awake, accused) = (cx.health.awake(cx.now), cx.is_suspect(member));
-        if let Some(case) = self.suspicions.get_mut(&member) {
-            case.suspect(cx.now, awake);
-            case.seconds_others = accused;
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            suspicion.suspect(cx.now, awake);
+            suspicion.already_suspect = accused;
         }
         cx.stats.suspicions.add(SuspicionOutcome::Raised, 1);
         self.declare_status(
@@ -349,17 +349,17 @@ impl Membership {
         suspect: NameHash,
     ) {
         let active = cx.table.active();
-        let busy = self.suspicions.len() > WARDED_CASES_MAX;
+        let busy = self.suspicions.len() > BUSY_SUSPICIONS;
         if cx.config.schedule != Schedule::Slots || active.len() <= usize::from(RINGS) || busy {
             return;
         }
         let next = |ring| probe::successor(suspect, active, ring);
-        let mut wards: Vec<NameHash> = (0..RINGS).filter_map(next).collect();
-        wards.sort_unstable();
-        wards.dedup();
-        wards.retain(|ward| !self.suspicions.contains_key(ward) && !cx.is_suspect(*ward));
-        for ward in wards {
-            prober.ping(cx, piggyback, ward, Purpose::Scheduled);
+        let mut observed: Vec<NameHash> = (0..RINGS).filter_map(next).collect();
+        observed.sort_unstable();
+        observed.dedup();
+        observed.retain(|member| !self.suspicions.contains_key(member) && !cx.is_suspect(*member));
+        for member in observed {
+            prober.ping(cx, piggyback, member, Purpose::Scheduled);
         }
     }
 
@@ -396,10 +396,10 @@ impl Membership {
         let overdue: Vec<NameHash> = if cx.now.since(contact_at) > limit {
             cx.table.active().to_vec()
         } else {
-            let cases = self.suspicions.iter();
-            let old = cases.filter(|(member, case)| {
+            let suspicions = self.suspicions.iter();
+            let old = suspicions.filter(|(member, suspicion)| {
                 let waits = cx.in_maintenance(**member);
-                !waits && cx.now.since(case.began) > limit
+                !waits && cx.now.since(suspicion.began) > limit
             });
             old.map(|(&member, _)| member).collect()
         };
@@ -419,8 +419,9 @@ impl Membership {
         cx.table.get(member).map_or(Duration::ZERO, |entry| {
             let answered_at = cx.answered_at(member).unwrap_or_default();
             let sign = entry.counted_at.max(answered_at);
-            let case = self.suspicions.get(&member);
-            cx.now.since(case.map_or(sign, |case| sign.min(case.began)))
+            let suspicion = self.suspicions.get(&member);
+            cx.now
+                .since(suspicion.map_or(sign, |suspicion| sign.min(suspicion.began)))
         })
     }
 
@@ -428,8 +429,9 @@ impl Membership {
     /// arrives.
     fn clear_suspicion(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
         self.record_cleared(cx, member);
-        if let Some(case) = self.suspicions.get(&member) {
-            let closed = ClosedSuspicion::new(cx.now, case.nacks(), case.witness_misses());
+        if let Some(suspicion) = self.suspicions.get(&member) {
+            let closed =
+                ClosedSuspicion::new(cx.now, suspicion.nacks(), suspicion.witness_misses());
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
             self.record_closed(cx, prober, member, closed);
         }
@@ -459,7 +461,7 @@ impl Membership {
         if self
             .suspicions
             .remove(&member)
-            .is_some_and(|case| case.phase != Phase::Open)
+            .is_some_and(|suspicion| suspicion.phase != Phase::Open)
         {
             cx.stats.suspicions.add(outcome, 1);
         }

@@ -15,7 +15,7 @@ use crate::time::Instant;
 use crate::wire::{Nack, ProbeSeq};
 
 /// The maximum number of concurrent loss tests. A skipped one starts at its next trigger.
-const TRIALS_MAX: usize = 4;
+const LOSS_TESTS_MAX: usize = 4;
 /// The rule by which a lossy member is declared dead.
 pub(super) const RULE: &str = ledger::DEGRADED;
 
@@ -36,7 +36,7 @@ impl Membership {
 
     fn test_if_anomalous(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
         let closed = self.recently_closed.get(&member);
-        if closed.is_some_and(ClosedSuspicion::is_odd) {
+        if closed.is_some_and(ClosedSuspicion::is_anomalous) {
             self.start_loss_test(cx, prober, member);
         }
     }
@@ -50,8 +50,8 @@ impl Membership {
 
     /// Starts measuring the packet loss of `member`.
     pub(super) fn start_loss_test(&mut self, cx: &mut Context, prober: &Prober, member: NameHash) {
-        let trials = &self.loss_tests;
-        let full = trials.len() >= TRIALS_MAX || trials.contains_key(&member);
+        let tests = &self.loss_tests;
+        let full = tests.len() >= LOSS_TESTS_MAX || tests.contains_key(&member);
         let (Some(target), false) = (cx.target(member), full) else {
             return;
         };
@@ -84,9 +84,9 @@ impl Membership {
         nack: &Nack,
     ) {
         let misses = nack.miss_rate.share();
-        if let Some(trial) = self.loss_tests.get_mut(&member) {
+        if let Some(test) = self.loss_tests.get_mut(&member) {
             if misses < RELAY_MISSES_MAX {
-                trial.failed(nack.seq, nack.sender.member, cx.now);
+                test.failed(nack.seq, nack.sender.member, cx.now);
             }
         } else if let Some(closed) = self.closed_suspicion(cx, member) {
             closed.failed(misses);
@@ -102,11 +102,11 @@ impl Membership {
         seq: ProbeSeq,
         late: bool,
     ) {
-        if let Some(trial) = self.loss_tests.get_mut(&member) {
+        if let Some(test) = self.loss_tests.get_mut(&member) {
             if late {
-                trial.answered_late(seq);
+                test.answered_late(seq);
             } else {
-                trial.answered(seq, cx.now);
+                test.answered(seq, cx.now);
             }
         } else if let Some(closed) = self.closed_suspicion(cx, member) {
             closed.answered();
@@ -128,14 +128,14 @@ impl Membership {
             return;
         }
         let (now, misses) = (cx.now, cx.loss.share());
-        let Some(trial) = self.loss_tests.get_mut(&member) else {
+        let Some(test) = self.loss_tests.get_mut(&member) else {
             return;
         };
         if punctuality == Punctuality::Late {
-            trial.excuse();
+            test.excuse();
         }
-        let relays = trial.relays(now, self.suspicions.contains_key(&member));
-        match trial.judge(now, misses) {
+        let relays = test.relays(now, self.suspicions.contains_key(&member));
+        match test.judge(now, misses) {
             Finding::Open => {
                 self.ask_relays_in_zone(cx, piggyback, prober, member, relays);
                 cx.timers
@@ -156,18 +156,17 @@ impl Membership {
         member: NameHash,
     ) {
         let misses = cx.loss.share();
-        let (Some(entry), Some(trial)) = (cx.table.get(member), self.loss_tests.get(&member))
-        else {
+        let (Some(entry), Some(test)) = (cx.table.get(member), self.loss_tests.get(&member)) else {
             return;
         };
         let held = entry.record.standing;
-        if (member, held.generation) != (trial.target.member, trial.target.generation) {
+        if (member, held.generation) != (test.target.member, test.target.generation) {
             self.drop_loss_test(cx, member);
             return;
         }
         let evidence = Evidence {
-            phi: trial.evidence(misses).2,
-            witnesses: trial.witnesses(),
+            phi: test.evidence(misses).2,
+            witnesses: test.witnesses(),
             ..Evidence::new(RULE, self.silence_of(cx, member))
         };
         let standing = Standing {
@@ -211,13 +210,13 @@ impl Membership {
         };
         match quarantine.step(cx.now) {
             Step::Wait => {}
-            Step::Ask(questions) => {
+            Step::Ask(probes) => {
                 let active = cx.table.active();
-                let asked = active.sample(&mut cx.rngs.relays, questions);
+                let asked = active.sample(&mut cx.rngs.relays, probes);
                 let asked: Vec<NameHash> = asked.copied().collect();
                 quarantine.asked(asked.len(), cx.now);
                 for member in asked {
-                    prober.ping(cx, piggyback, member, Purpose::Try);
+                    prober.ping(cx, piggyback, member, Purpose::Recovery);
                 }
             }
             Step::Return => self.leave_quarantine(cx, &mut piggyback.gossip),

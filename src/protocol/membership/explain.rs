@@ -30,13 +30,13 @@ impl Membership {
     /// The current evidence for a verdict about `member`.
     pub(super) fn evidence(&self, cx: &Context, rule: &'static str, member: NameHash) -> Evidence {
         let silence = self.silence_of(cx, member);
-        let Some(case) = self.suspicions.get(&member) else {
+        let Some(suspicion) = self.suspicions.get(&member) else {
             return Evidence::new(rule, silence);
         };
         Evidence {
-            phi: case.phi().min(PHI_MAX),
-            witnesses: case.witnesses(),
-            report: Some(self.report(cx, member, case, cx.now).into()),
+            phi: suspicion.phi().min(PHI_MAX),
+            witnesses: suspicion.witnesses(),
+            report: Some(self.report(cx, member, suspicion, cx.now).into()),
             ..Evidence::new(rule, silence)
         }
     }
@@ -71,14 +71,14 @@ impl Membership {
 
     /// The phi shown for `member`: that of its suspicion, or else of its heartbeats.
     pub fn phi(&self, cx: &Context, member: NameHash, now: Instant) -> f64 {
-        if let Some(case) = self.suspicions.get(&member) {
-            return case.phi().min(PHI_MAX);
+        if let Some(suspicion) = self.suspicions.get(&member) {
+            return suspicion.phi().min(PHI_MAX);
         }
         let dead = |entry: &&Entry<ArrivalWindow>| entry.record.standing.status == Status::Dead;
         match cx.table.get(member).filter(dead) {
             Some(entry) => {
                 let silence = now.since(entry.counted_at);
-                let decades = context::decades(cx.loss.share());
+                let decades = context::miss_phi(cx.loss.share());
                 entry.arrivals.phi_far(silence, decades)
             }
             None => cx.heartbeat_phi_at(member, now),
@@ -89,19 +89,20 @@ impl Membership {
         let entry = cx.table.get(member).filter(|entry| entry.is_shown())?;
         let (rule, rule_at, told_by) = self.reason(cx, member, entry);
         let ledger = self.ledgers.get(member);
-        let doubt = ledger.and_then(|ledger| ledger.doubt.as_deref());
-        let case = self.suspicions.get(&member);
+        let history = ledger.and_then(|ledger| ledger.history.as_deref());
+        let suspicion = self.suspicions.get(&member);
         Some(Explanation {
             name: entry.record.name.clone(),
             rule,
             rule_ago: rule_at.map(|at| now.since(at)),
-            told_by: told_by.and_then(|teller| cx.name_of(teller)),
-            case: case.map(|case| self.report(cx, member, case, now)),
+            told_by: told_by.and_then(|sender| cx.name_of(sender)),
+            case: suspicion.map(|suspicion| self.report(cx, member, suspicion, now)),
             verdict: self.ledgers.verdict(member).map(|it| verdict(it, now)),
             probes: self.probes_of(cx, member, usize::MAX, now),
-            phi: doubt.map_or_else(Vec::new, |doubt| samples(doubt, now)),
+            phi: history.map_or_else(Vec::new, |history| samples(history, now)),
             accusers: self.accusers(cx, member, now),
-            refutations: doubt.map_or_else(Vec::new, |doubt| refutation_reports(cx, doubt, now)),
+            refutations: history
+                .map_or_else(Vec::new, |history| refutation_reports(cx, history, now)),
             heartbeats: (member != cx.local.hash).then(|| heartbeat_report(cx, member, entry, now)),
             traffic: self.traffic_of(member, now),
             own: self.own_report(cx, now),
@@ -133,37 +134,47 @@ impl Membership {
         if let (Status::Alive, Some(at)) = (standing.status, answered_at) {
             return ("answered".into(), Some(at), None);
         }
-        let hearsay = self.ledgers.hearsay(member);
-        let at = hearsay.map(|told| told.at);
-        ("told".into(), at, hearsay.and_then(|told| told.by))
+        let remote_verdict = self.ledgers.remote_verdict(member);
+        let at = remote_verdict.map(|incoming| incoming.at);
+        (
+            "told".into(),
+            at,
+            remote_verdict.and_then(|incoming| incoming.by),
+        )
     }
 
-    fn report(&self, cx: &Context, member: NameHash, case: &Suspicion, now: Instant) -> CaseReport {
+    fn report(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        suspicion: &Suspicion,
+        now: Instant,
+    ) -> CaseReport {
         let ledger = self.ledgers.get(member);
-        let (own_misses, witnessed) = phi_by_source(cx, member, case);
-        let phi = case.phi().min(PHI_MAX);
+        let (own_misses, witnessed) = phi_by_source(cx, member, suspicion);
+        let phi = suspicion.phi().min(PHI_MAX);
         let awake = cx.health.awake(now);
-        let (phase, since) = match case.phase {
+        let (phase, since) = match suspicion.phase {
             Phase::Open => (CasePhase::Open, None),
             Phase::Suspect { since } => (CasePhase::Suspect, Some(since)),
             Phase::Final { since, .. } => (CasePhase::Final, Some(since)),
         };
-        let circumstances = self.circumstances(cx, member);
+        let conditions = self.conditions(cx, member);
         let late = self.ledgers.lateness();
-        let late = late.filter(|&(at, _)| at >= case.began);
+        let late = late.filter(|&(at, _)| at >= suspicion.began);
         CaseReport {
             phase,
-            began: now.since(case.began),
+            began: now.since(suspicion.began),
             suspected: since.map(|since| awake.since(since)),
             phi,
             own_misses,
             witnessed,
             heartbeats: (phi - own_misses - witnessed).max(0.0),
-            late_phi: case.late_phi(),
-            witness_count: case.witnesses(),
-            witnesses: witnesses_of(cx, member, case, ledger, now),
-            reachable: circumstances.reachable,
-            cluster: circumstances.cluster,
+            late_phi: suspicion.late_phi(),
+            witness_count: suspicion.witnesses(),
+            witnesses: witnesses_of(cx, member, suspicion, ledger, now),
+            reachable: conditions.reachable,
+            cluster: conditions.cluster,
             lateness: late.map(|(_, length)| length).sum(),
             contact: now.since(self.contact_at),
             thresholds: self.thresholds(cx, member),
@@ -188,7 +199,7 @@ impl Membership {
     fn accusers(&self, cx: &Context, member: NameHash, now: Instant) -> Vec<Accusation> {
         let notes = self.ledgers.accusations(member).into_iter();
         let report = |note: AccusationNote| Accusation {
-            by: note.by.and_then(|teller| cx.name_of(teller)),
+            by: note.by.and_then(|sender| cx.name_of(sender)),
             status: note.status,
             incarnation: note.incarnation,
             ago: now.since(note.at),
@@ -209,20 +220,20 @@ impl Membership {
     }
 
     fn thresholds(&self, cx: &Context, member: NameHash) -> Thresholds {
-        let circumstances = self.circumstances(cx, member);
+        let conditions = self.conditions(cx, member);
         Thresholds {
-            phi_suspect: circumstances.phi_suspect,
-            phi_late: circumstances.phi_late,
-            phi_dead: circumstances.phi_dead,
+            phi_suspect: conditions.phi_suspect,
+            phi_late: conditions.phi_late,
+            phi_dead: conditions.phi_dead,
             pause_tolerance: self.tolerance(cx, member),
         }
     }
 }
 
 /// The phi from this node's own misses and the phi from nacks.
-pub(super) fn phi_by_source(cx: &Context, member: NameHash, case: &Suspicion) -> (f64, f64) {
+pub(super) fn phi_by_source(cx: &Context, member: NameHash, suspicion: &Suspicion) -> (f64, f64) {
     let (mut own, mut witnessed) = (0.0, 0.0);
-    for (observer, decades) in case.tallies() {
+    for (observer, decades) in suspicion.tallies() {
         if observer == cx.local.hash {
             own += decades;
         } else if observer != member {
@@ -235,14 +246,14 @@ pub(super) fn phi_by_source(cx: &Context, member: NameHash, case: &Suspicion) ->
 fn witnesses_of(
     cx: &Context,
     member: NameHash,
-    case: &Suspicion,
+    suspicion: &Suspicion,
     ledger: Option<&Ledger>,
     now: Instant,
 ) -> Vec<WitnessReport> {
-    let doubt = ledger.and_then(|ledger| ledger.doubt.as_deref());
-    let notes = doubt.map_or(&[][..], |doubt| doubt.witnesses(case.began));
+    let history = ledger.and_then(|ledger| ledger.history.as_deref());
+    let notes = history.map_or(&[][..], |history| history.witnesses(suspicion.began));
     let counted = |note: &WitnessNote| {
-        let mut tallies = case.tallies();
+        let mut tallies = suspicion.tallies();
         tallies.find(|&(observer, _)| observer == note.witness && observer != member)
     };
     let mut reports: Vec<WitnessReport> = notes
@@ -262,10 +273,10 @@ fn witnesses_of(
 
 fn refutation_reports(
     cx: &Context,
-    doubt: &SuspicionHistory,
+    history: &SuspicionHistory,
     now: Instant,
 ) -> Vec<RefutationReport> {
-    let notes = doubt.refutations.iter();
+    let notes = history.refutations.iter();
     let report = |note: &RefutationNote| RefutationReport {
         how: note.how,
         by: note.by.and_then(|bringer| cx.name_of(bringer)),
@@ -318,7 +329,7 @@ fn verdict(note: &VerdictNote, now: Instant) -> VerdictReport {
     }
 }
 
-fn samples(doubt: &SuspicionHistory, now: Instant) -> Vec<PhiSample> {
+fn samples(history: &SuspicionHistory, now: Instant) -> Vec<PhiSample> {
     let sample = |note: &PhiNote| PhiSample {
         ago: now.since(note.at),
         phi: note.phi.min(PHI_MAX),
@@ -329,5 +340,5 @@ fn samples(doubt: &SuspicionHistory, now: Instant) -> Vec<PhiSample> {
         witnesses: note.witnesses,
         heartbeat_phi: note.heartbeat_phi,
     };
-    doubt.phi.iter().map(sample).collect()
+    history.phi.iter().map(sample).collect()
 }

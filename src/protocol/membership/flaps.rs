@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healed_partition_teaches_nothing() {
+    fn a_healed_partition_extends_no_tolerance() {
         let mut patience = FlapHistory::default();
         for member in 0..10 {
             patience.survived(who(member), at(100));
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn the_history_is_bounded() {
         let mut patience = FlapHistory::default();
         for member in 0..5000 {
             patience.survived(who(member), at(member as u32 / 10));

@@ -15,13 +15,13 @@ impl Membership {
     /// Marks `member` dead locally if nobody is reachable. Such a verdict is shown but not
     /// gossiped, and the first reply lifts it.
     pub(super) fn evaluate_isolated(&mut self, cx: &mut Context, member: NameHash) {
-        let circumstances = self.circumstances(cx, member);
-        let Some(case) = self.suspicions.get(&member) else {
+        let conditions = self.conditions(cx, member);
+        let Some(suspicion) = self.suspicions.get(&member) else {
             return;
         };
-        let age = cx.health.awake(cx.now).since(case.opened);
+        let age = cx.health.awake(cx.now).since(suspicion.opened);
         let old = age >= 2 * cx.config.pause_tolerance;
-        if circumstances.reachable > 0 || circumstances.cluster <= 2 || !old {
+        if conditions.reachable > 0 || conditions.cluster <= 2 || !old {
             return;
         }
         self.record_isolated_verdict(cx, member);

@@ -28,7 +28,7 @@ pub const LEDGERS_MAX: usize = 256;
 /// The number of local verdicts kept, one per member. They outlive the member's ledger.
 const VERDICTS_MAX: usize = 64;
 /// The number of received status changes kept.
-const HEARSAY_MAX: usize = 256;
+const REMOTE_VERDICTS_MAX: usize = 256;
 /// Probes kept for each member.
 pub const PROBES_MAX: usize = 32;
 /// Samples of phi kept for each member.
@@ -36,7 +36,7 @@ pub const PHI_SAMPLES_MAX: usize = 16;
 /// Accusations kept for each member.
 pub const ACCUSATIONS_MAX: usize = 8;
 /// The number of senders kept per accusation. The earliest stay.
-const TELLERS_MAX: usize = 3;
+const SENDERS_MAX: usize = 3;
 /// Refutations kept for each member.
 pub const REFUTATIONS_MAX: usize = 8;
 /// Witnesses kept per suspicion, which is the maximum asked in one round.
@@ -130,7 +130,7 @@ pub struct Ledger {
     /// The latest probes, apart from those in the shared buffer.
     probes: Ring<ProbeNote, PROBES_MAX>,
     /// Present once the member has been under suspicion.
-    pub doubt: Option<Box<SuspicionHistory>>,
+    pub history: Option<Box<SuspicionHistory>>,
     revision: u64,
 }
 
@@ -148,7 +148,7 @@ pub struct Ledgers {
     routine: Ring<Routine, ROUTINE_MAX>,
     members: SortedMap<NameHash, Ledger>,
     verdicts: VecDeque<VerdictNote>,
-    hearsay: VecDeque<RemoteVerdict>,
+    remote_verdict: VecDeque<RemoteVerdict>,
     lateness: Ring<(Instant, Duration), LATENESSES_MAX>,
     traffic: TrafficLog,
     /// The number of entries ever written. Each ledger stores the revision of its latest.
@@ -185,7 +185,7 @@ impl Ledgers {
 
     /// Records a phi sample, subject to the sampling interval.
     pub fn note_phi(&mut self, member: NameHash, note: PhiNote) {
-        let samples = &mut self.doubt(member).phi;
+        let samples = &mut self.history(member).phi;
         samples.push(note);
         self.make_room();
     }
@@ -193,8 +193,8 @@ impl Ledgers {
     /// Whether another phi sample of `member` is due.
     #[must_use]
     pub fn is_phi_due(&self, member: NameHash, now: Instant) -> bool {
-        let doubt = self.get(member).and_then(|held| held.doubt.as_ref());
-        let last = doubt.and_then(|doubt| doubt.phi.last());
+        let history = self.get(member).and_then(|held| held.history.as_ref());
+        let last = history.and_then(|history| history.phi.last());
         last.is_none_or(|last| now.since(last.at) >= SAMPLE_GAP)
     }
 
@@ -206,17 +206,17 @@ impl Ledgers {
         miss_rate: f64,
         (began, now): (Instant, Instant),
     ) {
-        let doubt = self.doubt(member);
-        if doubt.witnesses_of != began {
-            doubt.witnesses_of = began;
-            doubt.witnesses.clear();
+        let history = self.history(member);
+        if history.witnesses_of != began {
+            history.witnesses_of = began;
+            history.witnesses.clear();
         }
-        let mut held = doubt.witnesses.iter_mut();
+        let mut held = history.witnesses.iter_mut();
         if let Some(held) = held.find(|held| held.witness == witness) {
             held.answers = held.answers.saturating_add(1);
             (held.miss_rate, held.at) = (miss_rate, now);
-        } else if doubt.witnesses.len() < WITNESSES_MAX {
-            doubt.witnesses.push(WitnessNote {
+        } else if history.witnesses.len() < WITNESSES_MAX {
+            history.witnesses.push(WitnessNote {
                 witness,
                 answers: 1,
                 miss_rate,
@@ -229,20 +229,20 @@ impl Ledgers {
     /// Records a claim that `member` is suspect or dead, once per sender and only if it has a
     /// ledger.
     pub fn note_accusation(&mut self, member: NameHash, note: AccusationNote) {
-        if !note.is_doubt() || !self.members.contains_key(&member) {
+        if !note.is_accusation() || !self.members.contains_key(&member) {
             return;
         }
-        let accusations = &mut self.doubt(member).accusations;
-        let told = |held: &&AccusationNote| held.accusation() == note.accusation();
+        let accusations = &mut self.history(member).accusations;
+        let incoming = |held: &&AccusationNote| held.accusation() == note.accusation();
         let repeated = accusations.iter().any(|held| held.repeats(&note));
-        if !repeated && accusations.iter().filter(told).count() < TELLERS_MAX {
+        if !repeated && accusations.iter().filter(incoming).count() < SENDERS_MAX {
             accusations.push(note);
         }
     }
 
     /// Records the refutation of a suspicion or verdict.
     pub fn note_refutation(&mut self, member: NameHash, note: RefutationNote) {
-        self.doubt(member).refutations.push(note);
+        self.history(member).refutations.push(note);
         self.make_room();
     }
 
@@ -269,7 +269,7 @@ impl Ledgers {
     }
 
     /// Records a received status change.
-    pub fn note_hearsay(
+    pub fn note_remote_verdict(
         &mut self,
         member: NameHash,
         by: Option<NameHash>,
@@ -277,10 +277,10 @@ impl Ledgers {
         now: Instant,
     ) {
         self.revision += 1;
-        if self.hearsay.len() == HEARSAY_MAX {
-            self.hearsay.pop_front();
+        if self.remote_verdict.len() == REMOTE_VERDICTS_MAX {
+            self.remote_verdict.pop_front();
         }
-        self.hearsay.push_back(RemoteVerdict {
+        self.remote_verdict.push_back(RemoteVerdict {
             member,
             by,
             at: now,
@@ -331,12 +331,16 @@ impl Ledgers {
     /// The received claims that the member is suspect or dead, oldest first.
     #[must_use]
     pub fn accusations(&self, member: NameHash) -> Vec<AccusationNote> {
-        let doubt = self.get(member).and_then(|held| held.doubt.as_deref());
-        let kept = doubt.map(|doubt| doubt.accusations.iter());
+        let history = self.get(member).and_then(|held| held.history.as_deref());
+        let kept = history.map(|history| history.accusations.iter());
         let mut notes: Vec<AccusationNote> = kept.into_iter().flatten().copied().collect();
-        for told in self.hearsay.iter().filter(|told| told.member == member) {
-            let note = AccusationNote::of(told.by, told.standing, told.at);
-            if note.is_doubt() && !notes.iter().any(|held| held.repeats(&note)) {
+        for incoming in self
+            .remote_verdict
+            .iter()
+            .filter(|incoming| incoming.member == member)
+        {
+            let note = AccusationNote::of(incoming.by, incoming.standing, incoming.at);
+            if note.is_accusation() && !notes.iter().any(|held| held.repeats(&note)) {
                 notes.push(note);
             }
         }
@@ -371,21 +375,26 @@ impl Ledgers {
 
     /// The latest received status change of `member`.
     #[must_use]
-    pub fn hearsay(&self, member: NameHash) -> Option<&RemoteVerdict> {
-        self.hearsay.iter().rev().find(|held| held.member == member)
+    pub fn remote_verdict(&self, member: NameHash) -> Option<&RemoteVerdict> {
+        self.remote_verdict
+            .iter()
+            .rev()
+            .find(|held| held.member == member)
     }
 
     /// Whether `standing` resulted from an eviction of `member`.
     #[must_use]
     pub fn was_evicted(&self, member: NameHash, standing: Standing) -> bool {
         let own = self.verdict(member).filter(|it| it.standing == standing);
-        let told = self.hearsay(member).filter(|it| it.standing == standing);
-        own.is_some_and(|it| it.evidence.rule == DEGRADED) || told.is_some_and(|it| it.evicted)
+        let incoming = self
+            .remote_verdict(member)
+            .filter(|it| it.standing == standing);
+        own.is_some_and(|it| it.evidence.rule == DEGRADED) || incoming.is_some_and(|it| it.evicted)
     }
 
     /// Creates a ledger for `member`.
     pub fn begin(&mut self, member: NameHash) {
-        self.doubt(member);
+        self.history(member);
         self.make_room();
     }
 
@@ -400,9 +409,12 @@ impl Ledgers {
         let members = self.members.iter();
         let members = members.map(|(&member, ledger)| (member, ledger.revision));
         let verdicts = self.verdicts.iter().map(|it| (it.member, it.revision));
-        let hearsay = self.hearsay.iter().map(|it| (it.member, it.revision));
+        let remote_verdict = self
+            .remote_verdict
+            .iter()
+            .map(|it| (it.member, it.revision));
         let routine = self.routine.iter().map(|it| (it.member, it.revision));
-        let all = members.chain(verdicts).chain(hearsay).chain(routine);
+        let all = members.chain(verdicts).chain(remote_verdict).chain(routine);
         let all = all.chain(self.traffic.revisions());
         all.filter(move |&(_, at)| at > revision)
             .map(|(member, _)| member)
@@ -415,8 +427,8 @@ impl Ledgers {
         ledger
     }
 
-    fn doubt(&mut self, member: NameHash) -> &mut SuspicionHistory {
-        self.ledger(member).doubt.get_or_insert_default()
+    fn history(&mut self, member: NameHash) -> &mut SuspicionHistory {
+        self.ledger(member).history.get_or_insert_default()
     }
 
     fn make_room(&mut self) {

@@ -28,13 +28,13 @@ pub const RELAY_MISSES_MAX: f64 = 0.3;
 const LOSSY_SHARE: f64 = 0.42;
 const LOSSY_OF_USUAL: f64 = 0.6;
 /// The phi with which a higher ack rate must be ruled out.
-const DECADES: f64 = 9.0;
+const EVICTION_PHI: f64 = 9.0;
 /// Distinct relays that must have failed to get an answer.
 pub const WITNESSES: usize = 3;
 /// The number of results needed to clear the member.
 const RESULTS_MIN: usize = 8;
 /// The phi of a closed suspicion's ack rate that starts a test.
-const CLOSED_CASE_DECADES: f64 = 2.5;
+const START_PHI: f64 = 2.5;
 /// The maximum number of results waiting to count. A test produces fewer.
 const PENDING_MAX: usize = 512;
 
@@ -137,7 +137,7 @@ impl LossTest {
         let usual = 1.0 - misses;
         let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * usual);
         if self.witnesses.len() >= WITNESSES
-            && rarity(self.answers + self.failures, self.answers, lossy) >= DECADES
+            && binomial_phi(self.answers + self.failures, self.answers, lossy) >= EVICTION_PHI
         {
             return Finding::Lossy;
         }
@@ -192,8 +192,8 @@ impl LossTest {
     #[must_use]
     pub fn evidence(&self, misses: f64) -> (usize, usize, f64) {
         let lossy = LOSSY_SHARE.min(LOSSY_OF_USUAL * (1.0 - misses));
-        let decades = rarity(self.answers + self.failures, self.answers, lossy);
-        (self.answers, self.failures, decades)
+        let weight = binomial_phi(self.answers + self.failures, self.answers, lossy);
+        (self.answers, self.failures, weight)
     }
 
     /// Distinct relays whose failures counted.
@@ -245,16 +245,16 @@ impl ClosedSuspicion {
 
     /// Whether the ack rate is abnormally low, counting the initial miss.
     #[must_use]
-    pub fn is_odd(&self) -> bool {
+    pub fn is_anomalous(&self) -> bool {
         let results = 1 + self.nacks + self.answers;
         let usual = 1.0 - self.misses / self.nacks.max(1) as f64;
-        self.nacks > 0 && rarity(results, self.answers, usual) >= CLOSED_CASE_DECADES
+        self.nacks > 0 && binomial_phi(results, self.answers, usual) >= START_PHI
     }
 }
 
 /// -log10 of the probability of at most `answers` successes in `results` trials with success rate
 /// `share`.
-fn rarity(results: usize, answers: usize, share: f64) -> f64 {
+fn binomial_phi(results: usize, answers: usize, share: f64) -> f64 {
     let share = share.clamp(1e-6, 1.0 - 1e-6);
     let (n, k) = (results as f64, answers as f64);
     if k >= n * share {
@@ -288,7 +288,7 @@ mod tests {
         Instant::ORIGIN + ms * MS
     }
 
-    fn trial() -> LossTest {
+    fn test() -> LossTest {
         let target = Target {
             member: who(9),
             generation: Generation(1),
@@ -297,16 +297,16 @@ mod tests {
     }
 
     /// Every 10 ms one result; every `answers`-th is an answer, until `end`.
-    fn run(trial: &mut LossTest, answers: u32, end: u32) -> Option<(u32, Finding)> {
+    fn run(test: &mut LossTest, answers: u32, end: u32) -> Option<(u32, Finding)> {
         for step in 0..end / 10 {
             let now = 10 * step;
             if step % answers == 0 {
-                trial.answered(ProbeSeq(step), at(now));
+                test.answered(ProbeSeq(step), at(now));
             } else {
-                trial.failed(ProbeSeq(step), who(u64::from(step % 7)), at(now));
+                test.failed(ProbeSeq(step), who(u64::from(step % 7)), at(now));
             }
             if now % 200 == 190 {
-                let finding = trial.judge(at(now), 0.02);
+                let finding = test.judge(at(now), 0.02);
                 if finding != Finding::Open {
                     return Some((now, finding));
                 }
@@ -317,7 +317,7 @@ mod tests {
 
     /// Exact values by summing the binomial distribution in rational numbers.
     #[test]
-    fn rarity_is_the_binomial_tail() {
+    fn phi_is_the_binomial_tail() {
         for (results, answers, share, expected) in [
             (10, 0, 0.5, 3.010_299_956_639_812),
             (10, 3, 0.5, 0.764_787_288_825_662_5),
@@ -325,7 +325,7 @@ mod tests {
             (200, 40, 0.42, 10.430_740_932_637_285),
             (10, 9, 0.5, 0.0),
         ] {
-            let found = rarity(results, answers, share);
+            let found = binomial_phi(results, answers, share);
             assert!(
                 (found - expected).abs() < 1e-9,
                 "{results} {answers}: {found}"
@@ -334,11 +334,11 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_one_question_of_five_is_lossy_and_who_answers_four_is_not() {
-        let (when, finding) = run(&mut trial(), 5, 30_000).expect("it ends");
+    fn one_ack_in_five_is_lossy_and_four_are_not() {
+        let (when, finding) = run(&mut test(), 5, 30_000).expect("it ends");
         assert_eq!(finding, Finding::Lossy);
         assert!(when < 6000, "{when} ms");
-        let mut healthy = trial();
+        let mut healthy = test();
         for step in 0..40 {
             if step % 5 == 4 {
                 healthy.failed(ProbeSeq(step), who(1), at(10 * step));
@@ -352,7 +352,7 @@ mod tests {
     /// The member pauses for four seconds. All relays fail, and no failure counts.
     #[test]
     fn a_pause_is_not_loss() {
-        let mut paused = trial();
+        let mut paused = test();
         paused.answered(ProbeSeq(0), at(0));
         for step in 1..400 {
             paused.failed(
@@ -373,23 +373,23 @@ mod tests {
 
     /// Compares 80 % loss with 20 % loss.
     #[test]
-    fn a_closed_case_tells_a_lossy_member_from_an_unlucky_one() {
+    fn a_closed_suspicion_distinguishes_loss_from_chance() {
         let mut lossy = ClosedSuspicion::new(at(0), 0, 0.0);
-        assert!(!lossy.is_odd(), "one lost question is none");
+        assert!(!lossy.is_anomalous(), "one lost question is none");
         lossy.failed(0.05);
-        assert!(!lossy.is_odd());
+        assert!(!lossy.is_anomalous());
         lossy.failed(0.05);
-        assert!(lossy.is_odd());
+        assert!(lossy.is_anomalous());
         let mut unlucky = ClosedSuspicion::new(at(0), 1, 0.2);
         unlucky.failed(0.2);
         unlucky.answered();
-        assert!(!unlucky.is_odd());
+        assert!(!unlucky.is_anomalous());
         assert!(!unlucky.is_over(at(1500)) && unlucky.is_over(at(1501)));
     }
 
     #[test]
     fn late_answers_are_answers() {
-        let mut slow = trial();
+        let mut slow = test();
         slow.answered(ProbeSeq(99), at(0));
         for step in 0..20 {
             slow.failed(ProbeSeq(step), who(1), at(10 * step));
@@ -403,14 +403,14 @@ mod tests {
 
     #[test]
     fn failures_of_one_relay_alone_evict_nobody() {
-        let mut trial = trial();
+        let mut test = test();
         for step in 0..2000 {
             if step % 10 == 0 {
-                trial.answered(ProbeSeq(step), at(10 * step));
+                test.answered(ProbeSeq(step), at(10 * step));
             } else {
-                trial.failed(ProbeSeq(step), who(1), at(10 * step));
+                test.failed(ProbeSeq(step), who(1), at(10 * step));
             }
-            assert_ne!(trial.judge(at(10 * step), 0.02), Finding::Lossy);
+            assert_ne!(test.judge(at(10 * step), 0.02), Finding::Lossy);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Heals partitions: a verdict from the other side goes to its subject before it is applied.
 
 use super::Membership;
-use super::deferred::Kept;
+use super::deferred::Deferred;
 use super::updates::Source;
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::{Context, Timer, restated};
@@ -17,21 +17,21 @@ impl Membership {
     /// Whether the current sender and this node considered each other dead until recently, in
     /// either direction.
     fn sender_was_partitioned(&self, cx: &Context) -> bool {
-        let Some(teller) = cx.current_sender else {
+        let Some(sender) = cx.current_sender else {
             return false;
         };
-        let held_dead = cx.table.get(teller).is_some_and(|entry| {
+        let held_dead = cx.table.get(sender).is_some_and(|entry| {
             entry.record.standing.status == Status::Dead || entry.isolated_verdict
         });
-        held_dead || self.deferred.is_returning(teller, cx.now)
+        held_dead || self.deferred.is_returning(sender, cx.now)
     }
 
     /// Treats the current sender as partitioned if it claims that this node is dead.
     pub fn record_accuser(&mut self, cx: &Context, claim: Standing) {
-        if let Some(teller) = cx.current_sender
+        if let Some(sender) = cx.current_sender
             && claim.status == Status::Dead
         {
-            self.deferred.note_return(teller, cx.now);
+            self.deferred.note_return(sender, cx.now);
         }
     }
 
@@ -40,12 +40,12 @@ impl Membership {
         &mut self,
         cx: &mut Context,
         member: NameHash,
-        told: &RecordUpdate,
+        incoming: &RecordUpdate,
     ) -> bool {
         let Some(entry) = cx.table.get(member) else {
             return false;
         };
-        let (held, claim) = (entry.record.standing, told.record.standing);
+        let (held, claim) = (entry.record.standing, incoming.record.standing);
         let verdict = matches!(claim.status, Status::Suspect | Status::Dead)
             && held.status.is_active()
             && claim == held.with_status(claim.status)
@@ -53,7 +53,7 @@ impl Membership {
         if !verdict || !self.sender_was_partitioned(cx) {
             return false;
         }
-        let decided = cx.now.before(told.age.duration());
+        let decided = cx.now.before(incoming.age.duration());
         if !self.deferred.keep(member, claim, decided, cx.now) {
             cx.count_dropped(Queue::HeldVerdicts);
         }
@@ -67,9 +67,9 @@ impl Membership {
 
     /// Notes a death that the sender dates later than this node. Fingerprints ignore ages, so
     /// without a correction the sender would list the member for longer than everybody else.
-    pub(super) fn check_age(&mut self, cx: &Context, member: NameHash, told: &RecordUpdate) {
+    pub(super) fn check_age(&mut self, cx: &Context, member: NameHash, incoming: &RecordUpdate) {
         let younger = &mut self.misdated;
-        if younger.len() < CORRECTED_MAX && cx.table.is_younger(cx.now, told) {
+        if younger.len() < CORRECTED_MAX && cx.table.is_younger(cx.now, incoming) {
             younger.push(member);
         }
     }
@@ -77,7 +77,7 @@ impl Membership {
     /// Sends the collected age corrections to the current sender.
     pub fn correct_ages(&mut self, cx: &mut Context) {
         let younger = std::mem::take(&mut self.misdated);
-        let (Some(teller), false) = (cx.current_sender, younger.is_empty()) else {
+        let (Some(sender), false) = (cx.current_sender, younger.is_empty()) else {
             return;
         };
         let status = |&member: &NameHash| {
@@ -87,7 +87,7 @@ impl Membership {
             Some(Update::Status(claim))
         };
         let updates: Vec<Update> = younger.iter().filter_map(status).collect();
-        if let Some(to) = cx.address_of(teller) {
+        if let Some(to) = cx.address_of(sender) {
             let news = News {
                 sender: cx.sender(),
                 gossip: gossip::bare_gossip(cx, updates),
@@ -136,16 +136,16 @@ impl Membership {
         gossip: &mut Disseminator,
         prober: &mut Prober,
         member: NameHash,
-        kept: &Kept,
+        kept: &Deferred,
     ) {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let told = RecordUpdate {
+        let incoming = RecordUpdate {
             age: Age::from_duration(cx.now.since(kept.decided)),
             ..restated(entry, kept.standing)
         };
-        if let Some(change) = cx.merge(&told) {
+        if let Some(change) = cx.merge(&incoming) {
             let evidence = self.record_remote_verdict(cx, member, &change);
             self.apply_change(
                 cx,
@@ -153,7 +153,7 @@ impl Membership {
                 prober,
                 member,
                 &change,
-                Source::Told,
+                Source::Peer,
                 Some(evidence),
             );
         }

@@ -12,8 +12,8 @@ use crate::time::Instant;
 const SHORTEST: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u16 = 5;
 /// The probes of one recovery test: the total, the batch size and the acks required.
-const QUESTIONS: usize = 40;
-const QUESTIONS_AT_ONCE: usize = 4;
+const PROBES: usize = 40;
+const PROBES_AT_ONCE: usize = 4;
 const ANSWERS_MIN: usize = 27;
 /// The time to wait for the last acks.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -57,8 +57,8 @@ impl Quarantine {
     }
 
     /// Records sent probes. A small cluster allows fewer per batch, so its test takes longer.
-    pub fn asked(&mut self, questions: usize, now: Instant) {
-        self.asked += questions;
+    pub fn asked(&mut self, probes: usize, now: Instant) {
+        self.asked += probes;
         self.last_asked = now;
     }
 
@@ -72,8 +72,8 @@ impl Quarantine {
         if now < self.ends {
             return Step::Wait;
         }
-        if self.asked < QUESTIONS {
-            return Step::Ask(QUESTIONS_AT_ONCE.min(QUESTIONS - self.asked));
+        if self.asked < PROBES {
+            return Step::Ask(PROBES_AT_ONCE.min(PROBES - self.asked));
         }
         if now.since(self.last_asked) < PATIENCE {
             return Step::Wait;
@@ -105,10 +105,10 @@ mod tests {
             let now = Instant::ORIGIN + second * SECOND;
             match quarantine.step(now) {
                 Step::Wait => {}
-                Step::Ask(questions) => {
-                    let questions = questions.min(members);
-                    quarantine.asked(questions, now);
-                    for _ in 0..questions {
+                Step::Ask(probes) => {
+                    let probes = probes.min(members);
+                    quarantine.asked(probes, now);
+                    for _ in 0..probes {
                         asked += 1;
                         if asked % 10 < answered {
                             quarantine.answered();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn it_lasts_longer_after_every_strike_up_to_half_an_hour() {
+    fn quarantine_grows_with_each_eviction_up_to_half_an_hour() {
         assert_eq!(run(1, 10, 4000), Some(71));
         assert_eq!(run(2, 10, 4000), Some(131));
         assert_eq!(run(6, 10, 4000), Some(32 * 60 + 11));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn who_still_loses_most_stays_out() {
+    fn a_node_that_is_still_lossy_stays_in_quarantine() {
         assert_eq!(run(1, 4, 4000), None);
         assert_eq!(run(1, 7, 4000), Some(71));
     }

@@ -26,7 +26,7 @@ impl Membership {
             // These probe an address or a name and say nothing about the member's status.
             Purpose::Remembered { .. } | Purpose::Admission(_) => return,
             // These come in bursts that would displace real evidence.
-            Purpose::Examined(_) | Purpose::CallBack { .. } => return,
+            Purpose::Diagnosis(_) | Purpose::CallBack { .. } => return,
             Purpose::Relayed { relay, .. } => (ProbeWay::Relayed, relay),
             Purpose::Relay { asker, .. } => (ProbeWay::AskedFor, asker),
             Purpose::Stream(_) => (ProbeWay::Stream, cx.local.hash),
@@ -56,8 +56,8 @@ impl Membership {
         member: NameHash,
         miss_rate: f64,
     ) {
-        if let Some(case) = self.suspicions.get(&member) {
-            let times = (case.began, cx.now);
+        if let Some(suspicion) = self.suspicions.get(&member) {
+            let times = (suspicion.began, cx.now);
             self.ledgers.note_witness(member, witness, miss_rate, times);
         }
     }
@@ -70,18 +70,18 @@ impl Membership {
     }
 
     fn record_phi(&mut self, cx: &Context, member: NameHash) {
-        let Some(case) = self.suspicions.get(&member) else {
+        let Some(suspicion) = self.suspicions.get(&member) else {
             return;
         };
-        let (own_misses, witnessed) = phi_by_source(cx, member, case);
+        let (own_misses, witnessed) = phi_by_source(cx, member, suspicion);
         let note = PhiNote {
             at: cx.now,
-            phi: case.phi(),
+            phi: suspicion.phi(),
             own_misses,
             witnessed,
-            late_phi: case.late_phi(),
+            late_phi: suspicion.late_phi(),
             heartbeat_phi: cx.heartbeat_phi(member),
-            witnesses: u32::try_from(case.witnesses()).unwrap_or(u32::MAX),
+            witnesses: u32::try_from(suspicion.witnesses()).unwrap_or(u32::MAX),
         };
         self.ledgers.note_phi(member, note);
     }
@@ -128,10 +128,14 @@ impl Membership {
                 && change
                     .before
                     .is_some_and(|before| before.strikes < change.after.strikes);
-            self.ledgers
-                .note_hearsay(member, cx.current_sender, (change.after, evicted), cx.now);
+            self.ledgers.note_remote_verdict(
+                member,
+                cx.current_sender,
+                (change.after, evicted),
+                cx.now,
+            );
         }
-        let told_by = cx.current_sender.and_then(|teller| cx.name_of(teller));
+        let told_by = cx.current_sender.and_then(|sender| cx.name_of(sender));
         Evidence {
             told_by,
             ..Evidence::new("told", self.silence_of(cx, member))
@@ -143,8 +147,11 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let doubted = self.suspicions.get(&member).map(|case| case.phase);
-        let lifted = match doubted {
+        let phase = self
+            .suspicions
+            .get(&member)
+            .map(|suspicion| suspicion.phase);
+        let lifted = match phase {
             _ if entry.isolated_verdict => Status::Dead,
             Some(Phase::Suspect { .. } | Phase::Final { .. }) => Status::Suspect,
             _ => return,
@@ -191,7 +198,7 @@ impl Membership {
         let evicted = self.ledgers.was_evicted(member, before);
         let note = RefutationNote {
             how: Refutation::Incarnation,
-            by: cx.current_sender.filter(|&teller| teller != member),
+            by: cx.current_sender.filter(|&sender| sender != member),
             at: cx.now,
             lifted: before.status,
             incarnation: after.incarnation,

@@ -19,7 +19,7 @@ const WITNESSES_FOR_SUSPICION: usize = 2;
 /// The late phi required in a cluster of two, which has no witnesses.
 const LATE_PHI_OF_TWO: f64 = 0.7;
 /// The lower bound of the cap on one observer's phi.
-const OBSERVER_DECADES_MIN: f64 = 6.0;
+const OBSERVER_CAP_MIN: f64 = 6.0;
 /// Up to this cluster size, a witness may count again sooner during the open phase.
 pub const SMALL_CLUSTER: usize = 9;
 /// Up to this cluster size, that applies to later phases too.
@@ -28,7 +28,7 @@ pub const FEW: usize = 5;
 const RELAYS_FOR_SHARE: usize = 6;
 /// The maximum age of a miss that a reply can validate. Contact now says nothing about the distant
 /// past.
-const VOUCHED_WITHIN: Duration = Duration::from_secs(1);
+const VALIDATED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The phase of a suspicion.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ pub enum Verdict {
 
 #[derive(Clone, Copy, Debug)]
 struct Tally {
-    decades: f64,
+    weight: f64,
     counted_at: Instant,
 }
 
@@ -90,7 +90,7 @@ pub struct Suspicion {
     /// Rounds of waiting for the pause tolerance.
     pub rounds: u32,
     /// Whether the member was already suspect when this node reached that verdict.
-    pub seconds_others: bool,
+    pub already_suspect: bool,
     suspected_at: Option<Instant>,
     phi: f64,
     late_phi: f64,
@@ -99,7 +99,7 @@ pub struct Suspicion {
     asked: SortedSet<NameHash>,
     /// The numbers of nacks and of silent relays.
     nacks: usize,
-    unheard: usize,
+    silent_relays: usize,
     /// The sum of the miss rates reported by witnesses.
     witness_misses: f64,
     /// The latest local miss that has not been validated.
@@ -116,7 +116,7 @@ impl Suspicion {
             phase: Phase::Open,
             stages: 0,
             rounds: 0,
-            seconds_others: false,
+            already_suspect: false,
             suspected_at: None,
             phi: 0.0,
             late_phi: 0.0,
@@ -124,7 +124,7 @@ impl Suspicion {
             witnesses: SortedSet::new(),
             asked: SortedSet::new(),
             nacks: 0,
-            unheard: 0,
+            silent_relays: 0,
             witness_misses: 0.0,
             pending: None,
         }
@@ -149,7 +149,7 @@ impl Suspicion {
     /// The contribution of each observer to phi.
     pub fn tallies(&self) -> impl Iterator<Item = (NameHash, f64)> {
         let tallies = self.observers.iter();
-        tallies.map(|(&observer, tally)| (observer, tally.decades))
+        tallies.map(|(&observer, tally)| (observer, tally.weight))
     }
 
     /// The phi accrued after the pause tolerance.
@@ -181,10 +181,10 @@ impl Suspicion {
     }
 
     /// Adds a nack from a witness.
-    pub fn witnessed(&mut self, witness: NameHash, decades: f64, now: Instant, c: &Conditions) {
+    pub fn witnessed(&mut self, witness: NameHash, weight: f64, now: Instant, c: &Conditions) {
         self.witnesses.insert(witness);
         self.nacks += 1;
-        self.count(witness, decades, now, c);
+        self.count(witness, weight, now, c);
     }
 
     /// The number of nacks, including repeated ones.
@@ -205,32 +205,32 @@ impl Suspicion {
     }
 
     /// Records a relay that did not reply in time.
-    pub fn unheard(&mut self) {
-        self.unheard += 1;
+    pub fn note_silent_relay(&mut self) {
+        self.silent_relays += 1;
     }
 
     /// Discards the silent relays after isolation, since they say nothing about packet loss.
     pub fn reconnected(&mut self) {
-        self.unheard = 0;
+        self.silent_relays = 0;
     }
 
     /// The share of silent relays, as an up-to-date loss estimate for the late window. It is 0
     /// before that window and with few samples. It is also 0 in a cluster of two, where former
     /// relays would otherwise block a verdict forever.
     #[must_use]
-    pub fn unheard_share(&self, c: &Conditions) -> f64 {
-        let asked = self.nacks + self.unheard;
+    pub fn silent_share(&self, c: &Conditions) -> f64 {
+        let asked = self.nacks + self.silent_relays;
         let late = matches!(self.phase, Phase::Final { .. });
         if asked < RELAYS_FOR_SHARE || !late || c.cluster <= 2 {
             return 0.0;
         }
-        self.unheard as f64 / asked as f64
+        self.silent_relays as f64 / asked as f64
     }
 
     /// Adds the phi of missing heartbeats, as one more observer.
-    pub fn missed_heartbeats(&mut self, decades: f64) {
-        self.phi += decades;
-        self.late_phi += decades;
+    pub fn missed_heartbeats(&mut self, weight: f64) {
+        self.phi += weight;
+        self.late_phi += weight;
     }
 
     /// Adds a missed local ping. It counts only once another member has replied after `sent_at`
@@ -240,42 +240,42 @@ impl Suspicion {
         &mut self,
         own: NameHash,
         sent_at: Instant,
-        decades: f64,
+        weight: f64,
         (now, contact): (Instant, Instant),
         c: &Conditions,
     ) {
         if contact > sent_at || c.cluster <= 2 {
-            self.count(own, decades, now, c);
+            self.count(own, weight, now, c);
         } else if self.pending.is_none_or(|(latest, _)| latest <= sent_at) {
-            self.pending = Some((sent_at, decades));
+            self.pending = Some((sent_at, weight));
         }
     }
 
     /// Counts the latest miss, if recent, after a reply from another member. One reply validates
     /// one miss, so that the end of a local outage does not turn all its misses into evidence.
-    pub fn vouched(&mut self, own: NameHash, now: Instant, c: &Conditions) {
-        if let Some((sent_at, decades)) = self.pending.take()
-            && now.since(sent_at) <= VOUCHED_WITHIN
+    pub fn validate_miss(&mut self, own: NameHash, now: Instant, c: &Conditions) {
+        if let Some((sent_at, weight)) = self.pending.take()
+            && now.since(sent_at) <= VALIDATED_WITHIN
         {
-            self.count(own, decades, now, c);
+            self.count(own, weight, now, c);
         }
     }
 
-    fn count(&mut self, observer: NameHash, decades: f64, now: Instant, c: &Conditions) {
+    fn count(&mut self, observer: NameHash, weight: f64, now: Instant, c: &Conditions) {
         if matches!(self.phase, Phase::Final { .. }) {
             // Uncapped, because a few observers would already have reached their caps.
-            self.late_phi += decades;
+            self.late_phi += weight;
         }
         let gap = observer_gap(self.phase, c.cluster);
         let cap = observer_cap(c);
         let tally = self.observers.get_or_insert_with(observer, || Tally {
-            decades: 0.0,
+            weight: 0.0,
             counted_at: Instant::ORIGIN,
         });
-        let repeated = tally.decades > 0.0 && now.since(tally.counted_at) < gap;
-        if !repeated && tally.decades < cap {
-            let counted = decades.min(cap - tally.decades);
-            tally.decades += counted;
+        let repeated = tally.weight > 0.0 && now.since(tally.counted_at) < gap;
+        if !repeated && tally.weight < cap {
+            let counted = weight.min(cap - tally.weight);
+            tally.weight += counted;
             tally.counted_at = now;
             self.phi += counted;
         }
@@ -335,13 +335,13 @@ impl Suspicion {
     }
 
     /// The number of relays, from 3 to `max`, needed to reach the threshold if a nack adds
-    /// `decades` and is lost with probability `miss`.
+    /// `weight` and is lost with probability `miss`.
     #[must_use]
-    pub fn relays_needed(&self, c: &Conditions, decades: f64, miss: f64, max: usize) -> usize {
+    pub fn relays_needed(&self, c: &Conditions, weight: f64, miss: f64, max: usize) -> usize {
         let lacking = (c.phi_dead - self.phi)
             .max(c.phi_late - self.late_phi)
             .max(0.0);
-        let answers = lacking / decades.max(0.05) / (1.0 - miss.min(0.9));
+        let answers = lacking / weight.max(0.05) / (1.0 - miss.min(0.9));
         (answers.ceil() as usize + 1).clamp(WITNESSES_FOR_DEATH, max)
     }
 }
@@ -360,7 +360,7 @@ fn observer_gap(phase: Phase, cluster: usize) -> Duration {
 /// The maximum phi from one observer.
 fn observer_cap(c: &Conditions) -> f64 {
     let others = c.cluster.saturating_sub(1).max(1) as f64;
-    OBSERVER_DECADES_MIN.max(1.1 * c.phi_dead / others)
+    OBSERVER_CAP_MIN.max(1.1 * c.phi_dead / others)
 }
 
 #[cfg(test)]
@@ -373,7 +373,7 @@ mod tests {
         NameHash::from_wire(n.to_be_bytes())
     }
 
-    fn circumstances(cluster: usize, reachable: usize) -> Conditions {
+    fn conditions(cluster: usize, reachable: usize) -> Conditions {
         Conditions {
             cluster,
             reachable,
@@ -388,83 +388,87 @@ mod tests {
     }
 
     #[test]
-    fn silence_must_be_attested_at_both_ends() {
-        let c = circumstances(20, 3);
-        let mut case = Suspicion::new(at(0), at(20));
+    fn a_death_needs_evidence_in_both_windows() {
+        let c = conditions(20, 3);
+        let mut suspicion = Suspicion::new(at(0), at(20));
         for witness in 1..=3 {
-            case.witnessed(who(witness), 2.0, at(50), &c);
+            suspicion.witnessed(who(witness), 2.0, at(50), &c);
         }
-        assert_eq!(case.verdict(&c), Verdict::Suspect);
-        case.suspect(at(50), at(50));
+        assert_eq!(suspicion.verdict(&c), Verdict::Suspect);
+        suspicion.suspect(at(50), at(50));
         for round in 1..=8 {
-            case.witnessed(who(10 + round), 2.0, at(500 * round as u32), &c);
+            suspicion.witnessed(who(10 + round), 2.0, at(500 * round as u32), &c);
         }
-        assert!(case.phi() > c.phi_dead);
-        assert_eq!(case.verdict(&c), Verdict::Undecided, "no late evidence yet");
-        case.begin_final_round();
-        case.witnessed(who(1), 2.0, at(5100), &c);
-        assert_eq!(case.verdict(&c), Verdict::Undecided);
-        case.witnessed(who(2), 2.0, at(5101), &c);
-        assert_eq!(case.verdict(&c), Verdict::Dead);
+        assert!(suspicion.phi() > c.phi_dead);
+        assert_eq!(
+            suspicion.verdict(&c),
+            Verdict::Undecided,
+            "no late evidence yet"
+        );
+        suspicion.begin_final_round();
+        suspicion.witnessed(who(1), 2.0, at(5100), &c);
+        assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
+        suspicion.witnessed(who(2), 2.0, at(5101), &c);
+        assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
     /// Silent relays that have since departed must not block the verdict forever.
     #[test]
-    fn relays_that_are_gone_do_not_speak_for_the_accused() {
-        let c = circumstances(3, 0);
-        let mut case = Suspicion::new(at(0), at(20));
-        case.suspect(at(50), at(50));
-        case.begin_final_round();
-        (0..RELAYS_FOR_SHARE).for_each(|_| case.unheard());
-        assert_eq!(case.unheard_share(&c), 1.0);
-        assert_eq!(case.unheard_share(&circumstances(2, 0)), 0.0);
-        case.reconnected();
-        assert_eq!(case.unheard_share(&c), 0.0);
+    fn departed_relays_do_not_block_a_verdict() {
+        let c = conditions(3, 0);
+        let mut suspicion = Suspicion::new(at(0), at(20));
+        suspicion.suspect(at(50), at(50));
+        suspicion.begin_final_round();
+        (0..RELAYS_FOR_SHARE).for_each(|_| suspicion.note_silent_relay());
+        assert_eq!(suspicion.silent_share(&c), 1.0);
+        assert_eq!(suspicion.silent_share(&conditions(2, 0)), 0.0);
+        suspicion.reconnected();
+        assert_eq!(suspicion.silent_share(&c), 0.0);
     }
 
     /// The first reply after a local outage must not validate all earlier misses.
     #[test]
-    fn one_answer_does_not_vouch_for_a_time_of_deafness() {
-        let c = circumstances(14, 3);
-        let mut case = Suspicion::new(at(0), at(20));
+    fn one_reply_does_not_validate_the_misses_of_an_outage() {
+        let c = conditions(14, 3);
+        let mut suspicion = Suspicion::new(at(0), at(20));
         for witness in 1..=5 {
-            case.witnessed(who(witness), 2.0, at(50), &c);
+            suspicion.witnessed(who(witness), 2.0, at(50), &c);
         }
-        case.suspect(at(50), at(50));
-        case.begin_final_round();
+        suspicion.suspect(at(50), at(50));
+        suspicion.begin_final_round();
         for miss in 1..=20 {
-            case.missed(who(0), at(5000 + 30 * miss), 2.0, (at(7000), at(60)), &c);
+            suspicion.missed(who(0), at(5000 + 30 * miss), 2.0, (at(7000), at(60)), &c);
         }
-        case.vouched(who(0), at(7000), &c);
-        assert_eq!(case.late_phi(), 0.0, "they are old");
+        suspicion.validate_miss(who(0), at(7000), &c);
+        assert_eq!(suspicion.late_phi(), 0.0, "they are old");
         for miss in 1..=20 {
-            case.missed(who(0), at(7000 + 10 * miss), 2.0, (at(7300), at(60)), &c);
+            suspicion.missed(who(0), at(7000 + 10 * miss), 2.0, (at(7300), at(60)), &c);
         }
-        case.vouched(who(0), at(7300), &c);
-        assert_eq!(case.late_phi(), 2.0, "one answer, one miss");
-        assert_eq!(case.verdict(&c), Verdict::Undecided);
+        suspicion.validate_miss(who(0), at(7300), &c);
+        assert_eq!(suspicion.late_phi(), 2.0, "one answer, one miss");
+        assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
     }
 
     /// In a cluster of three, a miss must wait for validation and not be dropped.
     #[test]
     fn an_own_miss_counts_once_somebody_answers() {
-        let c = circumstances(3, 1);
-        let mut case = Suspicion::new(at(0), at(20));
-        case.missed(who(0), at(0), 2.0, (at(20), Instant::ORIGIN), &c);
-        assert_eq!(case.phi(), 0.0);
-        case.vouched(who(0), at(21), &c);
-        assert_eq!(case.phi(), 2.0);
-        case.vouched(who(0), at(22), &c);
-        assert_eq!(case.phi(), 2.0, "vouching twice does not count twice");
+        let c = conditions(3, 1);
+        let mut suspicion = Suspicion::new(at(0), at(20));
+        suspicion.missed(who(0), at(0), 2.0, (at(20), Instant::ORIGIN), &c);
+        assert_eq!(suspicion.phi(), 0.0);
+        suspicion.validate_miss(who(0), at(21), &c);
+        assert_eq!(suspicion.phi(), 2.0);
+        suspicion.validate_miss(who(0), at(22), &c);
+        assert_eq!(suspicion.phi(), 2.0, "vouching twice does not count twice");
     }
 
     /// In a cluster of two, caps reached before the late window must not block it.
     #[test]
     fn two_nodes_decide_without_witness() {
-        let c = circumstances(2, 0);
-        let mut case = Suspicion::new(at(0), at(20));
+        let c = conditions(2, 0);
+        let mut suspicion = Suspicion::new(at(0), at(20));
         for round in 0..12 {
-            case.missed(
+            suspicion.missed(
                 who(0),
                 at(500 * round),
                 1.7,
@@ -472,20 +476,20 @@ mod tests {
                 &c,
             );
         }
-        assert_eq!(case.verdict(&c), Verdict::Suspect);
-        case.suspect(at(200), at(200));
-        case.begin_final_round();
-        assert_eq!(case.verdict(&c), Verdict::Undecided);
-        case.missed(who(0), at(7000), 1.7, (at(7020), at(0)), &c);
-        assert_eq!(case.verdict(&c), Verdict::Dead);
+        assert_eq!(suspicion.verdict(&c), Verdict::Suspect);
+        suspicion.suspect(at(200), at(200));
+        suspicion.begin_final_round();
+        assert_eq!(suspicion.verdict(&c), Verdict::Undecided);
+        suspicion.missed(who(0), at(7000), 1.7, (at(7020), at(0)), &c);
+        assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
     #[test]
     fn without_contact_nothing_is_concluded() {
-        let c = circumstances(4, 0);
-        let mut case = Suspicion::new(at(0), at(20));
+        let c = conditions(4, 0);
+        let mut suspicion = Suspicion::new(at(0), at(20));
         for round in 0..20 {
-            case.missed(
+            suspicion.missed(
                 who(0),
                 at(500 * round),
                 2.0,
@@ -493,17 +497,20 @@ mod tests {
                 &c,
             );
         }
-        assert_eq!((case.phi(), case.verdict(&c)), (0.0, Verdict::Undecided));
+        assert_eq!(
+            (suspicion.phi(), suspicion.verdict(&c)),
+            (0.0, Verdict::Undecided)
+        );
     }
 
     /// One witness suffices if only one is reachable, so that a 2|2 split reaches a verdict.
     #[test]
     fn requirements_shrink_with_what_can_be_reached() {
-        let c = circumstances(4, 1);
-        let mut case = Suspicion::new(at(0), at(20));
+        let c = conditions(4, 1);
+        let mut suspicion = Suspicion::new(at(0), at(20));
         for round in 0..10 {
-            case.witnessed(who(1), 2.0, at(100 * round), &c);
-            case.missed(
+            suspicion.witnessed(who(1), 2.0, at(100 * round), &c);
+            suspicion.missed(
                 who(0),
                 at(100 * round),
                 2.0,
@@ -511,44 +518,44 @@ mod tests {
                 &c,
             );
         }
-        assert_eq!(case.verdict(&c), Verdict::Suspect);
-        case.suspect(at(1000), at(1000));
-        case.begin_final_round();
-        case.witnessed(who(1), 2.0, at(6000), &c);
-        case.missed(who(0), at(6000), 2.0, (at(6020), at(9999)), &c);
-        assert_eq!(case.verdict(&c), Verdict::Dead);
+        assert_eq!(suspicion.verdict(&c), Verdict::Suspect);
+        suspicion.suspect(at(1000), at(1000));
+        suspicion.begin_final_round();
+        suspicion.witnessed(who(1), 2.0, at(6000), &c);
+        suspicion.missed(who(0), at(6000), 2.0, (at(6020), at(9999)), &c);
+        assert_eq!(suspicion.verdict(&c), Verdict::Dead);
     }
 
     #[test]
     fn one_observer_counts_once_per_gap_and_up_to_its_cap() {
-        let c = circumstances(20, 3);
-        let mut case = Suspicion::new(at(0), at(20));
-        case.witnessed(who(1), 2.0, at(50), &c);
-        case.witnessed(who(1), 2.0, at(60), &c);
-        assert_eq!(case.phi(), 2.0);
+        let c = conditions(20, 3);
+        let mut suspicion = Suspicion::new(at(0), at(20));
+        suspicion.witnessed(who(1), 2.0, at(50), &c);
+        suspicion.witnessed(who(1), 2.0, at(60), &c);
+        assert_eq!(suspicion.phi(), 2.0);
         for round in 1..20 {
-            case.witnessed(who(1), 2.0, at(50 + 500 * round), &c);
+            suspicion.witnessed(who(1), 2.0, at(50 + 500 * round), &c);
         }
-        assert_eq!(case.phi(), OBSERVER_DECADES_MIN);
+        assert_eq!(suspicion.phi(), OBSERVER_CAP_MIN);
     }
 
     #[test]
     fn waking_late_voids_the_late_window() {
-        let c = circumstances(20, 3);
-        let mut case = Suspicion::new(at(0), at(20));
-        case.suspect(at(50), at(50));
-        case.begin_final_round();
-        case.witnessed(who(1), 2.0, at(5100), &c);
-        case.fall_back();
-        assert_eq!(case.late_phi(), 0.0);
-        assert_eq!(case.phase, Phase::Suspect { since: at(50) });
+        let c = conditions(20, 3);
+        let mut suspicion = Suspicion::new(at(0), at(20));
+        suspicion.suspect(at(50), at(50));
+        suspicion.begin_final_round();
+        suspicion.witnessed(who(1), 2.0, at(5100), &c);
+        suspicion.fall_back();
+        assert_eq!(suspicion.late_phi(), 0.0);
+        assert_eq!(suspicion.phase, Phase::Suspect { since: at(50) });
     }
 
     #[test]
-    fn a_round_asks_for_what_is_lacking() {
-        let c = circumstances(20, 3);
-        let case = Suspicion::new(at(0), at(20));
-        assert_eq!(case.relays_needed(&c, 2.0, 0.0, 32), 6);
-        assert_eq!(case.relays_needed(&c, 0.1, 0.5, 32), 32);
+    fn the_relay_count_follows_the_missing_phi() {
+        let c = conditions(20, 3);
+        let suspicion = Suspicion::new(at(0), at(20));
+        assert_eq!(suspicion.relays_needed(&c, 2.0, 0.0, 32), 6);
+        assert_eq!(suspicion.relays_needed(&c, 0.1, 0.5, 32), 32);
     }
 }

@@ -30,7 +30,7 @@ impl Membership {
         self.ledgers
             .note_traffic(member, (tally.answered, tally.failed), cx.now);
         if tally.failed > 0 && self.may_probe_out_of_turn(cx, prober, member) {
-            prober.ping(cx, piggyback, member, Purpose::Prompted);
+            prober.ping(cx, piggyback, member, Purpose::Early);
         }
     }
 

@@ -13,32 +13,36 @@ use crate::protocol::stats::{Rejection, SuspicionOutcome};
 use crate::protocol::table::Change;
 use crate::wire::{RecordUpdate, StatusUpdate, Update};
 
-/// Shortest time between two answers with a fence.
-const FENCE_PAUSE: Duration = Duration::from_millis(20);
+/// The minimum interval between replies with a tombstone.
+const TOMBSTONE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Where a record came from; it decides whether it is news.
+/// The source of a record, which determines whether it is gossiped on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Source {
-    /// Told by a peer: passed on.
-    Told,
-    /// Part of the table that a joiner is given: everybody else has it.
+    /// An update from a peer, which is forwarded.
+    Peer,
+    /// Part of the table sent to a joiner, which everybody else already has.
     JoinTable,
 }
 
 impl Membership {
     /// Expands a status update into a record. Returns `None` if it is invalid or outdated.
-    pub fn expand_status(&mut self, cx: &mut Context, told: &StatusUpdate) -> Option<RecordUpdate> {
+    pub fn expand_status(
+        &mut self,
+        cx: &mut Context,
+        incoming: &StatusUpdate,
+    ) -> Option<RecordUpdate> {
         // An unknown member makes the fingerprints differ, and anti-entropy brings its record.
-        let entry = cx.table.get(told.member)?;
-        let standing = told.standing(&entry.record.standing)?;
+        let entry = cx.table.get(incoming.member)?;
+        let standing = incoming.standing(&entry.record.standing)?;
         let held = entry.record.standing;
         if !held.incarnation.accepts(standing.incarnation) || !held.accepts_strikes(standing) {
             cx.reject(Rejection::Incarnation);
             return None;
         }
         let nothing_new = standing < held || (standing == held && held.status.is_active());
-        if nothing_new && told.member != cx.local.hash {
-            self.record_accusation(cx, told.member, standing);
+        if nothing_new && incoming.member != cx.local.hash {
+            self.record_accusation(cx, incoming.member, standing);
             return None;
         }
         let record = Record {
@@ -49,7 +53,7 @@ impl Membership {
         Some(RecordUpdate {
             record: record.into(),
             version: Version::default(),
-            age: told.age,
+            age: incoming.age,
             lease_left: Duration::ZERO,
         })
     }
@@ -60,20 +64,20 @@ impl Membership {
         cx: &mut Context,
         gossip: &mut Disseminator,
         prober: &mut Prober,
-        told: &RecordUpdate,
+        incoming: &RecordUpdate,
         source: Source,
     ) -> bool {
-        let member = told.record.name.hash();
-        self.record_accusation(cx, member, told.record.standing);
-        if self.defer_verdict(cx, member, told) {
+        let member = incoming.record.name.hash();
+        self.record_accusation(cx, member, incoming.record.standing);
+        if self.defer_verdict(cx, member, incoming) {
             return false;
         }
-        if cx.conflicts_with_table(&told.record) {
-            self.report_conflict(cx, member, told);
+        if cx.conflicts_with_table(&incoming.record) {
+            self.report_conflict(cx, member, incoming);
         }
-        let Some(change) = cx.merge(told) else {
-            self.answer_with_tombstone(cx, member, told);
-            self.check_age(cx, member, told);
+        let Some(change) = cx.merge(incoming) else {
+            self.answer_with_tombstone(cx, member, incoming);
+            self.check_age(cx, member, incoming);
             return false;
         };
         let now = cx.now;
@@ -108,18 +112,24 @@ impl Membership {
 
     /// Sends the tombstone of a forgotten member to a sender that still lists it as active, and may
     /// have no other way to learn of it.
-    fn answer_with_tombstone(&mut self, cx: &mut Context, member: NameHash, told: &RecordUpdate) {
-        let Some(teller) = cx.current_sender.filter(|&teller| teller != member) else {
+    fn answer_with_tombstone(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        incoming: &RecordUpdate,
+    ) {
+        let Some(sender) = cx.current_sender.filter(|&sender| sender != member) else {
             return;
         };
-        let fence = cx.table.get(member).filter(|entry| entry.is_forgotten());
-        let Some(fence) = fence.filter(|_| told.record.standing.status.is_active()) else {
+        let tombstone = cx.table.get(member).filter(|entry| entry.is_forgotten());
+        let Some(tombstone) = tombstone.filter(|_| incoming.record.standing.status.is_active())
+        else {
             return;
         };
-        if cx.now.since(self.tombstone_sent_at) >= FENCE_PAUSE {
-            let update = Update::Record(cx.record_update(fence));
+        if cx.now.since(self.tombstone_sent_at) >= TOMBSTONE_INTERVAL {
+            let update = Update::Record(cx.record_update(tombstone));
             self.tombstone_sent_at = cx.now;
-            gossip::send_update(cx, teller, update);
+            gossip::send_update(cx, sender, update);
         }
     }
 
@@ -153,8 +163,8 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let told = restated(entry, standing);
-        if let Some(change) = cx.merge(&told) {
+        let update = restated(entry, standing);
+        if let Some(change) = cx.merge(&update) {
             self.record_verdict(cx, member, change.after, &evidence);
             self.apply_change(
                 cx,
@@ -162,7 +172,7 @@ impl Membership {
                 prober,
                 member,
                 &change,
-                Source::Told,
+                Source::Peer,
                 Some(evidence),
             );
         }
@@ -179,9 +189,9 @@ impl Membership {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
-        let told = restated(entry, entry.record.standing.forgotten());
-        if let Some(change) = cx.merge(&told) {
-            self.apply_change(cx, gossip, prober, member, &change, Source::Told, None);
+        let update = restated(entry, entry.record.standing.forgotten());
+        if let Some(change) = cx.merge(&update) {
+            self.apply_change(cx, gossip, prober, member, &change, Source::Peer, None);
         }
         // A node without peers is a cluster of one.
         if cx.table.active().is_empty() {
@@ -195,9 +205,9 @@ impl Membership {
         &mut self,
         cx: &mut Context,
         gossip: &mut Disseminator,
-        told: &Record,
+        incoming: &Record,
     ) -> bool {
-        let (own, claim) = (cx.own_standing(), told.standing);
+        let (own, claim) = (cx.own_standing(), incoming.standing);
         let other_instance = claim.instance() != own.instance();
         let accused = !other_instance && !claim.forgotten && claim > own;
         if !accused || matches!(cx.life, Life::Leaving | Life::Silent) {
@@ -239,16 +249,16 @@ impl Membership {
         let after = change.after;
         self.record_false_positive(cx, member, change);
         self.deferred.settle(member, after);
-        let new_life = change.is_new_instance();
+        let new_instance = change.is_new_instance();
         if let Some(before) = change.before
             && before.status == Status::Dead
         {
             self.deferred.note_return(member, cx.now);
-            if !new_life && before.strikes == after.strikes && after.status.is_active() {
+            if !new_instance && before.strikes == after.strikes && after.status.is_active() {
                 self.flaps.survived(member, cx.now);
             }
         }
-        if new_life {
+        if new_instance {
             self.flaps.forget(member);
             cx.contacts.remove(member);
             if let Some(entry) = cx.table.get_mut(member) {
@@ -256,7 +266,7 @@ impl Membership {
                 entry.counted_at = cx.now;
             }
         }
-        if new_life || after.status != Status::Suspect {
+        if new_instance || after.status != Status::Suspect {
             cx.timers.cancel(Timer::ForeignSuspicion(member));
             let dead = after.status == Status::Dead;
             let outcome = if dead {
@@ -266,12 +276,12 @@ impl Membership {
             };
             self.drop_suspicion(cx, member, outcome);
         }
-        if new_life || !after.status.is_active() {
+        if new_instance || !after.status.is_active() {
             self.drop_loss_test(cx, member);
         }
         prober.on_member_change(cx, member, change);
-        if source == Source::Told {
-            let form = if new_life || change.metadata {
+        if source == Source::Peer {
+            let form = if new_instance || change.metadata {
                 Form::Record
             } else {
                 Form::Status
@@ -291,17 +301,17 @@ pub fn set_own_standing(
     form: Form,
 ) -> Option<Change> {
     cx.bump_version();
-    let told = restated(cx.table.get(cx.local.hash)?, standing);
-    let change = cx.merge(&told);
+    let update = restated(cx.table.get(cx.local.hash)?, standing);
+    let change = cx.merge(&update);
     gossip.publish(cx, cx.local.hash, form, Urgency::First);
     change
 }
 
-/// How eagerly a change is told.
+/// The dissemination priority of a change.
 fn urgency(change: &Change) -> Urgency {
     let before = change.before.map(|before| before.status);
     match (before, change.after.status) {
-        (_, Status::Suspect) => Urgency::Narrow,
+        (_, Status::Suspect) => Urgency::PiggybackOnly,
         (_, Status::Dead | Status::Left) => Urgency::Verdict,
         (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,
         (_, Status::Alive) => Urgency::Normal,

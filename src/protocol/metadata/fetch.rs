@@ -26,15 +26,18 @@ pub fn sweep_fetches(cx: &mut Context) {
 
 /// Validates an announcement. Returns the record to merge and whether new metadata is now
 /// awaited. Call [`finish_announcement`] after the merge.
-pub fn accept_announcement(cx: &mut Context, told: &Announcement) -> Option<(RecordUpdate, bool)> {
-    let own = told.name.hash() == cx.local.hash;
+pub fn accept_announcement(
+    cx: &mut Context,
+    incoming: &Announcement,
+) -> Option<(RecordUpdate, bool)> {
+    let own = incoming.name.hash() == cx.local.hash;
     let record = Record {
-        name: told.name.clone(),
-        standing: told.standing,
+        name: incoming.name.clone(),
+        standing: incoming.standing,
         // Only the address reveals a copy of this process.
-        metadata: own.then(|| bare_metadata(told).into()),
+        metadata: own.then(|| bare_metadata(incoming).into()),
     };
-    let refused = if is_advertisable(told.address) {
+    let refused = if is_advertisable(incoming.address) {
         cx.check_record(&record).err()
     } else {
         Some(Rejection::Metadata)
@@ -43,11 +46,11 @@ pub fn accept_announcement(cx: &mut Context, told: &Announcement) -> Option<(Rec
         cx.reject(reason);
         return None;
     }
-    let wanted = register_holder(cx, told);
+    let wanted = register_holder(cx, incoming);
     let update = RecordUpdate {
         record: record.into(),
-        version: told.version,
-        age: told.age,
+        version: incoming.version,
+        age: incoming.age,
         lease_left: Duration::ZERO,
     };
     Some((update, wanted))
@@ -69,12 +72,12 @@ pub fn finish_announcement(
 
 /// Records the holder of announced metadata that this node lacks. Returns whether the
 /// announcement is new.
-fn register_holder(cx: &mut Context, told: &Announcement) -> bool {
-    let member = told.name.hash();
-    let instance = told.standing.instance();
+fn register_holder(cx: &mut Context, incoming: &Announcement) -> bool {
+    let member = incoming.name.hash();
+    let instance = incoming.standing.instance();
     let entry = cx.table.get(member);
     let another_wins = entry.is_some_and(|entry| {
-        entry.record.standing.instance() != instance && entry.record.standing > told.standing
+        entry.record.standing.instance() != instance && entry.record.standing > incoming.standing
     });
     if member == cx.local.hash || another_wins {
         return false;
@@ -83,15 +86,18 @@ fn register_holder(cx: &mut Context, told: &Announcement) -> bool {
     let held = held.filter(|held| (held.generation, held.node_id) == instance);
     let lacks = held.is_none_or(|held| {
         // Different content under one version is fetched too, so that the merge can decide.
-        held.version < told.digest.version
-            || (held.version == told.digest.version
-                && cx.metadata_digest(member, held) != told.digest)
+        held.version < incoming.digest.version
+            || (held.version == incoming.digest.version
+                && cx.metadata_digest(member, held) != incoming.digest)
     });
     if lacks && cx.announced.is_full_for(member) {
         cx.count_dropped(Queue::MetadataPulls);
     }
-    let from = (told.address, told.holder);
-    lacks && cx.announced.announced(member, instance, told.digest, from)
+    let from = (incoming.address, incoming.holder);
+    lacks
+        && cx
+            .announced
+            .announced(member, instance, incoming.digest, from)
 }
 
 /// Cancels the fetch for a record that has expired or was superseded.
@@ -155,13 +161,13 @@ pub fn on_fetch_ended(cx: &mut Context, exchange: ExchangeId, member: NameHash) 
 }
 
 /// The part of the metadata that an announcement contains.
-fn bare_metadata(told: &Announcement) -> Metadata {
-    let (generation, node_id) = told.standing.instance();
+fn bare_metadata(incoming: &Announcement) -> Metadata {
+    let (generation, node_id) = incoming.standing.instance();
     Metadata {
         generation,
         node_id,
-        version: told.digest.version,
-        address: told.address,
+        version: incoming.digest.version,
+        address: incoming.address,
         tags: Tags::new(),
         services: Vec::new(),
         wire: WireRange {

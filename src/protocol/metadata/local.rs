@@ -57,7 +57,7 @@ pub fn replace_local(
     metadata.version = version;
     metadata.check()?;
     cx.bump_version();
-    let told = RecordUpdate {
+    let update = RecordUpdate {
         record: Record {
             name: cx.local.name.clone(),
             standing: cx.own_standing(),
@@ -68,7 +68,7 @@ pub fn replace_local(
         age: Age(0),
         lease_left,
     };
-    if let Some(change) = cx.merge(&told) {
+    if let Some(change) = cx.merge(&update) {
         gossip.publish(cx, own, Form::Record, Urgency::Normal);
         cx.emit_change(own, &change, None);
     }
@@ -105,9 +105,9 @@ fn apply(change: &MetadataChange, metadata: &mut Metadata) -> MetadataOutcome {
 fn put_service(service: &Service, services: &mut Vec<Service>) -> MetadataOutcome {
     let same = |held: &Service| held.name.hash() == service.name.hash();
     match services.iter().position(same) {
-        Some(place) if services[place] == *service => MetadataOutcome::Unchanged,
-        Some(place) => {
-            services[place] = service.clone();
+        Some(index) if services[index] == *service => MetadataOutcome::Unchanged,
+        Some(index) => {
+            services[index] = service.clone();
             services.sort();
             MetadataOutcome::Changed
         }

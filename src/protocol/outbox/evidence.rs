@@ -238,7 +238,7 @@ pub struct HeartbeatReport {
     pub mean: Duration,
     /// Their standard deviation, at least a tenth of the mean.
     pub deviation: Duration,
-    /// The current phi of that silence; see `ArrivalWindow`.
+    /// The current phi of that silence (see `ArrivalWindow`), or 0 for a dead or left member.
     pub phi: f64,
 }
 

@@ -42,7 +42,7 @@ impl Prober {
         member: NameHash,
         asked: Inquiry,
     ) {
-        let purpose = Purpose::Examined(asked);
+        let purpose = Purpose::Diagnosis(asked);
         match asked {
             Inquiry::Datagram | Inquiry::Largest | Inquiry::Sized(_) => {
                 self.ping(cx, piggyback, member, purpose)
@@ -67,14 +67,14 @@ impl Prober {
         else {
             return;
         };
-        let seq = self.open_probe(cx, target, Purpose::Examined(asked));
+        let seq = self.open_probe(cx, target, Purpose::Diagnosis(asked));
         cx.timers.set(Timer::Probe(seq), cx.now, relay_timeout(cx));
         let flags = Flags {
             quiet: cx.is_quiet(),
         };
         let mark = Extension::mark(Extension::BY_STREAM);
         let budget = cx.datagram_budget() - mark.encoded_bytes();
-        let mut gossip = piggyback.build(cx, Some(member), budget, flags, Fill::Riders);
+        let mut gossip = piggyback.build(cx, Some(member), budget, flags, Fill::Updates);
         if asked == Inquiry::BackByStream {
             gossip.extensions.push(mark);
         }
@@ -89,7 +89,7 @@ impl Prober {
 
     /// Records the ack of a diagnostic probe.
     pub(super) fn record_finding(&mut self, cx: &Context, probe: &Probe) {
-        let Purpose::Examined(asked) = probe.purpose else {
+        let Purpose::Diagnosis(asked) = probe.purpose else {
             return;
         };
         let (round_trip, largest) = (cx.now.since(probe.sent_at), cx.datagram_budget());
@@ -150,7 +150,7 @@ impl Prober {
     fn pending_call_back(&self, seq: ProbeSeq, member: NameHash) -> Option<Inquiry> {
         let probe = self.pending.get(seq)?;
         match probe.purpose {
-            Purpose::Examined(asked @ (Inquiry::Back | Inquiry::BackByStream))
+            Purpose::Diagnosis(asked @ (Inquiry::Back | Inquiry::BackByStream))
                 if probe.target.member == member =>
             {
                 Some(asked)

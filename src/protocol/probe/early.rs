@@ -8,7 +8,7 @@ use crate::time::Instant;
 use crate::protocol::config::Config;
 
 /// The maximum number of early probes per period, so that even wrong reports add little traffic.
-pub const PROMPTS_MAX: usize = 4;
+pub const EARLY_PROBES_MAX: usize = 4;
 
 /// The members probed out of turn within the last period.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +21,7 @@ impl EarlyProbes {
         while self.0.front().is_some_and(|held| !recent(held)) {
             self.0.pop_front();
         }
-        if self.0.len() >= PROMPTS_MAX || self.0.iter().any(|&(held, _)| held == member) {
+        if self.0.len() >= EARLY_PROBES_MAX || self.0.iter().any(|&(held, _)| held == member) {
             return false;
         }
         self.0.push_back((member, now));
@@ -36,16 +36,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_probed_once_a_period_and_few_are() {
+    fn early_probes_are_limited_per_member_and_in_total() {
         let config = Config::lan();
         let member = |n: u8| NameHash::from_wire([n; 8]);
-        let mut prompts = EarlyProbes::default();
+        let mut early = EarlyProbes::default();
         let mut now = Instant::ORIGIN + Duration::from_secs(1);
-        assert!(prompts.admit(member(0), now, &config));
-        assert!(!prompts.admit(member(0), now, &config), "within a period");
-        let admitted = (1..100).filter(|&n| prompts.admit(member(n), now, &config));
-        assert_eq!(admitted.count(), PROMPTS_MAX - 1);
+        assert!(early.admit(member(0), now, &config));
+        assert!(!early.admit(member(0), now, &config), "within a period");
+        let admitted = (1..100).filter(|&n| early.admit(member(n), now, &config));
+        assert_eq!(admitted.count(), EARLY_PROBES_MAX - 1);
         now = now + config.probe_period;
-        assert!(prompts.admit(member(0), now, &config));
+        assert!(early.admit(member(0), now, &config));
     }
 }

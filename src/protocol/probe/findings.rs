@@ -12,7 +12,7 @@ use crate::time::Instant;
 
 /// The maximum number of members per diagnosis. Successive diagnoses rotate through a larger
 /// cluster.
-pub const EXAMINED_MAX: usize = 64;
+pub const DIAGNOSED_MAX: usize = 64;
 /// The maximum number of concurrent TCP call-backs.
 pub const CALL_BACKS_MAX: usize = 16;
 /// The minimum interval between diagnoses.
@@ -67,7 +67,7 @@ impl Findings {
     }
 
     /// The tests for this round, given the maximum datagram size `largest`.
-    fn questions(&self, round: u32, largest: u16) -> Vec<Inquiry> {
+    fn inquiries(&self, round: u32, largest: u16) -> Vec<Inquiry> {
         let mut all = Vec::new();
         // TCP retransmits by itself, so one attempt is enough.
         let opens = round == 0;
@@ -110,7 +110,7 @@ impl Diagnosis {
         self.next_begins = Some(begins + PACE);
         let after = active.partition_point(|&member| Some(member) <= self.last);
         let turn = active[after..].iter().chain(&active[..after]);
-        let chosen: Vec<NameHash> = turn.copied().take(EXAMINED_MAX).collect();
+        let chosen: Vec<NameHash> = turn.copied().take(DIAGNOSED_MAX).collect();
         self.last = chosen.last().copied().or(self.last);
         self.running = Some(Running {
             begins,
@@ -136,8 +136,8 @@ impl Diagnosis {
         let members = running.members.iter();
         members
             .flat_map(|(&member, findings)| {
-                let questions = findings.questions(round, largest).into_iter();
-                questions.map(move |asked| (member, asked))
+                let inquiries = findings.inquiries(round, largest).into_iter();
+                inquiries.map(move |asked| (member, asked))
             })
             .collect()
     }
@@ -173,53 +173,53 @@ mod tests {
     #[test]
     fn a_large_cluster_is_asked_in_turns_and_not_too_often() {
         let active: Vec<NameHash> = (0..150).map(who).collect();
-        let mut examination = Diagnosis::default();
+        let mut diagnosis = Diagnosis::default();
         let mut asked = BTreeMap::<NameHash, u32>::new();
         for turn in 0..3 {
-            let begins = examination.begin(NOW, &active);
+            let begins = diagnosis.begin(NOW, &active);
             assert_eq!(begins, NOW + turn * PACE);
-            for (member, asked_by) in examination.next_round(1400) {
+            for (member, asked_by) in diagnosis.next_round(1400) {
                 *asked.entry(member).or_default() += u32::from(asked_by == Inquiry::Datagram);
             }
-            let ended = examination.take_ended(begins + LENGTH).expect("over");
-            assert_eq!(ended.len(), EXAMINED_MAX);
+            let ended = diagnosis.take_ended(begins + LENGTH).expect("over");
+            assert_eq!(ended.len(), DIAGNOSED_MAX);
         }
         assert_eq!(asked.len(), 150);
-        assert_eq!(asked.values().sum::<u32>(), 3 * EXAMINED_MAX as u32);
+        assert_eq!(asked.values().sum::<u32>(), 3 * DIAGNOSED_MAX as u32);
     }
 
     #[test]
-    fn only_what_is_not_answered_is_asked_again_and_never_for_ever() {
-        let mut examination = Diagnosis::default();
-        examination.begin(NOW, &[who(1)]);
-        let questions = |examination: &mut Diagnosis| -> Vec<Inquiry> {
-            let round = examination.next_round(1400);
+    fn only_unanswered_tests_are_retried_and_retries_end() {
+        let mut diagnosis = Diagnosis::default();
+        diagnosis.begin(NOW, &[who(1)]);
+        let inquiries = |diagnosis: &mut Diagnosis| -> Vec<Inquiry> {
+            let round = diagnosis.next_round(1400);
             round.into_iter().map(|(_, asked)| asked).collect()
         };
-        let first = questions(&mut examination);
+        let first = inquiries(&mut diagnosis);
         assert_eq!(first.len(), 5);
-        let findings = examination.of(who(1)).expect("asked");
+        let findings = diagnosis.of(who(1)).expect("asked");
         findings.datagram = Some(ROUND);
         findings.back = true;
         findings.largest_bytes = 768;
         let sized = [1400, 1280, 1024].map(Inquiry::Sized);
         let expected = [&[Inquiry::Largest], &sized[..]].concat();
-        assert_eq!(questions(&mut examination), expected);
-        assert!(questions(&mut examination).contains(&Inquiry::BackByStream));
-        let rounds = (0..100).filter(|_| !questions(&mut examination).is_empty());
+        assert_eq!(inquiries(&mut diagnosis), expected);
+        assert!(inquiries(&mut diagnosis).contains(&Inquiry::BackByStream));
+        let rounds = (0..100).filter(|_| !inquiries(&mut diagnosis).is_empty());
         assert_eq!(rounds.count(), ROUNDS as usize - 3);
-        assert!(examination.take_ended(NOW + LENGTH / 2).is_none());
-        assert!(examination.take_ended(NOW + LENGTH).is_some());
-        assert!(!examination.is_running());
+        assert!(diagnosis.take_ended(NOW + LENGTH / 2).is_none());
+        assert!(diagnosis.take_ended(NOW + LENGTH).is_some());
+        assert!(!diagnosis.is_running());
     }
 
     #[test]
     fn it_ends_when_all_have_answered_everything() {
-        let mut examination = Diagnosis::default();
-        examination.begin(NOW, &[who(1)]);
-        assert!(examination.take_ended(NOW).is_none(), "not begun");
-        examination.next_round(1400);
-        *examination.of(who(1)).expect("asked") = Findings {
+        let mut diagnosis = Diagnosis::default();
+        diagnosis.begin(NOW, &[who(1)]);
+        assert!(diagnosis.take_ended(NOW).is_none(), "not begun");
+        diagnosis.next_round(1400);
+        *diagnosis.of(who(1)).expect("asked") = Findings {
             datagram: Some(ROUND),
             largest_answered: true,
             stream: Some(ROUND),
@@ -227,7 +227,7 @@ mod tests {
             streams_unknown: true,
             ..Findings::default()
         };
-        assert!(examination.of(who(2)).is_none());
-        assert!(examination.take_ended(NOW).is_some());
+        assert!(diagnosis.of(who(2)).is_none());
+        assert!(diagnosis.take_ended(NOW).is_some());
     }
 }

@@ -40,7 +40,7 @@ impl Prober {
         let flags = Flags {
             quiet: cx.is_quiet(),
         };
-        let gossip = piggyback.build(cx, Some(relay), cx.datagram_budget(), flags, Fill::Riders);
+        let gossip = piggyback.build(cx, Some(relay), cx.datagram_budget(), flags, Fill::Updates);
         let request = PingReq {
             sender: cx.sender(),
             seq,

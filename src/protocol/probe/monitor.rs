@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Prober;
-use super::paths::{Blocked, Question, Way};
+use super::paths::{Blocked, PathProbe, Way};
 use super::pending::{Probe, Purpose};
 use crate::member::NameHash;
 use crate::protocol::config::Spreading;
@@ -14,7 +14,7 @@ use crate::time::Instant;
 use crate::wire::{self, Ack, Age, Extension, List, Message, Unreached, Ways};
 
 /// The maximum number of path probes per period.
-const QUESTIONS_PER_PERIOD: usize = 2;
+const PROBES_PER_PERIOD: usize = 2;
 /// The minimum assumed miss rate. The estimate lags by dozens of probes, and a sudden rise in
 /// general loss must not look like a blocked path.
 const LOSS_MIN: f64 = 0.2;
@@ -40,8 +40,8 @@ impl Prober {
         };
         let share = self.paths.loss().max(cx.health.miss_floor(cx.now));
         let weight = match way {
-            Way::Datagrams => context::decades(share.max(LOSS_MIN)),
-            _ => context::decades(share),
+            Way::Datagrams => context::miss_phi(share.max(LOSS_MIN)),
+            _ => context::miss_phi(share),
         };
         self.paths
             .missed(cx.now, member, way, probe.sent_at, weight);
@@ -143,11 +143,11 @@ impl Prober {
         if !piggyback.gossip.reach_reports().is_empty() {
             self.probe_complainers(cx, &mut piggyback.gossip);
         }
-        for _ in 0..QUESTIONS_PER_PERIOD {
-            let Some(question) = self.paths.take_due(cx.now) else {
+        for _ in 0..PROBES_PER_PERIOD {
+            let Some(probe) = self.paths.take_due(cx.now) else {
                 break;
             };
-            self.probe_path(cx, piggyback, question);
+            self.probe_path(cx, piggyback, probe);
         }
         self.report_paths(cx, &mut piggyback.gossip);
     }
@@ -168,12 +168,12 @@ impl Prober {
     }
 
     /// Probes a path, and checks over another transport that the member is alive.
-    fn probe_path(&mut self, cx: &mut Context, piggyback: &mut Piggyback, question: Question) {
-        let Question {
+    fn probe_path(&mut self, cx: &mut Context, piggyback: &mut Piggyback, probe: PathProbe) {
+        let PathProbe {
             member,
             way,
             number,
-        } = question;
+        } = probe;
         match way {
             Way::Streams => self.ping_over_tcp(cx, piggyback, member),
             Way::LargeDatagrams => {
@@ -210,8 +210,8 @@ fn is_monitored(cx: &Context, probe: &Probe) -> bool {
 /// relays fail.
 fn control_relay(cx: &Context, member: NameHash, number: u32) -> Option<NameHash> {
     let active = cx.table.active();
-    let place = number as usize / 2 % active.len().max(1);
-    let relay = active.get(place).filter(|&&relay| relay != member)?;
+    let index = number as usize / 2 % active.len().max(1);
+    let relay = active.get(index).filter(|&&relay| relay != member)?;
     number.is_multiple_of(2).then_some(*relay)
 }
 
@@ -257,7 +257,7 @@ fn way_of(purpose: Purpose) -> Option<Way> {
 fn unreached((subject, blocked): (NameHash, Blocked)) -> (Unreached, Instant) {
     let [datagrams, large, streams] = blocked.since;
     let since = [datagrams, large, streams].into_iter().flatten().min();
-    let told = Unreached {
+    let entry = Unreached {
         subject,
         ways: Ways {
             datagrams_lost: datagrams.is_some(),
@@ -268,5 +268,5 @@ fn unreached((subject, blocked): (NameHash, Blocked)) -> (Unreached, Instant) {
         },
         age: Age(0),
     };
-    (told, since.unwrap_or_default())
+    (entry, since.unwrap_or_default())
 }

@@ -14,7 +14,7 @@ use crate::time::Instant;
 const LOSS_PRIOR: f64 = 0.02;
 const LOSS_WEIGHT: f64 = 1.0 / 64.0;
 /// The maximum number of consecutive losses that one eventual ack adds to the estimate.
-const LESSONS_MAX: u32 = 64;
+const COUNTED_LOSSES_MAX: u32 = 64;
 
 /// The maximum number of tracked members. Further misses are ignored.
 const WATCHED_MAX: usize = 64;
@@ -141,7 +141,7 @@ impl Watched {
 
 /// A path probe that is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Question {
+pub struct PathProbe {
     pub member: NameHash,
     pub way: Way,
     /// The number of path probes sent to the member so far.
@@ -172,15 +172,8 @@ impl Default for Paths {
 }
 
 impl Paths {
-    /// Records a missed probe sent at `asked`, whose phi is `decades`.
-    pub fn missed(
-        &mut self,
-        now: Instant,
-        member: NameHash,
-        way: Way,
-        asked: Instant,
-        decades: f64,
-    ) {
+    /// Records a missed probe sent at `asked`, whose phi is `phi`.
+    pub fn missed(&mut self, now: Instant, member: NameHash, way: Way, asked: Instant, phi: f64) {
         let Some(watched) = self.watch(member) else {
             return;
         };
@@ -191,7 +184,7 @@ impl Paths {
         }
         run.unanswered = run.unanswered.saturating_add(1);
         run.pending = Some((asked, now));
-        run.weight = decades;
+        run.weight = phi;
         if run.blocked.is_none() {
             run.next = run.next.min(now + pace(way));
         }
@@ -217,7 +210,7 @@ impl Paths {
         };
         let run = watched.runs[Way::Datagrams as usize];
         if way != Way::Streams && run.blocked.is_none() {
-            for _ in 0..run.unanswered.min(LESSONS_MAX) {
+            for _ in 0..run.unanswered.min(COUNTED_LOSSES_MAX) {
                 self.loss += LOSS_WEIGHT * (1.0 - self.loss);
             }
         }
@@ -328,7 +321,7 @@ impl Paths {
     }
 
     /// Takes the next due probe, rotating through the paths.
-    pub fn take_due(&mut self, now: Instant) -> Option<Question> {
+    pub fn take_due(&mut self, now: Instant) -> Option<PathProbe> {
         let cursor = self.cursor;
         let due = |(&member, watched): (&NameHash, &Watched)| {
             let way = Way::ALL
@@ -350,7 +343,7 @@ impl Paths {
         run.next = now + if doubtful { pace(way) } else { PACE_BLOCKED };
         watched.large_wanted &= way != Way::LargeDatagrams;
         watched.asked = watched.asked.wrapping_add(1);
-        Some(Question {
+        Some(PathProbe {
             member,
             way,
             number: watched.asked,
@@ -429,8 +422,8 @@ mod tests {
     }
 
     /// Records a miss at `at` while another path answers in time.
-    fn miss_beside_proof(paths: &mut Paths, way: Way, at: Instant, decades: f64) {
-        paths.missed(at + 20 * MS, member(), way, at, decades);
+    fn miss_beside_proof(paths: &mut Paths, way: Way, at: Instant, phi: f64) {
+        paths.missed(at + 20 * MS, member(), way, at, phi);
         paths.proved(at + 40 * MS, member(), at + 20 * MS);
     }
 
@@ -442,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_certified_misses_blocks_a_path_and_one_answer_mends_it() {
+    fn validated_misses_block_a_path_and_one_ack_unblocks_it() {
         let mut paths = Paths::default();
         let mut now = begin();
         for _ in 0..8 {
@@ -487,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn only_beside_short_ones_that_pass_is_a_large_one_lost_by_its_size() {
+    fn an_mtu_problem_requires_small_datagrams_to_pass() {
         let lose_large = |answers: bool| {
             let mut paths = Paths::default();
             let mut now = begin();
@@ -505,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_are_paced_and_end_with_the_doubt() {
+    fn path_probes_are_paced_and_stop_after_recovery() {
         let mut paths = Paths::default();
         let mut asked = 0;
         miss_beside_proof(&mut paths, Way::Datagrams, begin(), 0.7);
@@ -523,8 +516,8 @@ mod tests {
         );
         for tenth in 10..1000 {
             let now = begin() + tenth * 100 * MS;
-            if let Some(question) = paths.take_due(now) {
-                assert_eq!((question.member, question.way), (member(), Way::Datagrams));
+            if let Some(probe) = paths.take_due(now) {
+                assert_eq!((probe.member, probe.way), (member(), Way::Datagrams));
                 asked += 1;
                 miss_beside_proof(&mut paths, Way::Datagrams, now, 0.7);
             }
@@ -539,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn who_complains_is_asked_for_a_while() {
+    fn a_member_that_reports_this_node_is_probed_for_a_while() {
         let mut paths = Paths::default();
         paths.want(begin(), member(), 50 * SECOND);
         let due = |paths: &mut Paths, seconds: u32| {
@@ -561,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_watched_is_bounded_and_active() {
+    fn tracked_paths_are_bounded_and_active() {
         let mut paths = Paths::default();
         let who = |n: u64| NameHash::from_wire(n.to_be_bytes());
         for n in 0..1000 {
@@ -573,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn losses_teach_once_an_answer_shows_that_they_were_losses() {
+    fn misses_count_as_loss_after_an_ack() {
         let mut paths = Paths::default();
         let mut now = begin();
         for _ in 0..60 {

@@ -46,15 +46,15 @@ pub enum Purpose {
     /// A check whether the holder of a contested name is running.
     Admission(StreamId),
     /// An early probe after a failure reported by the application.
-    Prompted,
+    Early,
     /// A fingerprint comparison.
     Check,
     /// Part of the recovery test after this node's eviction.
-    Try,
+    Recovery,
     /// A test of a UDP path, with a full-size datagram if `large`.
     Path { large: bool },
     /// Part of a path diagnosis.
-    Examined(Inquiry),
+    Diagnosis(Inquiry),
     /// A TCP ping that its target requested.
     CallBack {
         /// The address to reply to.
@@ -73,7 +73,7 @@ impl Purpose {
     pub const fn is_indirect(self) -> bool {
         matches!(
             self,
-            Purpose::Relayed { .. } | Purpose::Examined(Inquiry::Back | Inquiry::BackByStream)
+            Purpose::Relayed { .. } | Purpose::Diagnosis(Inquiry::Back | Inquiry::BackByStream)
         )
     }
 
@@ -165,18 +165,18 @@ impl PendingProbes {
 
     #[must_use]
     pub fn get(&self, seq: ProbeSeq) -> Option<&Probe> {
-        Some(&self.open[self.place(seq)?].1)
+        Some(&self.open[self.index(seq)?].1)
     }
 
     pub fn get_mut(&mut self, seq: ProbeSeq) -> Option<&mut Probe> {
-        let place = self.place(seq)?;
-        Some(&mut self.open[place].1)
+        let index = self.index(seq)?;
+        Some(&mut self.open[index].1)
     }
 
     /// Removes a probe.
     pub fn close(&mut self, seq: ProbeSeq) -> Option<Probe> {
-        let place = self.place(seq)?;
-        self.open.remove(place).map(|(_, probe)| probe)
+        let index = self.index(seq)?;
+        self.open.remove(index).map(|(_, probe)| probe)
     }
 
     /// The number of pings in flight on behalf of other members.
@@ -221,14 +221,14 @@ impl PendingProbes {
     }
 
     /// The index of the probe `seq`.
-    fn place(&self, seq: ProbeSeq) -> Option<usize> {
+    fn index(&self, seq: ProbeSeq) -> Option<usize> {
         let (first, _) = self.open.front()?;
         let after_first = |seq: ProbeSeq| seq.0.wrapping_sub(first.0);
         let sought = after_first(seq);
-        let place = self
+        let index = self
             .open
             .binary_search_by_key(&sought, |&(seq, _)| after_first(seq));
-        place.ok()
+        index.ok()
     }
 }
 
@@ -245,49 +245,49 @@ mod tests {
     }
 
     #[test]
-    fn the_book_is_bounded_and_numbers_wrap() {
-        let mut book = PendingProbes::new(u32::MAX);
-        let first = book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
+    fn pending_probes_are_bounded_and_numbers_wrap() {
+        let mut pending = PendingProbes::new(u32::MAX);
+        let first = pending.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
         assert_eq!(first, ProbeSeq(u32::MAX));
         assert_eq!(
-            book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled),
+            pending.ask(target(1), Instant::ORIGIN, Purpose::Scheduled),
             ProbeSeq(0)
         );
         for _ in 0..2 * PROBES_MAX {
-            book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
+            pending.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
         }
-        assert_eq!(book.open.len(), PROBES_MAX);
+        assert_eq!(pending.open.len(), PROBES_MAX);
     }
 
     #[test]
     fn only_earlier_unanswered_pings_are_losses() {
         let second = Duration::from_secs(1);
-        let mut book = PendingProbes::new(0);
-        let early = book.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
-        let late = book.ask(target(1), Instant::ORIGIN + 2 * second, Purpose::Suspicion);
-        let other = book.ask(target(2), Instant::ORIGIN, Purpose::Suspicion);
+        let mut pending = PendingProbes::new(0);
+        let early = pending.ask(target(1), Instant::ORIGIN, Purpose::Scheduled);
+        let late = pending.ask(target(1), Instant::ORIGIN + 2 * second, Purpose::Suspicion);
+        let other = pending.ask(target(2), Instant::ORIGIN, Purpose::Suspicion);
         for seq in [early, late, other] {
-            book.get_mut(seq).expect("open").timed_out = true;
+            pending.get_mut(seq).expect("open").timed_out = true;
         }
         let proof = Instant::ORIGIN + second;
         let reborn = Target {
             generation: Generation(2),
             ..target(1)
         };
-        assert_eq!(book.settle(reborn, proof), 0, "the dead answer nothing");
-        assert_eq!(book.settle(target(1), proof), 1);
-        assert_eq!(book.settle(target(1), proof), 0, "each counts once");
-        assert_eq!(book.open.len(), 3, "their answers may come yet");
+        assert_eq!(pending.settle(reborn, proof), 0, "the dead answer nothing");
+        assert_eq!(pending.settle(target(1), proof), 1);
+        assert_eq!(pending.settle(target(1), proof), 0, "each counts once");
+        assert_eq!(pending.open.len(), 3, "their answers may come yet");
     }
 
     proptest::proptest! {
         #[test]
-        fn questions_are_as_in_a_plain_list(
+        fn pending_probes_match_a_plain_list(
             before_wrap in 0..40u32,
             steps in proptest::collection::vec((0..8u8, 0..60u32, 0..4u64), 1..120),
         ) {
             let first = before_wrap.wrapping_neg();
-            let (mut book, mut list) = (PendingProbes::new(first), Vec::<(ProbeSeq, Probe)>::new());
+            let (mut pending, mut list) = (PendingProbes::new(first), Vec::<(ProbeSeq, Probe)>::new());
             let mut now = Instant::ORIGIN;
             for (what, n, seconds) in steps {
                 let seq = ProbeSeq(first.wrapping_add(n).wrapping_sub(3));
@@ -295,22 +295,22 @@ mod tests {
                 match what {
                     0..4 => {
                         let purpose = [Purpose::Suspicion, Purpose::Contact][n as usize % 2];
-                        let seq = book.ask(target(seconds), now, purpose);
-                        list.push((seq, *book.get(seq).expect("open")));
+                        let seq = pending.ask(target(seconds), now, purpose);
+                        list.push((seq, *pending.get(seq).expect("open")));
                     }
                     4 => {
-                        let place = list.iter().position(|it| it.0 == seq);
-                        assert_eq!(book.close(seq), place.map(|place| list.remove(place).1));
+                        let index = list.iter().position(|it| it.0 == seq);
+                        assert_eq!(pending.close(seq), index.map(|index| list.remove(index).1));
                     }
                     5 => {
-                        book.expire(now, length);
+                        pending.expire(now, length);
                         list.retain(|(_, probe)| now.since(probe.sent_at) <= length);
                     }
                     _ => now = now + length,
                 }
-                assert!(book.open.iter().eq(&list));
+                assert!(pending.open.iter().eq(&list));
                 let sought = list.iter().find(|it| it.0 == seq);
-                assert_eq!(book.get(seq), sought.map(|(_, probe)| probe));
+                assert_eq!(pending.get(seq), sought.map(|(_, probe)| probe));
             }
         }
     }

@@ -20,7 +20,7 @@ use crate::wire::{
 
 /// One ping in this many carries the wall clock. With nine pings per eight periods, that rotates
 /// through the observed members.
-const CLOCK_QUESTIONS: u32 = 4;
+const CLOCK_PINGS: u32 = 4;
 /// The number of open streams at which TCP pings are skipped. Other streams have their own limits.
 pub const STREAMS_MAX: usize = 512;
 /// The timeout of a TCP ping.
@@ -42,15 +42,15 @@ impl Prober {
         let seq = self.open_probe(cx, target, purpose);
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
         let budget = match purpose {
-            Purpose::Examined(Inquiry::Sized(bytes)) => bytes.into(),
+            Purpose::Diagnosis(Inquiry::Sized(bytes)) => bytes.into(),
             _ => cx.datagram_budget(),
         };
         let mut ping = build_ping(cx, piggyback, seq, target, purpose, budget);
         match purpose {
-            Purpose::Path { large: true } | Purpose::Examined(Inquiry::Largest) => {
+            Purpose::Path { large: true } | Purpose::Diagnosis(Inquiry::Largest) => {
                 pad_ping(cx, &mut ping);
             }
-            Purpose::Examined(Inquiry::Sized(bytes)) => fill_ping(cx, &mut ping, bytes),
+            Purpose::Diagnosis(Inquiry::Sized(bytes)) => fill_ping(cx, &mut ping, bytes),
             _ => {}
         }
         cx.send(to, &Message::Ping(ping));
@@ -198,11 +198,11 @@ pub(super) fn build_ping(
     let peer = Some(target.member);
     let fill = match purpose {
         Purpose::Scheduled => Fill::Heartbeats,
-        _ => Fill::Riders,
+        _ => Fill::Updates,
     };
     let mut gossip = piggyback.build(cx, peer, budget, flags, fill);
     let calls_back = matches!(purpose, Purpose::CallBack { .. });
-    if (calls_back || seq.0.is_multiple_of(CLOCK_QUESTIONS))
+    if (calls_back || seq.0.is_multiple_of(CLOCK_PINGS))
         && let Some(seconds) = cx.wall.seconds(cx.now)
     {
         gossip.extensions.push(Extension::clock(seconds));
@@ -252,7 +252,7 @@ pub fn build_wrong_target(cx: &Context, ping: &Ping, budget: usize) -> Message {
 pub fn probe_kind(purpose: Purpose) -> ProbeKind {
     match purpose {
         Purpose::Relayed { .. } => ProbeKind::Relayed,
-        Purpose::Stream(_) | Purpose::Examined(Inquiry::Stream) | Purpose::CallBack { .. } => {
+        Purpose::Stream(_) | Purpose::Diagnosis(Inquiry::Stream) | Purpose::CallBack { .. } => {
             ProbeKind::Stream
         }
         _ => ProbeKind::Direct,

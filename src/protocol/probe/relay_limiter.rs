@@ -91,7 +91,7 @@ mod tests {
 
     /// Forged requester names must not raise the total rate.
     #[test]
-    fn all_together_have_a_rate_too() {
+    fn the_total_rate_is_limited() {
         let mut pace = RelayLimiter::new();
         let served = (0..10_000).filter(|&n| pace.take(NOW, who(n))).count();
         assert_eq!(served, TOTAL_BURST as usize);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_askers_that_are_kept_have_a_limit_and_those_that_rested_make_room() {
+    fn requesters_are_bounded_and_idle_ones_are_evicted() {
         let mut pace = RelayLimiter::new();
         let mut now = NOW;
         for n in 0..4 * ASKERS_MAX as u64 {

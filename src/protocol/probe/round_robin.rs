@@ -41,8 +41,8 @@ impl RoundRobin {
     /// it at once.
     pub fn insert(&mut self, member: NameHash, rng: &mut Xoshiro256PlusPlus) {
         if !self.pass[self.next..].contains(&member) {
-            let place = rng.random_range(self.next..=self.pass.len());
-            self.pass.insert(place, member);
+            let index = rng.random_range(self.next..=self.pass.len());
+            self.pass.insert(index, member);
         }
     }
 }

@@ -7,10 +7,10 @@ use rand::seq::IndexedRandom;
 
 use super::Prober;
 use super::pending::Purpose;
-use super::slots::{PeriodStart, RINGS};
+use super::slots::RINGS;
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::config::Schedule;
-use crate::protocol::context::{Contacts, Context, Life, Timer};
+use crate::protocol::context::{Contacts, Context, Life, PeriodStart, Timer};
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::table::Change;
 use crate::time::{Instant, nanos};
@@ -25,7 +25,7 @@ const RANDOM_PING_PERIODS: u64 = 8;
 /// The delay before slots are recomputed, which batches membership changes.
 const SETTLE: Duration = Duration::from_millis(20);
 /// The number of periods for which others cover a former suspect's slots: one full cycle.
-const DOUBT_PERIODS: u32 = RINGS as u32;
+const DISTRUST_PERIODS: u32 = RINGS as u32;
 
 impl Prober {
     /// Sends the probe of this period, if the schedule has one.
@@ -66,14 +66,14 @@ impl Prober {
 
     /// Adapts the schedule to a changed record.
     pub fn on_member_change(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
-        let (after, new_life) = (change.after, change.is_new_instance());
+        let (after, new_instance) = (change.after, change.is_new_instance());
         let was_active = change
             .before
             .is_some_and(|before| before.status.is_active());
-        if new_life {
+        if new_instance {
             self.slots.heard(member, None);
         }
-        if after.status.is_active() && (new_life || !was_active) {
+        if after.status.is_active() && (new_instance || !was_active) {
             self.round_robin.insert(member, &mut cx.rngs.schedule);
         }
         if was_active != after.status.is_active() {
@@ -101,11 +101,11 @@ impl Prober {
         let until = if after.status == Status::Suspect {
             Instant::FAR_FUTURE
         } else if change.before.is_some_and(was_suspect) {
-            cx.now + DOUBT_PERIODS * cx.config.probe_period
+            cx.now + DISTRUST_PERIODS * cx.config.probe_period
         } else {
             return;
         };
-        if cx.config.schedule == Schedule::Slots && self.slots.doubt(member, until) {
+        if cx.config.schedule == Schedule::Slots && self.slots.distrust(member, until) {
             cx.timers.set(Timer::Slot, cx.now, SETTLE);
         }
     }

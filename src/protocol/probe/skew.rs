@@ -38,7 +38,7 @@ struct Clock {
 impl Skew {
     /// Records a sample from the low 16 bits of both clocks' seconds. Returns how far `theirs` is
     /// ahead.
-    pub fn hear(&mut self, now: Instant, member: NameHash, theirs: u16, own: u16) -> i32 {
+    pub fn sample(&mut self, now: Instant, member: NameHash, theirs: u16, own: u16) -> i32 {
         let ahead = i32::from(theirs.wrapping_sub(own) as i16);
         let held = self.clocks.iter().position(|clock| clock.member == member);
         let before = held.map(|place| self.clocks.remove(place));
@@ -112,7 +112,7 @@ mod tests {
     fn heard(clocks: &[u16], own: u16) -> Skew {
         let mut skew = Skew::default();
         for (n, &clock) in (0..).zip(clocks) {
-            skew.hear(NOW, who(n), clock, own);
+            skew.sample(NOW, who(n), clock, own);
         }
         skew
     }
@@ -128,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn entering_and_leaving_are_told_once_each() {
+    fn the_warning_is_raised_and_cleared_once() {
         let mut skew = heard(&[100, 100, 100], 130);
         let mut said = vec![skew.turned(4), skew.turned(4)];
         for ahead in [9, 6, 4, 9, 10] {
             for n in 0..3 {
-                skew.hear(NOW, who(n), 100, 100 + ahead);
+                skew.sample(NOW, who(n), 100, 100 + ahead);
             }
             said.push(skew.turned(4));
         }
@@ -147,16 +147,16 @@ mod tests {
     fn few_clocks_are_remembered_and_not_for_long() {
         let mut skew = Skew::default();
         for n in 0..100 {
-            skew.hear(NOW + Duration::from_secs(n), who(n), 100, 130);
+            skew.sample(NOW + Duration::from_secs(n), who(n), 100, 130);
         }
         assert_eq!(skew.clocks.len(), MEMBERS_MAX);
-        skew.hear(NOW + Duration::from_secs(300), who(200), 100, 130);
+        skew.sample(NOW + Duration::from_secs(300), who(200), 100, 130);
         assert_eq!(skew.clocks.len(), 1);
     }
 
     /// The cached skew equals the median after any sequence of operations.
     #[test]
-    fn the_middle_follows_the_clocks() {
+    fn the_skew_is_the_median_of_the_samples() {
         let mut skew = Skew::default();
         let ahead = [0, 0, 7, 0, 3, 40, 7, 0, 0, 12, 5];
         let mut now = NOW;
@@ -164,7 +164,7 @@ mod tests {
             let pause = if n % 60 == 59 { 130 } else { n % 9 };
             now = now + Duration::from_secs(pause);
             let theirs = 100 + ahead[n as usize % ahead.len()];
-            skew.hear(now, who(n * n % 23), theirs, 100);
+            skew.sample(now, who(n * n % 23), theirs, 100);
             if n % 70 == 69 {
                 skew.forget();
             }

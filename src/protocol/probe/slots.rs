@@ -16,6 +16,7 @@ use std::iter;
 use std::time::Duration;
 
 use crate::member::NameHash;
+use crate::protocol::context::PeriodStart;
 use crate::sorted::SortedMap;
 use crate::time::{Instant, nanos};
 
@@ -24,15 +25,6 @@ pub const RINGS: u16 = 8;
 
 /// The maximum number of consecutive members observed on one ring when covering for suspects.
 const STAND_IN_MAX: usize = 9;
-
-/// The start of one of a member's probe periods.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PeriodStart {
-    /// The start time, by the local clock.
-    pub at: Instant,
-    /// The period's number, modulo 2^16.
-    pub number: u16,
-}
 
 /// An assignment to probe a member in every `turns`-th of its periods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,7 +55,7 @@ pub struct Slots {
     period: u64,
     slots: Vec<Slot>,
     /// The members not relied on as observers, and until when.
-    doubted: SortedMap<NameHash, Instant>,
+    distrusted: SortedMap<NameHash, Instant>,
     stale: bool,
     done_until: Instant,
 }
@@ -75,7 +67,7 @@ impl Slots {
             local,
             period: nanos(period).max(1),
             slots: Vec::new(),
-            doubted: SortedMap::new(),
+            distrusted: SortedMap::new(),
             stale: true,
             done_until: now,
         }
@@ -88,25 +80,29 @@ impl Slots {
 
     /// Stops relying on `member` as an observer until `until`. Returns whether this node covers for
     /// it.
-    pub fn doubt(&mut self, member: NameHash, until: Instant) -> bool {
-        self.doubted.insert(member, until);
+    pub fn distrust(&mut self, member: NameHash, until: Instant) -> bool {
+        self.distrusted.insert(member, until);
         let observed = self.slots.iter().any(|slot| slot.duty.member == member);
         self.stale |= observed;
         observed
     }
 
-    fn end_doubts(&mut self, now: Instant) {
-        let ends = |member| self.doubted.get(&member).is_some_and(|&until| until <= now);
+    fn expire_distrust(&mut self, now: Instant) {
+        let ends = |member| {
+            self.distrusted
+                .get(&member)
+                .is_some_and(|&until| until <= now)
+        };
         let ended = self.slots.iter().any(|slot| ends(slot.duty.member));
         self.stale |= ended;
-        self.doubted.retain(|_, until| *until > now);
+        self.distrusted.retain(|_, until| *until > now);
     }
 
     /// Updates the period start of `member`. `None` means a new generation, which is relied on
     /// again.
     pub fn heard(&mut self, member: NameHash, start: Option<PeriodStart>) {
         if start.is_none() {
-            self.stale |= self.doubted.remove(&member).is_some();
+            self.stale |= self.distrusted.remove(&member).is_some();
         }
         let (period, done_until) = (self.period, self.done_until);
         let slots = self.slots.iter_mut();
@@ -148,7 +144,7 @@ impl Slots {
         active: &[NameHash],
         start: impl Fn(NameHash) -> Option<PeriodStart>,
     ) -> Option<NameHash> {
-        self.end_doubts(now);
+        self.expire_distrust(now);
         self.refresh(active, start);
         let due = self.slots.iter().filter(|slot| slot.next <= now);
         let Some(first) = due.map(|slot| slot.duty.member).min() else {
@@ -168,11 +164,11 @@ impl Slots {
         if !std::mem::take(&mut self.stale) {
             return;
         }
-        let in_doubt = |member| self.doubted.contains_key(&member);
+        let is_distrusted = |member| self.distrusted.contains_key(&member);
         let duties = if active.len() <= usize::from(RINGS) {
-            everybody(self.local, active, in_doubt)
+            everybody(self.local, active, is_distrusted)
         } else {
-            successors(self.local, active, in_doubt)
+            successors(self.local, active, is_distrusted)
         };
         let before = std::mem::take(&mut self.slots);
         let done = |member| before.iter().find(|slot| slot.duty.member == member)?.done;
@@ -217,7 +213,7 @@ impl Slot {
 fn everybody(
     local: NameHash,
     active: &[NameHash],
-    in_doubt: impl Fn(NameHash) -> bool,
+    is_distrusted: impl Fn(NameHash) -> bool,
 ) -> Vec<Duty> {
     let mut ring = active.to_vec();
     ring.sort_by_key(|&member| distance(local, member, 0));
@@ -225,7 +221,7 @@ fn everybody(
     let mut duties = Vec::new();
     for (own, &member) in (0..).zip(&ring) {
         let after = ring.iter().filter(|&&other| other != member);
-        let absent = after.take_while(|&&other| in_doubt(other)).count();
+        let absent = after.take_while(|&&other| is_distrusted(other)).count();
         duties.extend((0..turns).take(1 + absent).map(|earlier| Duty {
             member,
             turn: (own + turns - earlier) % turns,
@@ -240,7 +236,7 @@ fn everybody(
 fn successors(
     local: NameHash,
     active: &[NameHash],
-    in_doubt: impl Fn(NameHash) -> bool,
+    is_distrusted: impl Fn(NameHash) -> bool,
 ) -> Vec<Duty> {
     let own: [u64; RINGS as usize] = std::array::from_fn(|ring| place(local, ring as u16));
     let mut nearest = [(u64::MAX, None); RINGS as usize];
@@ -254,7 +250,7 @@ fn successors(
     }
     let mut duties = Vec::new();
     for (turn, (_, first)) in (0..).zip(nearest) {
-        let next = |&at: &NameHash| in_doubt(at).then(|| successor(at, active, turn))?;
+        let next = |&at: &NameHash| is_distrusted(at).then(|| successor(at, active, turn))?;
         let observed = iter::successors(first, next).take(STAND_IN_MAX);
         duties.extend(observed.map(|member| Duty {
             member,

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_told_from_an_end_without_one() {
+    fn answered_and_unanswered_streams_are_distinguished() {
         let mut watch = TcpCheck::new(member(u64::MAX), Instant::ORIGIN);
         let now = Instant::ORIGIN + PERIOD;
         assert_eq!(watch.answered_at(), None);

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_batch_is_looked_after_and_not_for_ever() {
+    fn only_batches_are_checked_and_checks_are_bounded() {
         let mut settle = BatchCheck::default();
         assert!(!settle.count(7));
         assert!(settle.count(8) && !settle.is_over(), "not begun");
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_tables_end_the_looks() {
+    fn equal_tables_end_the_checks() {
         let mut settle = BatchCheck::default();
         settle.count(100);
         settle.checked();

@@ -10,7 +10,7 @@ use crate::wire::{
 };
 
 /// A member and the hash of its record.
-pub type Told = (NameHash, u64);
+pub type RecordHash = (NameHash, u64);
 
 /// The difference between two tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -23,7 +23,7 @@ pub struct Lacking {
 
 /// The digest of a table: ids while they are few, sums of buckets otherwise.
 #[must_use]
-pub fn summary(salt: Salt, table: &[Told]) -> Summary {
+pub fn summary(salt: Salt, table: &[RecordHash]) -> Summary {
     if table.len() <= DIGEST_IDS_MAX {
         let ids: Vec<ShortId> = table.iter().map(|&(_, record)| id(salt, record)).collect();
         return Summary::Records(ids.into());
@@ -33,13 +33,13 @@ pub fn summary(salt: Salt, table: &[Told]) -> Summary {
 
 /// Compares this table with one that has the records `ids`.
 #[must_use]
-pub fn compare(salt: Salt, table: &[Told], ids: &[ShortId]) -> Lacking {
+pub fn compare(salt: Salt, table: &[RecordHash], ids: &[ShortId]) -> Lacking {
     lacking(salt, table.iter().copied(), ids.to_vec())
 }
 
 /// The buckets whose sums differ, each with its local record ids. Omitted buckets count as empty.
 #[must_use]
-pub fn differing(salt: Salt, table: &[Told], theirs: &[BucketSum]) -> Vec<Bucket> {
+pub fn differing(salt: Salt, table: &[RecordHash], theirs: &[BucketSum]) -> Vec<Bucket> {
     let own = sums(salt, table);
     let mut ids = vec![Vec::new(); DIGEST_BUCKETS];
     let differs = |place: usize| own[place] != theirs.get(place).copied().unwrap_or_default();
@@ -63,7 +63,7 @@ pub fn differing(salt: Salt, table: &[Told], theirs: &[BucketSum]) -> Vec<Bucket
 
 /// Compares this table with the peer's within the given buckets.
 #[must_use]
-pub fn compare_buckets(salt: Salt, table: &[Told], buckets: &[Bucket]) -> Lacking {
+pub fn compare_buckets(salt: Salt, table: &[RecordHash], buckets: &[Bucket]) -> Lacking {
     let mut named = [false; DIGEST_BUCKETS];
     let mut ids = Vec::new();
     for bucket in buckets {
@@ -80,7 +80,7 @@ pub fn compare_buckets(salt: Salt, table: &[Told], buckets: &[Bucket]) -> Lackin
 
 /// The members whose records have these ids.
 #[must_use]
-pub fn find(salt: Salt, table: &[Told], ids: &[ShortId]) -> Vec<NameHash> {
+pub fn find(salt: Salt, table: &[RecordHash], ids: &[ShortId]) -> Vec<NameHash> {
     let mut ids = ids.to_vec();
     ids.sort_unstable();
     let asked = |record: u64| ids.binary_search(&id(salt, record)).is_ok();
@@ -88,7 +88,7 @@ pub fn find(salt: Salt, table: &[Told], ids: &[ShortId]) -> Vec<NameHash> {
     found.map(|&(member, _)| member).collect()
 }
 
-fn lacking(salt: Salt, table: impl Iterator<Item = Told>, mut ids: Vec<ShortId>) -> Lacking {
+fn lacking(salt: Salt, table: impl Iterator<Item = RecordHash>, mut ids: Vec<ShortId>) -> Lacking {
     ids.sort_unstable();
     ids.dedup();
     let mut held = vec![false; ids.len()];
@@ -108,7 +108,7 @@ fn lacking(salt: Salt, table: impl Iterator<Item = Told>, mut ids: Vec<ShortId>)
     Lacking { there, here }
 }
 
-fn sums(salt: Salt, table: &[Told]) -> Vec<BucketSum> {
+fn sums(salt: Salt, table: &[RecordHash]) -> Vec<BucketSum> {
     let mut sums = vec![BucketSum::default(); DIGEST_BUCKETS];
     for &(member, record) in table {
         let sum = &mut sums[bucket(salt, member)].0;
@@ -139,19 +139,19 @@ fn mixed(salt: Salt, value: u64) -> u64 {
 mod tests {
     use super::*;
 
-    fn table(members: std::ops::Range<u64>) -> Vec<Told> {
+    fn table(members: std::ops::Range<u64>) -> Vec<RecordHash> {
         let spread = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ (n << 7);
-        let told = |n: u64| (NameHash::from_wire(spread(n).to_be_bytes()), spread(n + 77));
-        members.map(told).collect()
+        let sent = |n: u64| (NameHash::from_wire(spread(n).to_be_bytes()), spread(n + 77));
+        members.map(sent).collect()
     }
 
-    fn changed(mut table: Vec<Told>, places: impl Iterator<Item = usize>) -> Vec<Told> {
+    fn changed(mut table: Vec<RecordHash>, places: impl Iterator<Item = usize>) -> Vec<RecordHash> {
         places.for_each(|place| table[place].1 ^= 0x5555_0000_1234);
         table
     }
 
     /// Runs a sync and returns the number of records that each table lacks.
-    fn exchange(salt: Salt, one: &[Told], other: &[Told]) -> (usize, usize) {
+    fn exchange(salt: Salt, one: &[RecordHash], other: &[RecordHash]) -> (usize, usize) {
         match summary(salt, one) {
             Summary::Records(ids) => {
                 let lacking = compare(salt, other, &ids);
@@ -220,7 +220,7 @@ mod tests {
 
     /// A hostile peer may send duplicate or nonexistent buckets, or too few.
     #[test]
-    fn odd_buckets_and_short_lists_are_borne() {
+    fn invalid_buckets_and_short_lists_are_tolerated() {
         let table = table(0..1000);
         let odd = |number: u16| Bucket {
             number,

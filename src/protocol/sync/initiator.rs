@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 
 use super::parts::{DATAGRAMS_MAX, Part, Parts};
-use super::session::{Path, Running};
+use super::session::{Path, Session};
 use super::{AntiEntropy, digest, record_hashes};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, TABLE_TIMEOUT, Timer};
@@ -51,24 +51,24 @@ impl AntiEntropy {
     ) {
         cx.stats.exchanges += 1;
         let salt = Salt(cx.rngs.exchange.next_u64());
-        self.session = Some(Running::new(member, salt, path, follow_ups));
+        self.session = Some(Session::new(member, salt, path, follow_ups));
         self.send_digest(cx, prober);
     }
 
     /// Sends the digest over the session's current transport.
     fn send_digest(&mut self, cx: &mut Context, prober: &mut Prober) {
-        let Some(running) = &self.session else {
+        let Some(session) = &self.session else {
             return;
         };
         let digest = Digest {
             sender: cx.sender(),
             ask: Ask(cx.rngs.exchange.next_u32()),
-            cookie: running.cookie,
-            salt: running.salt,
-            summary: digest::summary(running.salt, &record_hashes(cx)),
+            cookie: session.cookie,
+            salt: session.salt,
+            summary: digest::summary(session.salt, &record_hashes(cx)),
             extensions: List::default(),
         };
-        let path = running.path();
+        let path = session.path();
         self.send_request(cx, prober, digest.ask, path, &[Message::Digest(digest)]);
     }
 
@@ -81,7 +81,7 @@ impl AntiEntropy {
         path: Path,
         messages: &[Message],
     ) {
-        let Some(member) = self.session.as_ref().map(|running| running.member) else {
+        let Some(member) = self.session.as_ref().map(|session| session.member) else {
             return;
         };
         let Some(to) = cx.address_of(member) else {
@@ -103,18 +103,18 @@ impl AntiEntropy {
     }
 
     fn arm_timeout(&self, cx: &mut Context) {
-        let Some(running) = &self.session else {
+        let Some(session) = &self.session else {
             return;
         };
-        let contact = cx.contact(running.member);
+        let contact = cx.contact(session.member);
         let round_trip = contact.and_then(|contact| contact.round_trip.mean());
-        let patience = running.patience(round_trip);
+        let patience = session.patience(round_trip);
         cx.timers.set(Timer::Exchange, cx.now, patience);
     }
 
     /// Retries or abandons a sync whose peer has not answered.
     pub fn on_timeout(&mut self, cx: &mut Context, prober: &mut Prober) {
-        match self.session.as_mut().map(Running::try_again) {
+        match self.session.as_mut().map(Session::try_again) {
             Some(true) => self.send_digest(cx, prober),
             Some(false) => self.abandon(cx, prober),
             None => {}
@@ -138,26 +138,26 @@ impl AntiEntropy {
     /// Ends the sync as failed.
     fn abandon(&mut self, cx: &mut Context, prober: &mut Prober) {
         cx.timers.cancel(Timer::Exchange);
-        if let Some(running) = self.session.take() {
+        if let Some(session) = self.session.take() {
             cx.stats.exchanges_failed += 1;
-            prober.on_sync_failed(cx, running.member);
-            self.trigger.ended(cx.now, running.moved);
+            prober.on_sync_failed(cx, session.member);
+            self.trigger.ended(cx.now, session.moved);
         }
     }
 
     /// Ends the sync as complete.
     fn finish(&mut self, cx: &mut Context) {
         cx.timers.cancel(Timer::Exchange);
-        let Some(running) = self.session.take() else {
+        let Some(session) = self.session.take() else {
             return;
         };
-        self.trigger.ended(cx.now, running.moved);
-        cx.stats.exchanged_records += running.moved as u64;
-        if running.moved == 0 {
+        self.trigger.ended(cx.now, session.moved);
+        cx.stats.exchanged_records += session.moved as u64;
+        if session.moved == 0 {
             cx.stats.exchanges_needless += 1;
         }
-        if running.moved >= BULK && running.follow_ups > 0 {
-            self.trigger.follow_up = Some((running.member, running.follow_ups - 1));
+        if session.moved >= BULK && session.follow_ups > 0 {
+            self.trigger.follow_up = Some((session.member, session.follow_ups - 1));
             cx.timers.set(Timer::FollowUp, cx.now, FOLLOW_UP);
         }
     }
@@ -179,19 +179,19 @@ impl AntiEntropy {
         by: ReplySource,
         answer: &Difference,
     ) -> bool {
-        let Some(member) = self.session.as_ref().map(|running| running.member) else {
+        let Some(member) = self.session.as_ref().map(|session| session.member) else {
             return false;
         };
         let address = cx.address_of(member);
-        let Some(running) = &mut self.session else {
+        let Some(session) = &mut self.session else {
             return false;
         };
         let from_partner = match by {
             ReplySource::Datagram(from) => member == answer.sender.member && address == Some(from),
             // Another member may have taken over the address, and then becomes the peer.
-            ReplySource::Stream(stream) => running.awaits(stream),
+            ReplySource::Stream(stream) => session.awaits(stream),
         };
-        from_partner && running.answered(answer.ask, answer.place)
+        from_partner && session.answered(answer.ask, answer.place)
     }
 
     /// Continues the sync after `adopted` records of `answer` changed the table.
@@ -202,21 +202,21 @@ impl AntiEntropy {
         answer: &Difference,
         adopted: usize,
     ) {
-        let Some(running) = &mut self.session else {
+        let Some(session) = &mut self.session else {
             return;
         };
-        let had_cookie = running.cookie.replace(answer.cookie).is_some();
-        let adopted_there = (answer.adopted as usize).min(running.told);
-        running.told -= adopted_there;
-        running.moved += adopted + adopted_there;
+        let had_cookie = session.cookie.replace(answer.cookie).is_some();
+        let adopted_there = (answer.adopted as usize).min(session.sent);
+        session.sent -= adopted_there;
+        session.moved += adopted + adopted_there;
         match answer.advice {
             Advice::GoOn => self.reconcile(cx, prober, answer),
-            Advice::ProveAddress if !had_cookie && running.path() == Path::Datagrams => {
-                running.start_over();
+            Advice::ProveAddress if !had_cookie && session.path() == Path::Datagrams => {
+                session.start_over();
                 self.send_digest(cx, prober);
             }
             Advice::ProveAddress | Advice::UseStream => {
-                if running.use_streams() {
+                if session.use_streams() {
                     self.send_digest(cx, prober);
                 } else {
                     self.abandon(cx, prober);
@@ -226,7 +226,7 @@ impl AntiEntropy {
     }
 
     fn reconcile(&mut self, cx: &mut Context, prober: &mut Prober, answer: &Difference) {
-        let Some(salt) = self.session.as_ref().map(|running| running.salt) else {
+        let Some(salt) = self.session.as_ref().map(|session| session.salt) else {
             return;
         };
         if !answer.wanted.is_empty() || !answer.buckets.is_empty() {
@@ -240,7 +240,7 @@ impl AntiEntropy {
             }
         }
         match &self.session {
-            Some(running) if running.is_done() => self.finish(cx),
+            Some(session) if session.is_done() => self.finish(cx),
             Some(_) => self.arm_timeout(cx),
             None => {}
         }
@@ -255,11 +255,11 @@ impl AntiEntropy {
         members: &[NameHash],
         wanted: Vec<ShortId>,
     ) {
-        let Some(running) = &mut self.session else {
+        let Some(session) = &mut self.session else {
             return;
         };
-        running.told += members.len();
-        let path = running.path();
+        session.sent += members.len();
+        let path = session.path();
         if path == Path::Datagrams && wanted.len() <= WANTED_BY_DATAGRAM_MAX {
             let parts = Parts::for_datagrams(cx.datagram_budget());
             let parts = fill_parts(cx, parts, members, wanted.clone());
@@ -287,7 +287,7 @@ impl AntiEntropy {
         Message::Delta(Delta {
             sender: cx.sender(),
             ask,
-            cookie: self.session.as_ref().and_then(|running| running.cookie),
+            cookie: self.session.as_ref().and_then(|session| session.cookie),
             salt,
             wanted: part.wanted.into(),
             records: part.records.into(),

@@ -17,7 +17,7 @@ use crate::wire::{
 /// The maximum number of concurrently served table streams.
 pub const TABLES_SERVED_MAX: usize = 8;
 /// The maximum number of tracked multi-frame deltas.
-pub const ADOPTING_MAX: usize = 256;
+pub const PARTIAL_DELTAS_MAX: usize = 256;
 /// The records hashed per second for other members, which bounds the cost of a digest flood.
 pub const HASHED_PER_SECOND: u32 = 2_000_000;
 
@@ -52,8 +52,8 @@ impl AntiEntropy {
                 ..Answer::default()
             },
         };
-        let question = (digest.sender, digest.ask, digest.cookie);
-        self.send_difference(cx, asked, question, answer);
+        let request = (digest.sender, digest.ask, digest.cookie);
+        self.send_difference(cx, asked, request, answer);
     }
 
     /// Whether `delta` is within the limits. If so, merge its records and call
@@ -75,7 +75,7 @@ impl AntiEntropy {
         if let RequestSource::Stream(stream) = asked {
             adopted += self.partial_deltas.remove(&stream).unwrap_or_default();
             if !delta.last {
-                if self.partial_deltas.len() < ADOPTING_MAX {
+                if self.partial_deltas.len() < PARTIAL_DELTAS_MAX {
                     self.partial_deltas.insert(stream, adopted);
                 } else {
                     cx.count_dropped(Queue::Adopting);
@@ -93,8 +93,8 @@ impl AntiEntropy {
             records,
             ..Answer::default()
         };
-        let question = (delta.sender, delta.ask, delta.cookie);
-        self.send_difference(cx, asked, question, answer);
+        let request = (delta.sender, delta.ask, delta.cookie);
+        self.send_difference(cx, asked, request, answer);
     }
 
     /// Applies the stream limit, and the hashing budget to UDP requests for which the table
@@ -150,10 +150,9 @@ impl AntiEntropy {
             }
             RequestSource::Datagram { from, bytes } => {
                 let own_cookie = self.cookie(cx, from, 0);
-                let question = (ask, own_cookie, answer.adopted);
+                let request = (ask, own_cookie, answer.adopted);
                 let parts = parts.few(DATAGRAMS_MAX);
-                let messages =
-                    self.fit_datagrams(cx, parts, question, (asker, from, bytes, cookie));
+                let messages = self.fit_datagrams(cx, parts, request, (asker, from, bytes, cookie));
                 for message in messages {
                     cx.send(from, &message);
                 }
@@ -166,7 +165,7 @@ impl AntiEntropy {
         &self,
         cx: &Context,
         parts: Option<Vec<Part>>,
-        question: (Ask, Cookie, u32),
+        request: (Ask, Cookie, u32),
         (asker, from, bytes, cookie): (Sender, SocketAddr, usize, Option<Cookie>),
     ) -> Vec<Message> {
         let recorded = cx.address_of(asker.member) == Some(from);
@@ -179,7 +178,7 @@ impl AntiEntropy {
             proven || messages.iter().map(encoded).sum::<usize>() <= bytes
         };
         let can_prove = parts.is_some() && recorded && !shown;
-        let whole = parts.map(|parts| difference_messages(cx, parts, question, Advice::GoOn));
+        let whole = parts.map(|parts| difference_messages(cx, parts, request, Advice::GoOn));
         if let Some(whole) = whole.filter(|whole| small(whole)) {
             return whole;
         }
@@ -188,7 +187,7 @@ impl AntiEntropy {
         } else {
             Advice::UseStream
         };
-        let advice = difference_messages(cx, vec![Part::default()], question, advice);
+        let advice = difference_messages(cx, vec![Part::default()], request, advice);
         if small(&advice) { advice } else { Vec::new() }
     }
 

@@ -11,7 +11,7 @@ const DATAGRAM_TRIES: u8 = 2;
 const TRIES_MAX: u8 = 4;
 /// The maximum number of requests per sync. A reply can cause another request, which a hostile peer
 /// must not keep up.
-const QUESTIONS_MAX: u8 = 32;
+const REQUESTS_MAX: u8 = 32;
 /// The maximum number of datagrams in one reply.
 pub const PARTS_MAX: usize = 8;
 
@@ -34,7 +34,7 @@ struct Open {
 
 /// A sync with one member. It ends after a bounded number of requests, whatever the member replies.
 #[derive(Clone, Debug)]
-pub struct Running {
+pub struct Session {
     pub member: NameHash,
     /// The salt for record ids.
     pub salt: Salt,
@@ -43,29 +43,29 @@ pub struct Running {
     /// Records that changed one of the two tables.
     pub moved: usize,
     /// The number of records sent, which bounds how many the member can claim to have merged.
-    pub told: usize,
+    pub sent: usize,
     /// The number of follow-up syncs left.
     pub follow_ups: u8,
     tries: u8,
-    questions: u8,
+    requests: u8,
     open: Vec<Open>,
 }
 
-impl Running {
+impl Session {
     #[must_use]
     pub fn new(member: NameHash, salt: Salt, path: Path, follow_ups: u8) -> Self {
-        Running {
+        Session {
             member,
             salt,
             cookie: None,
             moved: 0,
-            told: 0,
+            sent: 0,
             follow_ups,
             tries: match path {
                 Path::Datagrams => 0,
                 Path::Streams => DATAGRAM_TRIES,
             },
-            questions: 0,
+            requests: 0,
             open: Vec::new(),
         }
     }
@@ -104,13 +104,13 @@ impl Running {
 
     /// Records a request. Returns `false` at the limit.
     pub fn ask(&mut self, ask: Ask, stream: Option<ExchangeId>) -> bool {
-        self.questions += 1;
+        self.requests += 1;
         self.open.push(Open {
             ask,
             stream,
             heard: 0,
         });
-        self.questions <= QUESTIONS_MAX
+        self.requests <= REQUESTS_MAX
     }
 
     /// Records part of a reply. Returns whether it was expected.
@@ -168,8 +168,8 @@ impl Running {
 mod tests {
     use super::*;
 
-    fn running(path: Path) -> Running {
-        Running::new(NameHash::MIN, Salt(1), path, 0)
+    fn session(path: Path) -> Session {
+        Session::new(NameHash::MIN, Salt(1), path, 0)
     }
 
     const fn part(part: u32, of: u32) -> Place {
@@ -180,21 +180,21 @@ mod tests {
 
     #[test]
     fn two_tries_by_datagram_then_two_by_stream() {
-        let mut exchange = running(Datagrams);
+        let mut exchange = session(Datagrams);
         let mut paths = vec![exchange.path()];
         while exchange.try_again() {
             paths.push(exchange.path());
         }
         assert_eq!(paths, [Datagrams, Datagrams, Streams, Streams]);
-        let mut exchange = running(Datagrams);
+        let mut exchange = session(Datagrams);
         assert!(exchange.use_streams() && exchange.path() == Streams);
         assert!(exchange.try_again() && !exchange.try_again());
-        assert!(running(Streams).use_streams());
+        assert!(session(Streams).use_streams());
     }
 
     #[test]
     fn parts_count_once_in_any_order() {
-        let mut exchange = running(Datagrams);
+        let mut exchange = session(Datagrams);
         assert!(exchange.ask(Ask(7), None));
         assert!(!exchange.answered(Ask(8), Place::ONLY));
         assert!(exchange.answered(Ask(7), part(2, 3)));
@@ -204,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn absurd_places_are_refused() {
-        let mut exchange = running(Datagrams);
+    fn invalid_part_numbers_are_refused() {
+        let mut exchange = session(Datagrams);
         exchange.ask(Ask(7), None);
         for (number, of) in [(0, 0), (3, 3), (0, 9), (u32::MAX, u32::MAX)] {
             assert!(
@@ -214,7 +214,7 @@ mod tests {
             );
         }
         assert!(!exchange.is_done());
-        let mut exchange = running(Streams);
+        let mut exchange = session(Streams);
         exchange.ask(Ask(7), Some(ExchangeId(1)));
         assert!(exchange.answered(Ask(7), part(0, u32::MAX)) && exchange.awaits(ExchangeId(1)));
         assert!(exchange.answered(Ask(7), part(u32::MAX, 0)) && exchange.is_done());
@@ -222,10 +222,10 @@ mod tests {
 
     #[test]
     fn a_peer_cannot_make_it_ask_for_ever() {
-        let mut exchange = running(Streams);
+        let mut exchange = session(Streams);
         let asked = (0..1000)
             .take_while(|&n| exchange.ask(Ask(n), None))
             .count();
-        assert_eq!(asked, usize::from(QUESTIONS_MAX));
+        assert_eq!(asked, usize::from(REQUESTS_MAX));
     }
 }

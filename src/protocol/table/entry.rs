@@ -73,13 +73,13 @@ impl<A> Entry<A> {
 
 impl<A> Entry<A> {
     /// Merges the heartbeat version, which is valid only within its generation.
-    pub(super) fn join_version(&mut self, before: &Record, told: &RecordUpdate) {
-        let life = self.record.standing.generation;
-        if before.standing.generation != life {
+    pub(super) fn join_version(&mut self, before: &Record, incoming: &RecordUpdate) {
+        let generation = self.record.standing.generation;
+        if before.standing.generation != generation {
             self.version = Version::default();
         }
-        if told.record.standing.generation == life {
-            self.version = self.version.max(told.version);
+        if incoming.record.standing.generation == generation {
+            self.version = self.version.max(incoming.version);
         }
     }
 
@@ -88,7 +88,7 @@ impl<A> Entry<A> {
     pub(super) fn note_since(
         &mut self,
         before: Standing,
-        told: Standing,
+        incoming: Standing,
         now: Instant,
         decided: Instant,
     ) -> bool {
@@ -99,7 +99,7 @@ impl<A> Entry<A> {
             || (gone && after != before);
         if another {
             self.since = if gone { decided } else { now };
-        } else if gone && told == after {
+        } else if gone && incoming == after {
             self.since = self.since.min(decided);
         }
         another

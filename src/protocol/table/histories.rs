@@ -131,7 +131,7 @@ impl History {
             };
             let now = node.clock(0);
             for known in [&own, &record] {
-                node.table.merge(now, &told(known, 0), || ());
+                node.table.merge(now, &incoming(known, 0), || ());
             }
             node
         };
@@ -249,7 +249,7 @@ impl History {
         {
             let mut record = self.record.clone();
             record.standing = held.with_status(Status::Dead);
-            node.table.merge(now, &told(&record, 0), || ());
+            node.table.merge(now, &incoming(&record, 0), || ());
         }
         if at % SWEEP == node.sweeps_at {
             node.had_purged |= node.table.sweep(now).contains(&dead);
@@ -280,7 +280,7 @@ impl History {
     }
 }
 
-fn told(record: &Record, age: u32) -> RecordUpdate {
+fn incoming(record: &Record, age: u32) -> RecordUpdate {
     RecordUpdate {
         record: record.clone().into(),
         version: Version(1),
@@ -330,16 +330,16 @@ fn nothing_comes_back_in_twenty_thousand_histories() {
 /// Restarted ages keep a tombstone forever, and gossiping it until the end returns it to nodes that
 /// have purged it.
 #[test]
-fn ages_that_restart_or_are_told_to_the_end_are_caught() {
+fn restarted_ages_and_gossip_until_expiry_are_caught() {
     let restarted = histories(100, Trouble::Cut, 0.45, Ages::Restarted);
     assert!(restarted.immortal > 10 && restarted.back > 10);
-    let told = histories(100, Trouble::Cut, 0.45, Ages::ToldUntilTheEnd);
-    assert!(told.back > 10 && told.immortal == 0);
+    let incoming = histories(100, Trouble::Cut, 0.45, Ages::ToldUntilTheEnd);
+    assert!(incoming.back > 10 && incoming.immortal == 0);
 }
 
 /// Withholding verdicts for longer than tombstones live resurrects the member.
 #[test]
-fn a_brake_that_does_not_let_go_is_caught() {
+fn withholding_verdicts_forever_is_caught() {
     let trouble = Trouble::Braked { released: false };
     assert!(histories(100, trouble, 3.0, Ages::Carried).risen > 10);
 }

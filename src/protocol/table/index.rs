@@ -14,7 +14,7 @@ const STEP: usize = 8;
 pub struct Index {
     members: Vec<NameHash>,
     /// The entry index for each ring position.
-    places: Vec<u32>,
+    slots: Vec<u32>,
 }
 
 impl Index {
@@ -27,13 +27,13 @@ impl Index {
     /// The entry index of `member`.
     #[must_use]
     pub fn find(&self, member: NameHash) -> Option<usize> {
-        Some(self.place(self.position(member).ok()?))
+        Some(self.slot(self.position(member).ok()?))
     }
 
     /// The entry index of the member at `position`.
     #[must_use]
-    pub fn place(&self, position: usize) -> usize {
-        self.places[position] as usize
+    pub fn slot(&self, position: usize) -> usize {
+        self.slots[position] as usize
     }
 
     /// The ring position of `member`, or as the error its insertion point.
@@ -109,42 +109,42 @@ impl Index {
     /// Makes room for exactly `more` members.
     pub fn reserve(&mut self, more: usize) {
         self.members.reserve_exact(more);
-        self.places.reserve_exact(more);
+        self.slots.reserve_exact(more);
     }
 
     /// Inserts `member` or updates its entry index.
-    pub fn set(&mut self, member: NameHash, place: usize) {
-        let place = place as u32; // at most `MEMBERS_MAX`
+    pub fn set(&mut self, member: NameHash, slot: usize) {
+        let slot = slot as u32; // at most `MEMBERS_MAX`
         match self.position(member) {
-            Ok(position) => self.places[position] = place,
+            Ok(position) => self.slots[position] = slot,
             Err(position) => {
                 grow_gently(&mut self.members);
-                grow_gently(&mut self.places);
+                grow_gently(&mut self.slots);
                 self.members.insert(position, member);
-                self.places.insert(position, place);
+                self.slots.insert(position, slot);
             }
         }
     }
 
     /// Appends a member that sorts after all others.
-    pub fn push(&mut self, member: NameHash, place: usize) {
+    pub fn push(&mut self, member: NameHash, slot: usize) {
         debug_assert!(self.members.last().is_none_or(|&last| last < member));
         self.members.push(member);
-        self.places.push(place as u32);
+        self.slots.push(slot as u32);
     }
 
     /// Removes `member` if present.
     pub fn remove(&mut self, member: NameHash) {
         if let Ok(position) = self.position(member) {
             self.members.remove(position);
-            self.places.remove(position);
+            self.slots.remove(position);
         }
     }
 
     /// All members with their entry indices.
     pub fn iter(&self) -> impl Iterator<Item = (NameHash, usize)> {
-        let places = self.places.iter().map(|&place| place as usize);
-        self.members.iter().copied().zip(places)
+        let slots = self.slots.iter().map(|&slot| slot as usize);
+        self.members.iter().copied().zip(slots)
     }
 }
 
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_hash_means_one_member_or_nobody_wherever_it_is_looked_for_first() {
+    fn a_half_hash_matches_only_a_unique_member_from_any_hint() {
         let mut index = Index::default();
         for hash in [
             1,

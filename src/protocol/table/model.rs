@@ -41,15 +41,15 @@ impl Held {
     }
 
     /// Merges a claim and returns whether anything changed.
-    fn join(&mut self, told: &Record, now: Instant, decided: Instant) -> bool {
+    fn join(&mut self, incoming: &Record, now: Instant, decided: Instant) -> bool {
         let before = self.record.clone();
-        self.record.merge(told);
+        self.record.merge(incoming);
         let (was, is) = (before.standing, self.record.standing);
         let another_end = !self.is_active() && is != was;
         if is.status != was.status || is.instance() != was.instance() || another_end {
             self.since = if self.is_active() { now } else { decided };
             self.listed = self.is_active() || now.since(decided) < RETENTION;
-        } else if !self.is_active() && told.standing == is {
+        } else if !self.is_active() && incoming.standing == is {
             self.since = self.since.min(decided);
         }
         let changed = self.record != before;
@@ -108,14 +108,14 @@ impl Pair {
             standing,
             metadata: None,
         };
-        let told = RecordUpdate {
+        let update = RecordUpdate {
             record: record.clone().into(),
             version: Version(1),
             age: Age(hours * 3600),
             lease_left: Duration::ZERO,
         };
         let (now, decided) = (self.now, self.now.before(hours * HOUR));
-        let change = self.table.merge(now, &told, || ());
+        let change = self.table.merge(now, &update, || ());
         let changed = match self.map.get_mut(&record.name.hash()) {
             Some(held) => held.join(&record, now, decided),
             None => self.learn(record, decided),
@@ -208,12 +208,16 @@ fn steps(names: usize, most: usize) -> impl Strategy<Value = Vec<Step>> {
     let standing = (1..4u64, 0..3u32, prop::sample::select(statuses));
     let standing = (standing, prop::bool::weighted(0.1));
     let standing = standing.prop_map(|((generation, incarnation, status), forgotten)| {
-        let told = Standing {
+        let incoming = Standing {
             incarnation: Incarnation(incarnation),
             status,
             ..Standing::alive(Generation(generation), NodeId(1))
         };
-        if forgotten { told.forgotten() } else { told }
+        if forgotten {
+            incoming.forgotten()
+        } else {
+            incoming
+        }
     });
     let hours = prop::sample::select(&[0u32, 0, 0, 3, 9, 10, 25][..]);
     let step = prop_oneof![

@@ -20,16 +20,16 @@ impl<A> Table<A> {
         if self.gone.members().is_empty() {
             return Vec::new();
         }
-        let passed = |place: usize, times: u32| {
-            now.since(self.entries[place].since) >= self.retention.saturating_mul(times)
+        let passed = |slot: usize, times: u32| {
+            now.since(self.entries[slot].since) >= self.retention.saturating_mul(times)
         };
         let passed = |times: u32| -> Vec<(NameHash, usize)> {
             let gone = self.gone.iter();
-            gone.filter(|&(_, place)| passed(place, times)).collect()
+            gone.filter(|&(_, slot)| passed(slot, times)).collect()
         };
         let (unlisted, purged) = (passed(1), passed(2));
-        for (member, place) in unlisted {
-            let entry = &mut self.entries[place];
+        for (member, slot) in unlisted {
+            let entry = &mut self.entries[slot];
             let before = entry.listed_hash();
             if std::mem::take(&mut entry.listed) {
                 self.list_dead(member, false);
@@ -53,7 +53,7 @@ impl<A> Table<A> {
             let age = now.since(entry.since);
             age + margin >= self.retention && age <= self.retention + margin
         };
-        let entries = self.gone.iter().map(|(_, place)| &self.entries[place]);
+        let entries = self.gone.iter().map(|(_, slot)| &self.entries[slot]);
         let mut near: Vec<&Entry<A>> = entries.filter(near).collect();
         near.sort_unstable_by_key(|entry| (entry.since, entry.record.name.hash()));
         let (listed, retired): (Vec<_>, Vec<_>) = near.into_iter().partition(|it| it.listed);
@@ -74,23 +74,23 @@ impl<A> Table<A> {
 
     /// Whether the update dates a known death or leave much later than this table does.
     #[must_use]
-    pub fn is_younger(&self, now: Instant, told: &RecordUpdate) -> bool {
-        let Some(entry) = self.get(told.record.name.hash()) else {
+    pub fn is_younger(&self, now: Instant, incoming: &RecordUpdate) -> bool {
+        let Some(entry) = self.get(incoming.record.name.hash()) else {
             return false;
         };
         let standing = entry.record.standing;
-        let decided = now.before(told.age.duration());
-        standing == told.record.standing
+        let decided = now.before(incoming.age.duration());
+        standing == incoming.record.standing
             && !standing.status.is_active()
             && decided > entry.since + AGE_MARGIN
     }
 
     /// Removes a dead or left member.
     pub(super) fn purge(&mut self, member: NameHash) {
-        let Some(place) = self.gone.find(member) else {
+        let Some(slot) = self.gone.find(member) else {
             return;
         };
         self.gone.remove(member);
-        self.take_out(place);
+        self.remove_entry(slot);
     }
 }

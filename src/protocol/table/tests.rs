@@ -25,10 +25,10 @@ fn table() -> Table<()> {
 }
 
 fn merge(table: &mut Table<()>, now: Instant, record: &Record) -> Option<Change> {
-    table.merge(now, &told(record, Age(0)), || ())
+    table.merge(now, &incoming(record, Age(0)), || ())
 }
 
-fn told(record: &Record, age: Age) -> RecordUpdate {
+fn incoming(record: &Record, age: Age) -> RecordUpdate {
     RecordUpdate {
         record: record.clone().into(),
         version: Version(1),
@@ -125,17 +125,17 @@ fn repeated_verdicts_keep_the_first_time_of_death() {
 }
 
 #[test]
-fn old_deaths_of_strangers_are_not_learnt() {
+fn expired_deaths_of_unknown_members_are_ignored() {
     let mut table = table();
     let now = Instant::ORIGIN + 100 * HOUR;
     let dead = record("a", 1, 0, Status::Dead);
-    let mut merge = |age| table.merge(now, &told(&dead, Age(age)), || ());
+    let mut merge = |age| table.merge(now, &incoming(&dead, Age(age)), || ());
     assert_eq!(merge(24 * 3600), None);
     assert!(merge(24 * 3600 - 1).is_some());
 }
 
 #[test]
-fn a_fence_lets_a_new_life_pass() {
+fn a_tombstone_admits_a_new_generation() {
     let mut table = table();
     let death = Instant::ORIGIN + 100 * HOUR;
     merge(&mut table, death, &record("a", 5, 0, Status::Dead));

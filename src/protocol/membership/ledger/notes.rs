@@ -60,7 +60,7 @@ impl AccusationNote {
 
     /// Whether the claim is suspect or dead.
     #[must_use]
-    pub fn is_doubt(&self) -> bool {
+    pub fn is_accusation(&self) -> bool {
         matches!(self.status, Status::Suspect | Status::Dead)
     }
 

@@ -65,17 +65,17 @@ mod tests {
     fn reports_add_up_and_the_oldest_make_room() {
         let member = |n: usize| NameHash::from_wire((n as u64).to_be_bytes());
         let at = Instant::ORIGIN;
-        let mut book = TrafficLog::default();
+        let mut ledgers = TrafficLog::default();
         for revision in 0..3 {
-            book.note(member(0), (2, 0), (at, revision));
+            ledgers.note(member(0), (2, 0), (at, revision));
         }
-        let note = *book.get(member(0)).expect("kept");
+        let note = *ledgers.get(member(0)).expect("kept");
         assert_eq!((note.answered, note.failed), (6, 0));
         assert_eq!((note.answered_at, note.failed_at), (Some(at), None));
         for n in 1..=TRAFFIC_MAX {
-            book.note(member(n), (0, 1), (at, 3 + n as u64));
+            ledgers.note(member(n), (0, 1), (at, 3 + n as u64));
         }
-        assert_eq!(book.get(member(0)), None);
-        assert_eq!(book.revisions().count(), TRAFFIC_MAX);
+        assert_eq!(ledgers.get(member(0)), None);
+        assert_eq!(ledgers.revisions().count(), TRAFFIC_MAX);
     }
 }

@@ -41,7 +41,7 @@ fn probes(cluster: &[NameHash], absent: usize, seconds: u64) -> BTreeMap<NameHas
         let others: Vec<_> = cluster.iter().copied().filter(|&m| m != observer).collect();
         let mut slots = Slots::new(observer, PERIOD, Instant::ORIGIN + PERIOD);
         for &member in &cluster[..absent] {
-            slots.doubt(member, end);
+            slots.distrust(member, end);
         }
         while let Some(due) = slots.next_due(&others, start).filter(|&due| due < end) {
             for target in take_all(&mut slots, due, &others, start) {
@@ -73,7 +73,7 @@ fn every_member_is_probed_once_in_each_of_its_periods() {
 }
 
 #[test]
-fn others_stand_in_for_observers_in_doubt() {
+fn others_cover_for_suspect_observers() {
     for (size, absent) in [(3, 1), (5, 2), (9, 3), (10, 2), (20, 3), (128, 8)] {
         let cluster = members(size);
         let probes = probes(&cluster, absent, 42);
@@ -88,16 +88,16 @@ fn others_stand_in_for_observers_in_doubt() {
 }
 
 #[test]
-fn a_doubt_ends() {
+fn distrust_expires() {
     let cluster = members(20);
     let others = &cluster[1..];
     let mut slots = Slots::new(cluster[0], PERIOD, Instant::ORIGIN);
     let usual = slots.observed(others, start);
-    slots.doubt(usual[0], Instant::ORIGIN + 3 * PERIOD);
+    slots.distrust(usual[0], Instant::ORIGIN + 3 * PERIOD);
     assert!(slots.observed(others, start).len() > usual.len());
     take_all(&mut slots, Instant::ORIGIN + 3 * PERIOD, others, start);
     assert_eq!(slots.observed(others, start), usual);
-    slots.doubt(usual[0], Instant::FAR_FUTURE);
+    slots.distrust(usual[0], Instant::FAR_FUTURE);
     assert!(slots.observed(others, start).len() > usual.len());
     slots.heard(usual[0], None);
     assert_eq!(slots.observed(others, start), usual, "a new life");
