@@ -90,38 +90,8 @@ impl Subsystems {
             (Exchange::Ping | Exchange::AskHolder { .. }, Message::WrongTarget(answer)) => {
                 self.on_wrong_target(cx, &answer);
             }
-            (Exchange::Join { .. }, Message::EventHeads(heads)) => {
-                self.piggyback.events.on_join_heads(exchange, &heads);
-            }
-            (Exchange::Join { .. }, Message::KeyringTold(incoming)) => {
-                if !self.piggyback.keys.merge(cx, &incoming) {
-                    cx.reject(Rejection::Unsolicited);
-                }
-            }
-            (Exchange::Join { address, .. }, Message::Table(table)) => {
-                self.on_join_table(cx, exchange, address, &table);
-            }
-            (Exchange::Join { address, asked, .. }, Message::Refused(refused)) => {
-                cx.close_exchange(exchange);
-                if let Some(fence) = self.lifecycle.on_refused(
-                    cx,
-                    &mut self.piggyback.events,
-                    &mut self.prober,
-                    &mut self.membership,
-                    (address, asked),
-                    &refused,
-                ) {
-                    self.become_forgotten(cx, fence);
-                }
-            }
-            (Exchange::Join { address, .. }, Message::Busy(busy)) => {
-                cx.close_exchange(exchange);
-                self.lifecycle.on_join_busy(cx, address, &busy);
-            }
-            (Exchange::Join { address, asked }, Message::Superseded(superseded)) => {
-                cx.close_exchange(exchange);
-                self.lifecycle
-                    .on_superseded(cx, (address, asked), superseded.generation);
+            (Exchange::Join { address, asked }, message) => {
+                self.on_join_reply(cx, exchange, (address, asked), message);
             }
             (Exchange::Tables, Message::Difference(answer)) => {
                 self.on_difference(cx, ReplySource::Stream(exchange), &answer);
@@ -153,6 +123,51 @@ impl Subsystems {
                 self.piggyback
                     .events
                     .on_event_values(cx, exchange, member, &values);
+            }
+            _ => cx.reject(Rejection::Unsolicited),
+        }
+    }
+
+    fn on_join_reply(
+        &mut self,
+        cx: &mut Context,
+        exchange: ExchangeId,
+        (address, asked): (SocketAddr, SocketAddr),
+        message: Message,
+    ) {
+        match message {
+            Message::EventHeads(heads) => {
+                self.piggyback.events.on_join_heads(exchange, &heads);
+            }
+            Message::KeyringTold(incoming) => {
+                if !self.piggyback.keys.merge(cx, &incoming) {
+                    cx.reject(Rejection::Unsolicited);
+                }
+            }
+            Message::Table(table) => {
+                self.on_join_table(cx, exchange, address, &table);
+            }
+            Message::Refused(refused) => {
+                cx.close_exchange(exchange);
+                if let Some(tombstone) = self.lifecycle.on_refused(
+                    cx,
+                    &mut self.piggyback.events,
+                    &mut self.prober,
+                    &mut self.membership,
+                    (address, asked),
+                    &refused,
+                ) {
+                    self.become_forgotten(cx, tombstone);
+                }
+            }
+            Message::Busy(busy) => {
+                cx.close_exchange(exchange);
+                self.lifecycle.on_join_busy(cx, address, &busy);
+            }
+            Message::Superseded(superseded) => {
+                cx.close_exchange(exchange);
+                self.lifecycle
+                    .on_superseded(cx, (address, asked), superseded.generation);
             }
             _ => cx.reject(Rejection::Unsolicited),
         }

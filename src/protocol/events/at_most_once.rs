@@ -3,6 +3,7 @@
 //! An early event waits briefly for its predecessors. Any that arrive after it are dropped.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,8 +64,8 @@ impl AtMostOnce {
 
     /// The window of `series`, for which an older one may be evicted.
     fn track(&mut self, series: Series) -> Option<&mut Window> {
-        if !self.windows.contains_key(&series) {
-            self.windows.insert(series, Window::default());
+        if let Entry::Vacant(entry) = self.windows.entry(series) {
+            entry.insert(Window::default());
             let mut of_origin = self.windows.range(Series::all_of(series.origin));
             let evicted = match of_origin.nth_back(SERIES_PER_ORIGIN_MAX) {
                 Some((oldest, _)) => Some(oldest),

@@ -19,7 +19,7 @@ use crate::protocol::probe::{self, Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
-use crate::wire::Update;
+use crate::wire::{Target, Update};
 
 /// The maximum number of removals tracked at once.
 pub const REMOVALS_MAX: usize = 64;
@@ -251,8 +251,12 @@ impl Lifecycle {
                 if membership.last_contact() < *since && cx.table.active().len() > 1 {
                     *until = (*until).max(now + ANSWER_MARGIN);
                 }
-                let (generation, left) = (*generation, until.since(now));
-                self.decide_forgetting(cx, piggyback, prober, membership, member, generation, left);
+                let target = Target {
+                    member,
+                    generation: *generation,
+                };
+                let left = until.since(now);
+                self.decide_forgetting(cx, piggyback, prober, membership, target, left);
             }
             Some(Stage::Confirming { .. }) => self.confirm_round(cx, prober, member),
             Some(Stage::Refused { .. } | Stage::Confirmed) | None => {}
@@ -265,8 +269,7 @@ impl Lifecycle {
         piggyback: &mut Piggyback,
         prober: &mut Prober,
         membership: &mut Membership,
-        member: NameHash,
-        generation: Generation,
+        Target { member, generation }: Target,
         left: Duration,
     ) {
         let Some(entry) = cx.table.get(member) else {

@@ -2,7 +2,6 @@
 
 use super::Membership;
 use super::deferred::Deferred;
-use super::updates::Source;
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::{Context, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator};
@@ -147,15 +146,7 @@ impl Membership {
         };
         if let Some(change) = cx.merge(&incoming) {
             let evidence = self.record_remote_verdict(cx, member, &change);
-            self.apply_change(
-                cx,
-                gossip,
-                prober,
-                member,
-                &change,
-                Source::Peer,
-                Some(evidence),
-            );
+            self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
     }
 }

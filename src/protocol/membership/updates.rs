@@ -86,7 +86,10 @@ impl Membership {
             cx.timers.set(Timer::ForeignSuspicion(member), now, wait);
         }
         let evidence = self.record_remote_verdict(cx, member, &change);
-        self.apply_change(cx, gossip, prober, member, &change, source, Some(evidence));
+        match source {
+            Source::Peer => self.apply_change(cx, gossip, prober, member, &change, Some(evidence)),
+            Source::JoinTable => self.apply_locally(cx, prober, member, &change, Some(evidence)),
+        }
         true
     }
 
@@ -166,15 +169,7 @@ impl Membership {
         let update = restated(entry, standing);
         if let Some(change) = cx.merge(&update) {
             self.record_verdict(cx, member, change.after, &evidence);
-            self.apply_change(
-                cx,
-                gossip,
-                prober,
-                member,
-                &change,
-                Source::Peer,
-                Some(evidence),
-            );
+            self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
     }
 
@@ -191,7 +186,7 @@ impl Membership {
         };
         let update = restated(entry, entry.record.standing.forgotten());
         if let Some(change) = cx.merge(&update) {
-            self.apply_change(cx, gossip, prober, member, &change, Source::Peer, None);
+            self.apply_change(cx, gossip, prober, member, &change, None);
         }
         // A node without peers is a cluster of one.
         if cx.table.active().is_empty() {
@@ -243,7 +238,24 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
         change: &Change,
-        source: Source,
+        evidence: Option<Evidence>,
+    ) {
+        self.apply_locally(cx, prober, member, change, evidence);
+        let form = if change.is_new_instance() || change.metadata {
+            Form::Record
+        } else {
+            Form::Status
+        };
+        gossip.publish(cx, member, form, urgency(change));
+    }
+
+    /// Like [`Self::apply_change`], without gossiping the change.
+    fn apply_locally(
+        &mut self,
+        cx: &mut Context,
+        prober: &mut Prober,
+        member: NameHash,
+        change: &Change,
         evidence: Option<Evidence>,
     ) {
         let after = change.after;
@@ -280,15 +292,6 @@ impl Membership {
             self.drop_loss_test(cx, member);
         }
         prober.on_member_change(cx, member, change);
-        if source == Source::Peer {
-            let form = if new_instance || change.metadata {
-                Form::Record
-            } else {
-                Form::Status
-            };
-            let urgency = urgency(change);
-            gossip.publish(cx, member, form, urgency);
-        }
         cx.emit_change(member, change, evidence);
     }
 }
