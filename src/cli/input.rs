@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::output::print_stderr;
-use super::{EXIT_USAGE, Failure};
+use super::{EXIT_FAILED, EXIT_USAGE, Failure};
 use crate::daemon::settings::{Text, add_tag, tag_list_warning};
 use crate::member::Tags;
 
@@ -25,7 +25,14 @@ pub(super) fn idempotency_key(text: &str) -> Result<String, String> {
 pub(super) fn tags(arguments: &[String]) -> Result<Tags, Failure> {
     let mut tags = Tags::new();
     for argument in arguments {
-        add_tag(&mut tags, argument).map_err(|reason| Failure::new(EXIT_USAGE, reason))?;
+        // A key that the agent would reject has the exit code of a rejected request.
+        let key = argument.split('=').next().unwrap_or_default();
+        let code = if key.is_empty() || tags.contains_key(key) {
+            EXIT_USAGE
+        } else {
+            EXIT_FAILED
+        };
+        add_tag(&mut tags, argument).map_err(|reason| Failure::new(code, reason))?;
         warn_of_tag_list(argument);
     }
     Ok(tags)

@@ -137,7 +137,7 @@ impl Settings {
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Settings, SettingsError> {
-        addresses::resolve_gossip(AgentConfig::load(Phase::Startup, flags, env)?)
+        addresses::into_settings(AgentConfig::load(Phase::Startup, flags, env)?)
     }
 
     /// Like [`Settings::load`], for reloading a running agent.
@@ -148,7 +148,7 @@ impl Settings {
         flags: &Flags,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Settings, SettingsError> {
-        addresses::resolve_gossip(AgentConfig::load(Phase::Reload, flags, env)?)
+        addresses::into_settings(AgentConfig::load(Phase::Reload, flags, env)?)
     }
 
     /// Sets the member name. A name too long for the wire is shortened, and gossiped in full as

@@ -305,6 +305,19 @@ impl Drop for Agent {
 fn send(signal: Signal, child: &Child) {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     kill_process(pid.expect("a process number"), signal).expect("it is ours and runs");
+    // Signals are asynchronous: on a busy machine a thread could still answer a probe.
+    if signal == Signal::STOP {
+        poll("the process to stop", || is_stopped(child).then_some(()));
+    }
+}
+
+fn is_stopped(child: &Child) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", child.id()));
+    threads
+        .expect("the process exists")
+        .flatten()
+        .filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok())
+        .all(|stat| stat.contains(") T ") || stat.contains(") Z "))
 }
 
 /// Calls `question` until it returns a value.

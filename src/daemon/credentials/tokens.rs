@@ -211,7 +211,11 @@ mod tests {
             assert!(!error.contains("hunter2"), "{error}");
         }
         let long = format!("alice:{}", "x".repeat(TOKEN_BYTES_MAX + 1));
-        assert!(parsed(&long).expect_err("long").contains("1024"));
+        assert!(
+            parsed(&long)
+                .expect_err("long")
+                .contains("longer than 1024")
+        );
         let many: String = (0..=TOKENS_MAX).map(|n| format!("a:{n}\n")).collect();
         assert!(parsed(&many).expect_err("many").starts_with("t:1025: "));
         assert!(

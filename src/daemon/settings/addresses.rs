@@ -110,8 +110,15 @@ pub(super) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), 
     Ok(())
 }
 
-/// Resolves `bind` and `advertise` once, because [`Settings`] holds only socket addresses.
-pub(super) fn resolve_gossip(config: AgentConfig) -> Result<Settings, SettingsError> {
+/// Reduces `config` to [`Settings`], which holds only resolved addresses and no webhook secrets.
+pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
+    if !config.signing.is_empty() {
+        let reason = "webhook secrets need the `rumord agent` command; remove them or run that";
+        return Err(SettingsError::at(
+            &Place::Flag("--config".into()),
+            reason.to_owned(),
+        ));
+    }
     let resolve = |key: &str, spec: &AddressSpec, port| {
         let place = Place::Flag(format!("--{key}"));
         spec.listen_address(port)

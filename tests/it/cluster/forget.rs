@@ -159,6 +159,11 @@ fn who_was_removed_while_it_stood_still_says_so_and_comes_back_by_joining() {
 #[test]
 fn the_last_survivor_forgets_by_force_and_serves_discovery_again() {
     let [survivor, second, third] = three("local");
+    let offered = second.put("/v1/self/services/web", r#"{"port":80}"#);
+    assert_eq!(offered.map(|response| response.status), Some(201));
+    survivor.wait_for("the service", |table| {
+        member(table, "n2")["services"][0]["port"] == 80
+    });
     drop([second, third]);
     survivor.wait_for("both peers dead", |table| count(table, "dead") == 2);
     survivor.wait_for_status("/v1/sd/prometheus", 503);

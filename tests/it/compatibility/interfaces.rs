@@ -172,3 +172,29 @@ fn clients_and_agents_of_either_version_work_together() {
         }
     }
 }
+
+#[test]
+fn exit_codes_remain() {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let commands = [
+        "tags set a:b=1",
+        "tags set =1",
+        "tags set a=1 a=2",
+        "forget nobody",
+        "explain nobody",
+        "members --status bogus",
+        "keys list",
+        "outbox redrive 9",
+        "wait --alive 5 --timeout 100ms",
+    ];
+    let exit_codes = |program: &str| {
+        let agent = start(program);
+        commands.map(|command| {
+            let arguments: Vec<_> = command.split(' ').chain(["--http", &agent.http]).collect();
+            (command, tools::run(program, &arguments, "").status.code())
+        })
+    };
+    assert_eq!(exit_codes(PROGRAM), exit_codes(&released));
+}
