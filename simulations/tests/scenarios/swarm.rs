@@ -46,6 +46,14 @@ fn a_gap_covers_events_that_no_alive_member_has() {
     assert_eq!(attempt(&plan, Manner::PLAIN).failure, None, "{plan}");
 }
 
+/// Peers refuse an evicted member's fetches for a minute. On its return, it must still search for
+/// the few members that have the events.
+#[test]
+fn refused_fetches_do_not_shorten_the_search_for_an_event() {
+    let plan = Plan::draw(810_199).keeping(&[5, 10, 15].into());
+    assert_eq!(attempt(&plan, Manner::PLAIN).failure, None, "{plan}");
+}
+
 #[test]
 fn a_replay_is_the_same_run() {
     let once = printed(&["replay", "--seed", "3"]);

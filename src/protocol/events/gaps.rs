@@ -36,9 +36,18 @@ pub struct Gaps {
     local: BTreeMap<EventSpan, Option<Generation>>,
     /// Gaps that other members reported in this node's events.
     reported: BTreeSet<(EventSpan, NameHash)>,
-    /// For each origin whose fetches are failing: the generation concerned and the time of the first
-    /// failure. One clock per origin lets a run of expired series time out together.
-    stalls: BTreeMap<NameHash, (Generation, Instant)>,
+    /// The origins whose fetches are failing.
+    stalls: BTreeMap<NameHash, Stall>,
+}
+
+/// The timeouts of one origin. They carry over a skip, so a run of expired series times out together.
+#[derive(Clone, Copy, Debug)]
+struct Stall {
+    generation: Generation,
+    /// The first denial. Earlier failures do not count, because no peer was searched.
+    denied_at: Option<Instant>,
+    /// The first failure while later events were waiting.
+    blocked_at: Option<Instant>,
 }
 
 impl Gaps {
@@ -84,25 +93,35 @@ impl Gaps {
     /// Stops the origin's clock after an event of `series` was delivered.
     pub fn note_progress(&mut self, series: Series) {
         let stall = self.stalls.get(&series.origin);
-        if stall.is_some_and(|&(generation, _)| series.generation <= generation) {
+        if stall.is_some_and(|it| series.generation <= it.generation) {
             self.stalls.remove(&series.origin);
         }
     }
 
-    /// Records a failed fetch and returns how long the origin's fetches have been failing.
-    fn note_failure(&mut self, series: Series, now: Instant) -> Duration {
-        let stall = self
-            .stalls
-            .entry(series.origin)
-            .or_insert((series.generation, now));
-        stall.0 = series.generation;
-        now.since(stall.1)
+    /// Records a fruitless fetch and starts the timeouts that apply.
+    fn note_failure(
+        &mut self,
+        series: Series,
+        denied: bool,
+        blocking: bool,
+        now: Instant,
+    ) -> Stall {
+        let earlier = self.stalls.get(&series.origin);
+        let stall = Stall {
+            generation: series.generation,
+            denied_at: earlier
+                .and_then(|it| it.denied_at)
+                .or(denied.then_some(now)),
+            blocked_at: blocking.then(|| earlier.and_then(|it| it.blocked_at).unwrap_or(now)),
+        };
+        self.stalls.insert(series.origin, stall);
+        stall
     }
 
     /// Moves the origin's clock on from a skipped series, so that any delivery stops it.
     fn note_skip(&mut self, origin: NameHash) {
         if let Some(stall) = self.stalls.get_mut(&origin) {
-            stall.0 = Generation(u64::MAX);
+            stall.generation = Generation(u64::MAX);
         }
     }
 
@@ -122,11 +141,16 @@ impl UserEvents {
         if self.sequencer.is_blocked(series) {
             return None;
         }
-        let waited = self.gaps.note_failure(series, cx.now);
         let (active, dead) = (cx.table.active().len(), cx.table.dead().len());
         let origin_is_up = cx.table.is_active(series.origin);
         let running = origin_is_up && !has_ended(cx, series);
         let blocking = self.sequencer.is_blocking(series);
+        let stall = self
+            .gaps
+            .note_failure(series, denials.members > 0, blocking, cx.now);
+        let elapsed = |since: Option<Instant>, timeout: Duration| {
+            since.is_some_and(|at| cx.now.since(at) >= timeout)
+        };
         let upto = match denials.first {
             Some(first) => first - 1,
             // The origin has not sent these events; skipping them would drop its future ones.
@@ -146,8 +170,8 @@ impl UserEvents {
             quorum
         };
         let lost = certain
-            || (denied && waited >= DENIED_TIMEOUT)
-            || (blocking && waited >= BLOCKED_TIMEOUT);
+            || (denied && elapsed(stall.denied_at, DENIED_TIMEOUT))
+            || elapsed(stall.blocked_at, BLOCKED_TIMEOUT);
         let buffered = self.sequencer.first_buffered(series);
         lost.then(|| buffered.map_or(upto, |next| upto.min(next - 1)))
     }
