@@ -8,6 +8,8 @@ use crate::tools;
 
 /// Default number of concurrent tests. They mostly wait, so the CPU count is irrelevant.
 const THREADS: usize = 6;
+/// The same for slow tests, whose larger clusters would saturate two cores.
+const SLOW_THREADS: usize = 3;
 
 /// A named test.
 pub struct Case {
@@ -20,7 +22,10 @@ pub struct Case {
 /// Runs the tests that the command line selects. Those in `slow` need `--ignored`.
 pub fn run(quick: Vec<Case>, slow: Vec<Case>) -> ExitCode {
     let mut arguments = Arguments::from_args();
-    arguments.test_threads.get_or_insert(THREADS);
+    let runs_slow = arguments.ignored || arguments.include_ignored;
+    arguments
+        .test_threads
+        .get_or_insert(if runs_slow { SLOW_THREADS } else { THREADS });
     let prepared = tools::prepare();
     let required = std::env::var_os("RUMORD_REQUIRE_TOOLS").is_some_and(|value| value == "1");
     let trial = |case: Case| {

@@ -48,6 +48,7 @@ pub struct Node<'a> {
     member: AtomicBool,
     tail: Mutex<Tail>,
     samples: Mutex<Samples>,
+    restarting: Mutex<()>,
     /// Whether it was started and has not yet been seen as a member by all.
     joining: AtomicBool,
     /// Start of its uninterrupted membership.
@@ -72,6 +73,7 @@ impl<'a> Node<'a> {
             member: AtomicBool::new(false),
             tail: Mutex::new(Tail::default()),
             samples: Mutex::new(Samples::default()),
+            restarting: Mutex::new(()),
             joining: AtomicBool::new(false),
             member_since: Mutex::new(Instant::now()),
         }
@@ -133,6 +135,11 @@ impl<'a> Node<'a> {
         *lock(&self.agent) = Some(agent);
         self.joining.store(true, Ordering::Relaxed);
         self.member.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits for a restart in progress, so that a slow start cannot overlap the next one.
+    pub fn begin_restart(&self) -> MutexGuard<'_, ()> {
+        lock(&self.restarting)
     }
 
     /// Marks the running node as one that the cluster must reject.

@@ -121,10 +121,12 @@ impl<'a> Stage<'a> {
         match &fault.kind {
             Kind::Stop { nodes } => self.on_each(nodes, |node| self.stop(node, fault)),
             Kind::Kill { nodes, .. } => self.on_each(nodes, |node| {
+                let _restart = node.begin_restart();
                 node.kill();
                 self.start_again(node, fault);
             }),
             Kind::Leave { nodes } => self.on_each(nodes, |node| {
+                let _restart = node.begin_restart();
                 if !node.leave() {
                     self.report_violation(format!("{} did not leave", node.name));
                 }
