@@ -66,7 +66,8 @@ mod tests {
             [&tags["zone"], &tags["canary"], &tags["primary"]],
             ["a=b", "", ""]
         );
-        for invalid in ["zone:a", "=a", "a=1 a=2"] {
+        assert_eq!(parse("zone:a").expect_err("bad key").code, EXIT_FAILED);
+        for invalid in ["=a", "a=1 a=2"] {
             assert_eq!(parse(invalid).expect_err(invalid).code, EXIT_USAGE);
         }
     }
