@@ -156,15 +156,6 @@ fn a_dead_member_is_named() {
     assert!(said.contains("dead since"), "{said}");
 }
 
-/// Runs a command whose wall clock is five minutes ahead, and no other clock of it. The program
-/// `faketime` would do the same, but refuses to where a killed process of its number used it before.
-const FIVE_MINUTES_AHEAD: [&str; 4] = [
-    "env",
-    "LD_PRELOAD=/usr/$LIB/faketime/libfaketime.so.1",
-    "FAKETIME=+5m",
-    "FAKETIME_DONT_FAKE_MONOTONIC=1",
-];
-
 #[test]
 fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     if !tools::has("faketime", "faketime") {
@@ -173,7 +164,8 @@ fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     let n1 = Agent::start("n1", &["--profile", "local"]);
     let join = ["--profile", "local", "--join", n1.gossip.as_str()];
     let n2 = Agent::start("n2", &join);
-    let mut n3 = Starting::spawn_by(&FIVE_MINUTES_AHEAD, "n3", &join).ready();
+    let ahead = tools::with_fake_clock("FAKETIME=+5m");
+    let mut n3 = Starting::spawn_by(&ahead, "n3", &join).ready();
     await_alive(&[&n1, &n2, &n3]);
     for agent in [&n1, &n2] {
         let said = await_found(agent, ["clock", "n3", "clock"]);
