@@ -51,7 +51,7 @@ const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
 /// Things handled at one instant before a run is taken to be stuck.
 const STEPS_PER_INSTANT_MAX: usize = 10_000_000;
 
-/// What to do when an invariant does not hold.
+/// The reaction to a violated invariant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnViolation {
     /// Panic, with the seed and the instant.
@@ -93,7 +93,7 @@ pub struct Options {
     pub keeping: Keeping,
     /// Whether invariants are checked.
     pub checking: Checking,
-    /// What to do when an invariant does not hold.
+    /// The reaction to a violated invariant.
     pub on_violation: OnViolation,
     /// The injected bug, if any.
     pub tampering: Tampering,

@@ -169,7 +169,7 @@ pub fn datagrams_per_second(world: &mut World, length: Duration) -> f64 {
     (sent(world).0 - before) as f64 / length.as_secs_f64() / nodes
 }
 
-/// What a command line prints, and why it failed.
+/// Runs a simulator command and returns its output and its error message, if any.
 pub fn printed(arguments: &[&str]) -> (String, Option<String>) {
     let all = ["rumord-sim"].iter().chain(arguments);
     let command_line = CommandLine::try_parse_from(all).expect("a command line");

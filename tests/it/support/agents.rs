@@ -25,7 +25,7 @@ pub fn all_alive(agents: &[Agent]) {
     }
 }
 
-/// What an agent says that does not start, because its configuration is bad.
+/// Starts an agent with invalid settings, asserts exit code 78 and returns its stderr.
 pub fn unstartable(flags: &[&str]) -> String {
     let mut child = Command::new(env!("CARGO_BIN_EXE_rumord"))
         .args([

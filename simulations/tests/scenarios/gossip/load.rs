@@ -1,4 +1,4 @@
-//! What a cluster costs, quiet and in trouble.
+//! Traffic of a cluster, both idle and during failures.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the simulator's commands print and write: figures within bounds, the same bytes again.
+//! Checks that the simulator's output is repeatable and its figures are within bounds.
 
 use rumord_sim::experiments::converge::{Spreader, Trial, converge};
 use rumord_sim::report::fit::{Line, Sample};
