@@ -1,416 +1,44 @@
 //! The agent: one node with its HTTP API, DNS server, store, handlers and telemetry.
+//!
+//! Embedding programs can use parts of it. Each of the features `serde`, `metrics`, `store`,
+//! `status` and `daemon` includes those before it.
 
+// A partial build compiles whole modules, including the items that only the full agent uses.
+#![cfg_attr(not(feature = "daemon"), allow(dead_code, unused_imports))]
+
+#[cfg(feature = "daemon")]
+mod agent;
+#[cfg(feature = "status")]
 mod catalog;
+#[cfg(feature = "store")]
 pub mod credentials;
+#[cfg(feature = "store")]
 mod digest;
+#[cfg(feature = "daemon")]
 pub mod dns;
+#[cfg(feature = "store")]
 pub mod handlers;
+#[cfg(feature = "status")]
 pub mod http;
 mod json;
+#[cfg(feature = "store")]
 pub mod keyring;
+#[cfg(feature = "daemon")]
 mod process;
+#[cfg(feature = "daemon")]
 pub mod settings;
+#[cfg(feature = "store")]
 pub mod store;
+#[cfg(feature = "metrics")]
 pub mod telemetry;
 
-use std::io::{self, Write};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use rustix::io::Errno;
-use thiserror::Error;
-use tokio::net::TcpListener;
-use tokio::sync::oneshot;
-use tokio::task::{JoinHandle, JoinSet};
-
-pub use self::handlers as outbox;
-pub(crate) use self::process::children::reap_orphans;
-pub use self::process::ready;
-pub use self::process::reload::Reread;
-pub use self::process::signals::{Hangups, StdinRole};
-
-use self::credentials::{CredentialError, Credentials};
-use self::handlers::Callers;
-use self::http::{State, Writes};
-use self::keyring::{KeyringError, RingFile};
-use self::process::reload::Reloader;
-use self::process::shutdown::Serving;
-use self::process::signals::Requests;
-use self::process::supervisor::{self, Supervisor};
-use self::ready::Ready;
-use self::settings::{AgentConfig, Loader, Settings};
-use self::store::{SqliteStore, StoreError};
-use self::telemetry::{LoggingError, Metrics, Telemetry};
-use crate::member::{Generation, Keyring, NodeId};
-use crate::node::{self, Fault, Node, Options, StartError, Store};
-
-/// The reason why an agent failed to start or to shut down gracefully.
-#[derive(Debug, Error)]
-pub enum RunError {
-    /// Logging cannot start.
-    #[error(transparent)]
-    Logging(#[from] LoggingError),
-    /// The data directory cannot be used.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The HTTP address is in use or is not local.
-    #[error(
-        "cannot serve HTTP on {address} ({source}); free the port or choose another with --http"
-    )]
-    HttpBind {
-        /// The configured address.
-        address: SocketAddr,
-        /// The underlying error.
-        source: io::Error,
-    },
-    /// The DNS address is in use, is not local, or needs privileges.
-    #[error(
-        "cannot serve DNS on {address} ({source}); free the port or choose another with --dns; \
-         ports below 1024 need CAP_NET_BIND_SERVICE"
-    )]
-    DnsBind {
-        /// The configured address.
-        address: SocketAddr,
-        /// The underlying error.
-        source: io::Error,
-    },
-    /// Writes are enabled without authentication on a non-loopback address.
-    #[error(
-        "--http-writes on would allow unauthenticated writes on {0}; set --http-token-file or \
-         --tls-client-ca, use --http-writes auto, or listen on loopback (127.0.0.1)"
-    )]
-    OpenWrites(SocketAddr),
-    /// The keys cannot be used.
-    #[error(transparent)]
-    Keys(#[from] KeyringError),
-    /// A file with tokens, certificates or keys cannot be used.
-    #[error(transparent)]
-    Credentials(#[from] CredentialError),
-    /// The node did not start.
-    #[error(transparent)]
-    Start(#[from] StartError),
-    /// A thread, signal handler or random number was unavailable.
-    #[error("cannot start ({0}); check the process's resource limits")]
-    System(io::Error),
-    /// The node stopped without having been asked to.
-    #[error("the node stopped unexpectedly; check the log and restart the agent")]
-    NodeStopped,
-    /// A second signal interrupted the graceful shutdown.
-    #[error("shutdown forced by {cause}; other members may declare this node dead")]
-    Cut {
-        /// The signal.
-        cause: &'static str,
-        /// 128 plus its number.
-        code: u8,
-    },
-}
-
-impl RunError {
-    /// The process's exit code: 78 for a bad configuration, 1 for other failures, 128 plus the
-    /// signal's number when a second signal ended the agent.
-    #[must_use]
-    pub fn exit_code(&self) -> u8 {
-        match self {
-            RunError::Logging(LoggingError::Level(_))
-            | RunError::OpenWrites(_)
-            | RunError::Keys(_)
-            | RunError::Credentials(_) => 78,
-            RunError::Store(error) => error.exit_code(),
-            RunError::Start(error) if error.fault() == Fault::Caller => 78,
-            RunError::Cut { code, .. } => *code,
-            RunError::Logging(_)
-            | RunError::HttpBind { .. }
-            | RunError::DnsBind { .. }
-            | RunError::Start(_)
-            | RunError::System(_)
-            | RunError::NodeStopped => 1,
-        }
-    }
-}
-
-/// Runs an agent until it leaves the cluster because of a signal, an HTTP request or the end of
-/// stdin. When `hangups` reports SIGHUP, the settings are reloaded with `reread`.
-///
-/// # Errors
-/// See [`RunError`].
-pub async fn run(
-    settings: Settings,
-    stdin: StdinRole,
-    (hangups, reread): (Hangups, Reread),
-) -> Result<(), RunError> {
-    let reread = Arc::new(move || reread().map(AgentConfig::from));
-    run_configured(settings.into(), stdin, hangups, reread).await
-}
-
-/// Like [`run`], including the settings that [`Settings`] has no field for.
-pub(crate) async fn run_configured(
-    settings: AgentConfig,
-    stdin: StdinRole,
-    hangups: Hangups,
-    reread: Loader,
-) -> Result<(), RunError> {
-    let mut requests = Requests::listen(stdin, hangups).map_err(RunError::System)?;
-    let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
-    settings.log_warnings();
-    let supervisor = Arc::new(Supervisor::of_environment());
-    let writes = decide_writes(&settings)?;
-    let credentials = Arc::new(Credentials::load(&settings.http_security)?);
-    let store = open_store(&settings)?;
-    let options = Options {
-        keyring: load_keys(&settings, &store)?,
-        ..options(&settings, &store)
-    };
-    let listener = bind_http(settings.http).await?;
-    let names = bind_dns(settings.dns).await?;
-    warn_about_plaintext_tokens(&settings);
-    let telemetry = Arc::new(Telemetry::start().map_err(RunError::System)?);
-    let metrics = telemetry.metrics();
-    store.count_in(&metrics);
-    store.tell(settings.targets.clone());
-    let node = node::start_at(
-        settings.gossip.clone(),
-        Options {
-            observer: telemetry,
-            ..options
-        },
-    )
-    .await?;
-    let state = State {
-        node: Arc::new(node.clone()),
-        store: Arc::clone(&store),
-        metrics: Arc::clone(&metrics),
-        writes,
-        credentials: Arc::clone(&credentials),
-        dns: names.as_ref().map(|sockets| sockets.address),
-    };
-    let dns = state.dns;
-    let names = names.map(|sockets| serve_dns(sockets, &state, &settings.dns_zone));
-    let server = listener.map(|(listener, address)| Server::start(listener, address, state));
-    announce(&node, server.as_ref().map(|server| server.address), dns);
-    supervisor.ready();
-    let _background = Background {
-        node: &node,
-        metrics,
-        supervisor: &supervisor,
-    }
-    .start();
-    let leave_timeout = settings.leave_timeout;
-    let reloader = Reloader {
-        reread,
-        node: node.clone(),
-        log: log.level(),
-        store: Arc::clone(&store),
-        credentials,
-        callers: Callers::start_signed(&settings.targets, &settings.signing, store.clone()),
-        supervisor: Arc::clone(&supervisor),
-    };
-    let mut reloads = JoinSet::new();
-    reloads.spawn(reloader.serve(settings, requests.reloads()));
-    let serving = Serving {
-        server,
-        names,
-        store,
-        supervisor,
-        leave_timeout,
-    };
-    serving.until_shutdown(&node, &mut requests).await
-}
-
-/// Background tasks for metrics and the service manager.
-struct Background<'a> {
-    node: &'a Node,
-    metrics: Arc<Metrics>,
-    supervisor: &'a Arc<Supervisor>,
-}
-
-impl Background<'_> {
-    /// Spawns the tasks. Dropping the set stops them.
-    fn start(self) -> JoinSet<()> {
-        let mut tasks = JoinSet::new();
-        let (node, supervisor) = (self.node, self.supervisor);
-        tasks.spawn(telemetry::upkeep(Arc::clone(&self.metrics)));
-        tasks.spawn(telemetry::measure_convergence(
-            node.converged(),
-            self.metrics,
-        ));
-        tasks.spawn(supervisor::watch(Arc::clone(supervisor), node.clone()));
-        tasks.spawn(supervisor::report(Arc::clone(supervisor), node.clone()));
-        tasks
-    }
-}
-
-/// A running HTTP server.
-struct Server {
-    address: SocketAddr,
-    stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
-}
-
-impl Server {
-    fn start(listener: TcpListener, address: SocketAddr, state: State) -> Self {
-        let (stop, stopped) = oneshot::channel();
-        let shutdown = async {
-            let _ = stopped.await;
-        };
-        Server {
-            address,
-            stop,
-            task: tokio::spawn(http::serve(listener, state, shutdown)),
-        }
-    }
-
-    /// Ends blocking queries and waits briefly for responses in progress.
-    async fn stop(self) {
-        let _ = self.stop.send(());
-        if let Err(error) = self.task.await {
-            tracing::error!(%error, "the HTTP server failed");
-        }
-    }
-}
-
-fn decide_writes(settings: &Settings) -> Result<Writes, RunError> {
-    let Some(address) = settings.http else {
-        return Ok(Writes::Off);
-    };
-    let decided = Writes::decide(settings.http_writes, address, &settings.http_security);
-    decided.ok_or(RunError::OpenWrites(address))
-}
-
-/// Warns if bearer tokens could be intercepted on the network.
-fn warn_about_plaintext_tokens(settings: &Settings) {
-    let security = &settings.http_security;
-    if let Some(address) = settings.http.filter(|address| !address.ip().is_loopback())
-        && security.tokens.is_some()
-        && security.certificate.is_none()
-    {
-        tracing::warn!(
-            %address,
-            "HTTP tokens are sent unencrypted; set --tls-cert and --tls-key"
-        );
-    }
-}
-
-async fn bind_http(
-    address: Option<SocketAddr>,
-) -> Result<Option<(TcpListener, SocketAddr)>, RunError> {
-    let Some(address) = address else {
-        return Ok(None);
-    };
-    let refuse = |source| RunError::HttpBind { address, source };
-    let listener = match TcpListener::bind(address).await {
-        // `[::]` means every address, also on a kernel without IPv6.
-        Err(error)
-            if address.ip().is_unspecified()
-                && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) =>
-        {
-            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
-        }
-        result => result,
-    };
-    let listener = listener.map_err(refuse)?;
-    let bound = listener.local_addr().map_err(refuse)?;
-    Ok(Some((listener, bound)))
-}
-
-async fn bind_dns(address: Option<SocketAddr>) -> Result<Option<dns::Sockets>, RunError> {
-    let Some(address) = address else {
-        return Ok(None);
-    };
-    let bound = dns::Sockets::bind(address).await;
-    bound
-        .map(Some)
-        .map_err(|source| RunError::DnsBind { address, source })
-}
-
-/// Serves DNS until the set is dropped.
-fn serve_dns(sockets: dns::Sockets, state: &State, zone: &dns::Zone) -> JoinSet<()> {
-    let node = Arc::clone(&state.node);
-    let served = dns::Served {
-        table: Arc::new(move || node.snapshot()),
-        zone: zone.clone(),
-        metrics: Arc::clone(&state.metrics),
-    };
-    let mut server = JoinSet::new();
-    server.spawn(dns::serve(sockets, served));
-    server
-}
-
-/// Builds the node's options, except for the keyring and the observer.
-fn options(settings: &Settings, store: &Arc<SqliteStore>) -> Options {
-    Options {
-        cluster: settings.cluster.clone(),
-        bind: settings.bind,
-        advertise: settings.advertise,
-        join: settings.join.clone(),
-        tags: settings.tags.clone(),
-        services: settings.services.clone(),
-        config: settings.protocol.clone(),
-        sealing: settings.sealing.mode(),
-        leave_timeout: settings.leave_timeout,
-        store: Arc::clone(store) as Arc<dyn Store>,
-        ..Options::new(settings.name.clone(), store.generation(), store.node_id())
-    }
-}
-
-/// Loads the gossip keys and has the store save later changes to them.
-fn load_keys(
-    settings: &Settings,
-    store: &SqliteStore,
-) -> Result<Option<Arc<Keyring>>, KeyringError> {
-    let kept = settings.data_dir.as_deref().map(RingFile::of);
-    let ring = keyring::load(settings.key_file.as_deref(), kept.as_ref())?;
-    if let Some(kept) = kept {
-        store.keep_keyring(kept);
-    }
-    Ok(ring.map(Arc::new))
-}
-
-/// The store in the data directory. Without one it is in memory, the generation comes from the
-/// clock, and the node id is random.
-fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, RunError> {
-    let (cluster, now) = (&settings.cluster, unix_seconds());
-    let random = random()?;
-    let store = match &settings.data_dir {
-        Some(dir) => SqliteStore::open(dir, cluster, now, || random)?,
-        None => SqliteStore::in_memory(cluster, Generation(now), NodeId(random))?,
-    };
-    store.set_retention(
-        settings.protocol.event_retention,
-        settings.event_retention_size,
-    );
-    Ok(Arc::new(store))
-}
-
-fn unix_seconds() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default().as_secs()
-}
-
-fn random() -> Result<u64, RunError> {
-    getrandom::u64().map_err(no_random)
-}
-
-fn no_random(error: getrandom::Error) -> RunError {
-    RunError::System(io::Error::other(error.to_string()))
-}
-
-/// Prints the ready line. A closed stdout is not fatal.
-fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
-    let snapshot = node.snapshot();
-    let ready = Ready {
-        name: snapshot.local.clone(),
-        gossip: snapshot.node.bound,
-        http,
-        dns,
-    };
-    let mut stdout = io::stdout().lock();
-    if let Err(error) = writeln!(stdout, "{ready}").and_then(|()| stdout.flush()) {
-        tracing::warn!(%error, "cannot print the ready line");
-    }
-    tracing::info!(
-        version = env!("CARGO_PKG_VERSION"), name = %ready.name, cluster = %snapshot.cluster,
-        gossip = %ready.gossip, http = ready.http.map(tracing::field::display),
-        dns = ready.dns.map(tracing::field::display), "agent started"
-    );
-}
+#[cfg(feature = "daemon")]
+pub(crate) use self::{agent::run_configured, process::children::reap_orphans};
+#[cfg(feature = "daemon")]
+pub use self::{
+    agent::{RunError, run},
+    handlers as outbox,
+    process::ready,
+    process::reload::Reread,
+    process::signals::{Hangups, StdinRole},
+};

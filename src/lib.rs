@@ -78,9 +78,14 @@
 //! | `srv` | joining through DNS SRV records |
 //! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` |
 //! | `follower` | `follower`: follow a cluster over HTTP without being a member |
-//! | `daemon` (default) | settings, HTTP, DNS, metrics and the `rumord` binary |
+//! | `serde-config` | serde for [`protocol::Config`] and names, without the runtime |
+//! | `serde` | also for keys, members and events, in the format of the HTTP API |
+//! | `metrics` | `serde`, and the agent's Prometheus metrics |
+//! | `store` | `metrics`, and `daemon::EmbeddedAgent`: a node with the agent's SQLite store |
+//! | `status` | `store`, and the web page and read-only API as an axum router |
+//! | `daemon` (default) | `status`, and settings, DNS, handlers, TLS and the `rumord` binary |
 //!
-//! Features are additive. CI limits the dependency tree to 35 crates without features and 52 with
+//! Features are additive. CI limits the dependency tree to 35 crates without features and 53 with
 //! `runtime`.
 //!
 //! # Versions
@@ -97,7 +102,7 @@
 
 #[cfg(feature = "daemon")]
 pub mod cli;
-#[cfg(feature = "daemon")]
+#[cfg(feature = "serde")]
 pub mod daemon;
 #[cfg(feature = "follower")]
 pub mod follower;

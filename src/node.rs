@@ -30,6 +30,7 @@ pub use api::start::start;
 pub(crate) use api::start::{GossipAddresses, start_at};
 pub use api::subscription::{Notice, Subscription};
 pub use crypto::encryption::SealingView;
+pub use crypto::key_text;
 pub use crypto::rejected_sources::{Strangeness, Stranger};
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;

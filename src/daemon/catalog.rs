@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::member::{Attribute, Metadata, NodeName, Service, Status, Tags};
+use crate::member::{Metadata, NodeName, Service, Status, Tags};
 use crate::node::{MemberView, Readiness, Snapshot};
 
 /// A view of the members in a snapshot that have not left.
@@ -184,13 +184,6 @@ impl Instance<'_> {
     pub(super) fn is_hidden_by_isolation(&self) -> bool {
         self.host.member.isolated_verdict && !self.host.is_in_maintenance()
     }
-}
-
-/// The original name of a member whose name was shortened. A value that does not shorten to the
-/// member's name is ignored, so that one member cannot be displayed as another.
-pub(super) fn full_name(member: &MemberView) -> Option<&str> {
-    let full = member.metadata.as_deref()?.attribute(Attribute::FullName)?;
-    (NodeName::shorten(full).ok()?.hash() == member.name.hash()).then_some(full)
 }
 
 /// Formats a tag as key, `separator` and value, or as the key alone if the value is empty.

@@ -9,15 +9,21 @@
 mod call;
 mod failure;
 mod payload;
+#[cfg(feature = "daemon")]
 mod program;
+#[cfg(feature = "daemon")]
 mod runner;
+#[cfg(feature = "daemon")]
 mod signing;
 mod target;
+#[cfg(feature = "daemon")]
 mod webhook;
 
 pub use call::{Call, CallCursor, CallView, Calls, NextCall, Redriven, Settled};
 pub(super) use payload::Payload;
+#[cfg(feature = "daemon")]
 pub use runner::Callers;
+#[cfg(feature = "daemon")]
 pub(crate) use signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys};
 pub use target::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, Subject, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,

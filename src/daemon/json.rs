@@ -3,6 +3,7 @@
 mod event;
 mod evidence;
 mod format;
+mod member;
 pub(super) mod schema;
 
 #[cfg(test)]
@@ -11,4 +12,5 @@ pub(super) use self::event::{EventJson, GAP_KIND, GapJson, USER_KIND, delivery, 
 pub(super) use self::evidence::{
     EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, probes, text,
 };
-pub(super) use self::format::{before, millis, thousandths, timestamp};
+pub(super) use self::format::{before, millis, refusal, thousandths, timestamp};
+pub(super) use self::member::{MaintenanceJson, MemberJson, ServiceJson, UserTags, full_name};

@@ -2,7 +2,6 @@
 
 mod key_file;
 mod ring_file;
-mod text;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,9 +11,9 @@ use thiserror::Error;
 use super::credentials::CredentialError;
 use crate::member::{KEYS_MAX, KeyId, Keyring};
 
+pub use crate::node::key_text::{KeyTextError, key_name, key_text, new_key, read_key};
 pub(in crate::daemon) use key_file::read_keys;
 pub use ring_file::RingFile;
-pub use text::{KeyTextError, key_name, key_text, new_key, read_key};
 
 /// An error from loading gossip keys. No keys were changed.
 #[derive(Debug, Error)]

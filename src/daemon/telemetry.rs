@@ -1,19 +1,23 @@
 //! Logging and Prometheus metrics.
 
 mod convergence;
+#[cfg(feature = "daemon")]
 mod fields;
 mod journal;
+#[cfg(feature = "daemon")]
 mod logging;
 mod metrics;
 mod process;
 mod queries;
 mod refusals;
+#[cfg(feature = "daemon")]
 mod writer;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(in crate::daemon) use self::convergence::measure_convergence;
+#[cfg(feature = "daemon")]
 pub use self::logging::{LogGuard, LogLevel, LoggingError, init as init_logging};
 pub use self::metrics::Metrics;
 pub(in crate::daemon) use self::queries::DnsOutcome;

@@ -1,5 +1,6 @@
 //! Gossip encryption at the socket boundary.
 
 pub(super) mod encryption;
+pub mod key_text;
 mod nonces;
 pub(super) mod rejected_sources;

@@ -1,5 +1,8 @@
 //! The protocol's parameters, with the reason for each default.
 
+#[cfg(feature = "serde-config")]
+mod serialization;
+
 use std::time::Duration;
 
 use thiserror::Error;

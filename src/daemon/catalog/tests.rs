@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::*;
 use crate::daemon::http::tests::snapshot;
-use crate::member::Lease;
+use crate::member::{Attribute, Lease};
 
 /// A service for tests.
 pub(in crate::daemon) fn service(name: &str, port: u16, tags: &[(&str, &str)]) -> Service {

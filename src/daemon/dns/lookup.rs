@@ -4,8 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
-use super::super::catalog::{Catalog, Host, Instance, full_name, tag};
+use super::super::catalog::{Catalog, Host, Instance, tag};
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
+use crate::daemon::json::full_name;
 use crate::member::NAME_BYTES_MAX;
 
 /// The protocol label that matches every instance, whatever its tags.

@@ -92,8 +92,8 @@ impl fmt::Debug for Action {
 
 /// Scheme, host and port of a URL.
 fn origin_of(url: &str) -> String {
-    let parsed = url.parse::<ureq::http::Uri>().ok();
-    let part = |uri: &ureq::http::Uri| {
+    let parsed = url.parse::<http::Uri>().ok();
+    let part = |uri: &http::Uri| {
         let port = uri.port().map(|port| format!(":{port}"));
         let (scheme, host) = (uri.scheme_str()?, uri.host()?);
         Some(format!("{scheme}://{host}{}", port.unwrap_or_default()))

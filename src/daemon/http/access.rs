@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+#[cfg(feature = "daemon")]
 use crate::daemon::settings::{HttpSecurity, HttpWrites};
 
 /// Whether the API accepts write requests.
@@ -22,6 +23,7 @@ pub(crate) enum Hosts {
     Any,
 }
 
+#[cfg(feature = "daemon")]
 impl Writes {
     /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback or with
     /// authentication. Returns `None` if `on` would expose unauthenticated writes to the network.

@@ -1,5 +1,7 @@
 //! Checks that run before the handlers.
 
+#[cfg(feature = "daemon")]
 pub(super) mod auth;
+#[cfg(feature = "daemon")]
 pub(super) mod guard;
 pub(super) mod idempotency;

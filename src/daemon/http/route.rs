@@ -6,6 +6,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{self, MethodRouter};
 
 use super::extract::body::BODY_BYTES_MAX;
+#[cfg(feature = "daemon")]
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
 use super::openapi::Operation;
@@ -15,7 +16,7 @@ use super::state::App;
 pub(crate) struct Route {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
-    handler: MethodRouter<App>,
+    pub(super) handler: MethodRouter<App>,
     doc: fn() -> Operation,
     body_max: usize,
     once: KeyMode,
@@ -67,6 +68,7 @@ impl Route {
     }
 
     /// The handler, wrapped in access control and idempotency if it is a write.
+    #[cfg(feature = "daemon")]
     pub(crate) fn into_service(self, app: &App) -> MethodRouter<App> {
         if !self.is_write() {
             return self.handler;

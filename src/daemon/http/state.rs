@@ -9,6 +9,7 @@ use tokio::sync::{RwLock, Semaphore, watch};
 
 use super::access::{Hosts, Writes};
 use super::table::cache::TableCache;
+#[cfg(feature = "daemon")]
 use crate::daemon::credentials::Credentials;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -151,6 +152,7 @@ impl Membership for Node {
 }
 
 /// The dependencies of the HTTP server.
+#[cfg(feature = "daemon")]
 #[derive(Clone)]
 pub struct State {
     /// The node.
@@ -174,6 +176,7 @@ pub(crate) struct App {
     pub(crate) store: Arc<SqliteStore>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) writes: Writes,
+    #[cfg(feature = "daemon")]
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) hosts: Hosts,

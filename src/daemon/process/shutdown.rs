@@ -7,8 +7,8 @@ use tokio::task::JoinSet;
 
 use super::signals::{Request, Requests};
 use super::supervisor::Supervisor;
+use crate::daemon::agent::{RunError, Server};
 use crate::daemon::store::SqliteStore;
-use crate::daemon::{RunError, Server};
 use crate::node::{Node, Readiness};
 
 /// Extra time allowed beyond the node's own leave timeout.

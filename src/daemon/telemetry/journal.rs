@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::daemon::http::refusal;
+use crate::daemon::json::refusal;
 use crate::member::{NodeName, Status};
 use crate::protocol::{Event, EventKind, JoinOutcome, MemberEvent};
 

@@ -13,7 +13,7 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{JoinJson, Problem, stopped};
 use crate::daemon::http::state::App;
-use crate::daemon::json::schema;
+use crate::daemon::json::{refusal, schema};
 use crate::node::{JoinResult, Snapshot};
 use crate::protocol::{JoinOutcome, RefusalReason};
 
@@ -155,32 +155,5 @@ fn refused(reason: RefusalReason, snapshot: &Snapshot) -> String {
             )
         }
         _ => refusal(reason).into(),
-    }
-}
-
-/// Why a join was refused and what to do, in one line.
-pub(crate) const fn refusal(reason: RefusalReason) -> &'static str {
-    match reason {
-        RefusalReason::Cluster => {
-            "the peer belongs to another cluster; check --cluster on both nodes"
-        }
-        RefusalReason::NameConflict => {
-            "a running node already uses this name; choose another with --name, or stop that node"
-        }
-        RefusalReason::FutureGeneration => {
-            "this node's generation is more than a day ahead of the peer's clock; check the \
-             clock on both hosts"
-        }
-        RefusalReason::Record => {
-            "the peer rejected this node's record as invalid; upgrade the older node"
-        }
-        RefusalReason::Forgotten => {
-            "this node was removed from the cluster; restart it, or run rumord join ADDRESS"
-        }
-        RefusalReason::Key => {
-            "the peer encrypts with another key, or only one side uses encryption; compare \
-             --key-file on both nodes"
-        }
-        RefusalReason::Unavailable => "the peer is leaving or busy; the join will be retried",
     }
 }

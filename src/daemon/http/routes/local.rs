@@ -13,15 +13,14 @@ use utoipa::ToSchema;
 use super::agreement::AgreementJson;
 use super::metadata::{entity_tag, etag_header};
 use super::reachability::PairCountsJson;
-use crate::daemon::catalog::full_name;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::json::{
-    CountsJson, MaintenanceJson, ServiceJson, UserTags, fingerprint,
+use crate::daemon::http::table::json::{CountsJson, fingerprint};
+use crate::daemon::json::{
+    MaintenanceJson, ServiceJson, UserTags, full_name, millis, schema, thousandths, timestamp,
 };
-use crate::daemon::json::{millis, schema, thousandths, timestamp};
 use crate::node::{MemberView, NodeView, Readiness, SealingView, Snapshot};
 use crate::protocol::{Rival, Stats, SuspicionOutcome};
 

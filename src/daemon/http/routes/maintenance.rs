@@ -16,7 +16,7 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::json::MaintenanceJson;
+use crate::daemon::json::MaintenanceJson;
 use crate::member::Lease;
 use crate::node::Expected;
 use crate::protocol::MetadataChange;

@@ -17,8 +17,8 @@ use crate::daemon::http::openapi::{Operation, headers, integer, string, strings}
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
-use crate::daemon::http::table::json::{MemberJson, TableJson};
-use crate::daemon::json::schema;
+use crate::daemon::http::table::json::TableJson;
+use crate::daemon::json::{MemberJson, schema};
 use crate::member::NodeName;
 use crate::node::{MemberView, Snapshot};
 

@@ -1,5 +1,7 @@
 //! Keys as text: 32 bytes in base64.
 
+use std::str::FromStr;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use thiserror::Error;
@@ -31,6 +33,15 @@ pub fn read_key(text: &str) -> Result<Key, KeyTextError> {
     }
     bytes.copy_from_slice(&decoded);
     Ok(Key::new(bytes))
+}
+
+/// Parses a key as `rumord keygen` prints it. Surrounding whitespace is ignored.
+impl FromStr for Key {
+    type Err = KeyTextError;
+
+    fn from_str(text: &str) -> Result<Self, KeyTextError> {
+        read_key(text)
+    }
 }
 
 /// Encodes a key as base64.

@@ -1,0 +1,95 @@
+//! The credentials that the HTTP server is using.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use rustls::ServerConfig;
+
+use super::tokens::Tokens;
+use super::{CredentialError, tls};
+use crate::daemon::settings::HttpSecurity;
+
+/// The current tokens and TLS configuration.
+pub struct Credentials {
+    files: HttpSecurity,
+    tokens: ArcSwapOption<Tokens>,
+    tls: ArcSwapOption<ServerConfig>,
+}
+
+/// Shows paths and counts, but no secrets.
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials")
+            .field("files", &self.files)
+            .field("tokens", &self.tokens())
+            .field("tls", &self.tls.load().is_some())
+            .finish()
+    }
+}
+
+impl Credentials {
+    /// Loads the configured files.
+    ///
+    /// # Errors
+    /// The first file that cannot be used.
+    pub fn load(files: &HttpSecurity) -> Result<Self, CredentialError> {
+        let tokens = read_tokens(files)?;
+        let tls = tls::server(files)?;
+        Ok(Credentials {
+            files: files.clone(),
+            tokens: ArcSwapOption::new(tokens),
+            tls: ArcSwapOption::new(tls),
+        })
+    }
+
+    /// Reloads the files. An unusable file is logged and its previous contents are kept.
+    pub fn reload(&self) {
+        match read_tokens(&self.files) {
+            Ok(Some(tokens)) => {
+                tracing::info!(count = tokens.len(), "reloaded the HTTP tokens");
+                self.tokens.store(Some(tokens));
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::error!(%error, "cannot reload the HTTP tokens; keeping the previous ones")
+            }
+        }
+        match tls::server(&self.files) {
+            Ok(Some(config)) => {
+                tracing::info!("reloaded the TLS certificates for new connections");
+                self.tls.store(Some(config));
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::error!(%error, "cannot reload the TLS certificates; keeping the previous ones")
+            }
+        }
+    }
+
+    /// Whether there is anything to reload.
+    pub fn are_in_files(&self) -> bool {
+        self.tokens.load().is_some() || self.tls.load().is_some()
+    }
+
+    /// Returns the accepted tokens, or `None` if token authentication is off.
+    pub fn tokens(&self) -> Option<Arc<Tokens>> {
+        self.tokens.load_full()
+    }
+
+    /// Returns the TLS configuration, or `None` if TLS is off.
+    pub fn tls(&self) -> Option<Arc<ServerConfig>> {
+        self.tls.load_full()
+    }
+
+    /// Returns whether client certificates are accepted.
+    pub fn takes_certificates(&self) -> bool {
+        self.files.client_ca.is_some()
+    }
+}
+
+fn read_tokens(files: &HttpSecurity) -> Result<Option<Arc<Tokens>>, CredentialError> {
+    let read = |path: &PathBuf| Tokens::read(path).map(Arc::new);
+    files.tokens.as_ref().map(read).transpose()
+}

@@ -1,0 +1,78 @@
+//! Starts the HTTP server and drains it at shutdown.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, watch};
+
+use super::access::Hosts;
+use super::router::router;
+use super::routes::events::stream::STREAMS_MAX;
+use super::server;
+use super::server::connection::{CONNECTIONS_MAX, Listener};
+use super::state::{App, State};
+
+/// How long in-flight requests may take to finish at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
+/// immediately, and other requests get two seconds to finish.
+pub async fn serve(
+    listener: TcpListener,
+    state: State,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) {
+    serve_on(Listener::new(listener, CONNECTIONS_MAX), state, shutdown).await;
+}
+
+pub(super) async fn serve_on(
+    listener: Listener,
+    state: State,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) {
+    let (stopper, stop) = watch::channel(());
+    let app = App {
+        node: state.node,
+        store: state.store,
+        metrics: state.metrics,
+        writes: state.writes,
+        credentials: state.credentials,
+        dns: state.dns,
+        hosts: listener
+            .socket
+            .local_addr()
+            .map_or(Hosts::Loopback, Hosts::of),
+        tables: Arc::default(),
+        blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),
+        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        working: Arc::default(),
+        stop,
+    };
+    let working = Arc::clone(&app.working);
+    let drain_deadline = drain_deadline(app.clone());
+    let shutdown = async move {
+        shutdown.await;
+        drop(stopper);
+    };
+    tokio::select! {
+        () = server::run(listener, app.clone(), router(app), shutdown) => {}
+        () = drain_deadline => tracing::warn!("closing HTTP connections that did not finish within the \
+                                         shutdown timeout"),
+    }
+    // Let idempotent requests store their results even if their clients have disconnected.
+    if tokio::time::timeout(DRAIN_TIMEOUT, working.write())
+        .await
+        .is_err()
+    {
+        tracing::warn!(
+            "abandoning idempotent requests that did not finish within the shutdown timeout"
+        );
+    }
+}
+
+/// Completes [`DRAIN_TIMEOUT`] after shutdown begins.
+async fn drain_deadline(app: App) {
+    app.stopping().await;
+    tokio::time::sleep(DRAIN_TIMEOUT).await;
+}
