@@ -1,0 +1,263 @@
+//! Check definitions: [`CheckSpec`] as a user writes it, and [`Check`] after validation.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use utoipa::ToSchema;
+
+use super::Status;
+use super::connect::Endpoint;
+use super::grpc::GrpcCheck;
+use super::http::HttpCheck;
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const DURATION_MIN: Duration = Duration::from_millis(1);
+/// Ten years. The bound keeps deadline arithmetic from overflowing.
+const DURATION_MAX: Duration = Duration::from_secs(3650 * 86_400);
+const NAME_BYTES_MAX: usize = 512;
+const NOTES_BYTES_MAX: usize = 4096;
+
+/// A field of a definition that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{field}: {problem}")]
+pub(crate) struct InvalidField {
+    /// The field's name in [`CheckSpec`].
+    pub(crate) field: &'static str,
+    pub(crate) problem: String,
+}
+
+impl InvalidField {
+    pub(crate) fn new(field: &'static str, problem: impl Into<String>) -> Self {
+        let problem = problem.into();
+        InvalidField { field, problem }
+    }
+}
+
+/// A health check. Exactly one of `http`, `tcp`, `grpc`, `command` and `ttl` is required.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct CheckSpec {
+    /// Identifies the check within its node.
+    pub(crate) id: Option<String>,
+    /// The display name.
+    pub(crate) name: Option<String>,
+    /// Free text for operators.
+    pub(crate) notes: Option<String>,
+    /// The state before the first result. The default is critical.
+    pub(crate) status: Option<Status>,
+    /// A URL to request. 2xx is passing, 429 is warning and anything else is critical.
+    pub(crate) http: Option<String>,
+    /// The HTTP method. The default is GET.
+    pub(crate) method: Option<String>,
+    /// HTTP request headers, each with a list of values.
+    pub(crate) headers: BTreeMap<String, Vec<String>>,
+    /// The HTTP request body.
+    pub(crate) body: Option<String>,
+    /// Treats an HTTP redirect as the final response.
+    pub(crate) disable_redirects: bool,
+    /// A `HOST:PORT` that must accept a TCP connection.
+    pub(crate) tcp: Option<String>,
+    /// A `HOST:PORT` or `HOST:PORT/SERVICE` that implements gRPC health checking.
+    pub(crate) grpc: Option<String>,
+    /// Connects to the gRPC server with TLS.
+    pub(crate) grpc_use_tls: bool,
+    /// The name to expect in the server's certificate, if it is not the host.
+    pub(crate) tls_server_name: Option<String>,
+    /// Accepts any server certificate.
+    pub(crate) tls_skip_verify: bool,
+    /// A program and its arguments. Only settings files may set this.
+    pub(crate) command: Option<Vec<String>>,
+    /// The service reports its own state, and becomes critical after this long without a report.
+    pub(crate) ttl: Option<String>,
+    /// The time between runs, such as `500ms`. The default is `10s`.
+    pub(crate) interval: Option<String>,
+    /// The time limit of one run. The default is `10s`.
+    pub(crate) timeout: Option<String>,
+    /// Consecutive successes needed to recover. The default is 1.
+    pub(crate) rise: Option<u32>,
+    /// Consecutive failures needed to become critical. The default is 1.
+    pub(crate) fall: Option<u32>,
+    /// Deregisters the instance after the check has been critical for this long.
+    pub(crate) deregister_after: Option<String>,
+}
+
+/// A validated check. It is serialised as its [`CheckSpec`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "CheckSpec", into = "CheckSpec")]
+pub(crate) struct Check {
+    pub(crate) spec: CheckSpec,
+    pub(crate) kind: Kind,
+    pub(crate) initial: Status,
+    /// At least 1.
+    pub(crate) rise: u32,
+    /// At least 1.
+    pub(crate) fall: u32,
+    pub(crate) deregister_after: Option<Duration>,
+}
+
+/// The source of a check's results.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The service reports them.
+    Ttl(Duration),
+    /// The agent calls [`Target::run`].
+    Periodic {
+        target: Target,
+        interval: Duration,
+        timeout: Duration,
+    },
+}
+
+/// The subject of a periodic check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Http(Box<HttpCheck>),
+    Tcp(Endpoint),
+    Grpc(Box<GrpcCheck>),
+    Command(Vec<String>),
+}
+
+impl Kind {
+    /// The name of the field that selects this kind.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Kind::Ttl(_) => "ttl",
+            Kind::Periodic { target, .. } => match target {
+                Target::Http(_) => "http",
+                Target::Tcp(_) => "tcp",
+                Target::Grpc(_) => "grpc",
+                Target::Command(_) => "command",
+            },
+        }
+    }
+}
+
+impl CheckSpec {
+    /// Validates a definition from the API or the store. Commands are refused.
+    pub(crate) fn validate(self) -> Result<Check, InvalidField> {
+        if self.command.is_some() {
+            let problem = "command checks cannot be registered over HTTP; \
+                           define the check in a settings file";
+            return Err(InvalidField::new("command", problem));
+        }
+        self.validate_allowing_commands()
+    }
+
+    /// Validates a definition from a settings file.
+    pub(crate) fn validate_allowing_commands(self) -> Result<Check, InvalidField> {
+        self.validate_texts()?;
+        let deregister_after = self.deregister_after.as_deref();
+        Ok(Check {
+            kind: self.kind()?,
+            initial: self.status.unwrap_or(Status::Critical),
+            rise: count("rise", self.rise)?,
+            fall: count("fall", self.fall)?,
+            deregister_after: duration("deregister_after", deregister_after, DURATION_MIN)?,
+            spec: self,
+        })
+    }
+
+    fn validate_texts(&self) -> Result<(), InvalidField> {
+        for (field, text) in [("id", &self.id), ("name", &self.name)] {
+            let Some(text) = text else { continue };
+            if text.is_empty() || text.len() > NAME_BYTES_MAX || text.contains(char::is_control) {
+                let problem =
+                    format!("expected 1 to {NAME_BYTES_MAX} bytes without control characters");
+                return Err(InvalidField::new(field, problem));
+            }
+        }
+        if self.notes.as_ref().map_or(0, String::len) > NOTES_BYTES_MAX {
+            let problem = format!("expected at most {NOTES_BYTES_MAX} bytes");
+            return Err(InvalidField::new("notes", problem));
+        }
+        Ok(())
+    }
+
+    fn kind(&self) -> Result<Kind, InvalidField> {
+        let interval = duration("interval", self.interval.as_deref(), INTERVAL_MIN)?;
+        let timeout = duration("timeout", self.timeout.as_deref(), DURATION_MIN)?;
+        let ttl = duration("ttl", self.ttl.as_deref(), DURATION_MIN)?;
+        let periodic = self.targets()?.into_iter().map(|target| Kind::Periodic {
+            target,
+            interval: interval.unwrap_or(DEFAULT_INTERVAL),
+            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
+        });
+        let mut kinds = periodic.chain(ttl.map(Kind::Ttl));
+        match (kinds.next(), kinds.next()) {
+            (Some(Kind::Ttl(_)), None) if interval.is_some() => Err(InvalidField::new(
+                "interval",
+                "a TTL check has no interval; remove it",
+            )),
+            (Some(kind), None) => Ok(kind),
+            (Some(first), Some(second)) => Err(InvalidField::new(
+                second.name(),
+                format!("conflicts with {}; define two checks", first.name()),
+            )),
+            (None, _) => Err(InvalidField::new(
+                "http",
+                "a check needs one of http, tcp, grpc, command and ttl",
+            )),
+        }
+    }
+
+    fn targets(&self) -> Result<Vec<Target>, InvalidField> {
+        let mut targets = Vec::new();
+        if let Some(url) = &self.http {
+            targets.push(Target::Http(Box::new(HttpCheck::new(url, self)?)));
+        }
+        if let Some(address) = &self.tcp {
+            targets.push(Target::Tcp(Endpoint::parse("tcp", address)?));
+        }
+        if let Some(address) = &self.grpc {
+            targets.push(Target::Grpc(Box::new(GrpcCheck::new(address, self)?)));
+        }
+        if let Some(words) = &self.command {
+            if words.first().is_none_or(String::is_empty) {
+                let problem = "expected a program and its arguments";
+                return Err(InvalidField::new("command", problem));
+            }
+            targets.push(Target::Command(words.clone()));
+        }
+        Ok(targets)
+    }
+}
+
+impl TryFrom<CheckSpec> for Check {
+    type Error = InvalidField;
+
+    fn try_from(spec: CheckSpec) -> Result<Self, InvalidField> {
+        spec.validate()
+    }
+}
+
+impl From<Check> for CheckSpec {
+    fn from(check: Check) -> Self {
+        check.spec
+    }
+}
+
+fn count(field: &'static str, value: Option<u32>) -> Result<u32, InvalidField> {
+    match value {
+        Some(0) => Err(InvalidField::new(field, "expected at least 1")),
+        _ => Ok(value.unwrap_or(1)),
+    }
+}
+
+fn duration(
+    field: &'static str,
+    text: Option<&str>,
+    min: Duration,
+) -> Result<Option<Duration>, InvalidField> {
+    let Some(text) = text else { return Ok(None) };
+    match humantime::parse_duration(text) {
+        Ok(duration) if (min..=DURATION_MAX).contains(&duration) => Ok(Some(duration)),
+        _ => Err(InvalidField::new(
+            field,
+            format!("expected a duration from {min:?} to 10 years, such as \"10s\", not {text:?}"),
+        )),
+    }
+}

@@ -1,0 +1,35 @@
+//! The result of a health check.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Maximum length of a check's output. The rest is dropped.
+pub(super) const OUTPUT_BYTES_MAX: usize = 4096;
+
+/// The state of a health check, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = CheckStatus)]
+pub(crate) enum Status {
+    Passing,
+    Warning,
+    Critical,
+}
+
+/// A status and the text that explains it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Outcome {
+    pub(crate) status: Status,
+    pub(crate) output: String,
+}
+
+impl Outcome {
+    /// Creates an outcome, truncating `output` to [`OUTPUT_BYTES_MAX`].
+    pub(crate) fn new(status: Status, output: impl Into<String>) -> Self {
+        let mut output: String = output.into();
+        let end = (0..=OUTPUT_BYTES_MAX).rfind(|&index| output.is_char_boundary(index));
+        output.truncate(end.unwrap_or(0));
+        output.shrink_to_fit();
+        Outcome { status, output }
+    }
+}
