@@ -1,5 +1,6 @@
 //! The simulated network: link models, fault rules and packet accounting.
 
+pub mod bottleneck;
 pub mod link;
 pub mod network;
 pub mod rules;

@@ -1,5 +1,6 @@
 //! The simulation's event loop and control interface.
 
+mod cpu;
 pub(crate) mod datagrams;
 mod encryption;
 mod events;
@@ -27,6 +28,7 @@ use rumord::protocol::{
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
+pub use cpu::CpuId;
 pub use encryption::ring_key;
 pub use lifecycle::Start;
 pub use queries::MemberNews;
@@ -132,6 +134,8 @@ enum Scheduled {
     Stall(ProcessId, u64),
     /// A process rereads its wall clock.
     ReadWallClock(ProcessId),
+    /// A shared CPU is free for the next process.
+    Turn(CpuId),
 }
 
 /// Real cores in virtual time.
@@ -141,6 +145,7 @@ pub struct World {
     queue: Queue<Scheduled>,
     /// When the clock of each process that runs reaches its deadline.
     deadlines: Deadlines,
+    scheduler: cpu::Scheduler,
     network: Network,
     connections: Connections,
     processes: Vec<Process>,
@@ -172,6 +177,7 @@ impl World {
             now: Instant::ORIGIN,
             queue: Queue::new(),
             deadlines: Deadlines::default(),
+            scheduler: cpu::Scheduler::default(),
             network: Network::new(options.seed, options.link),
             connections: Connections::default(),
             processes: Vec::new(),
@@ -242,7 +248,12 @@ impl World {
         self.now = at;
         self.events += 1;
         let Some((_, scheduled_event)) = next else {
-            self.on_deadline(ProcessId(self.deadlines.first()));
+            let id = ProcessId(self.deadlines.first());
+            if self.wait_for_cpu(id) {
+                self.deadlines.clear(id.0);
+            } else {
+                self.on_deadline(id);
+            }
             return true;
         };
         match scheduled_event {
@@ -251,6 +262,7 @@ impl World {
             Scheduled::Resume(id, change) => self.on_resume(id, change),
             Scheduled::Stall(id, change) => self.on_stall(id, change),
             Scheduled::ReadWallClock(id) => self.read_wall_clock(id),
+            Scheduled::Turn(cpu) => self.on_turn(cpu),
         }
         true
     }

@@ -8,6 +8,7 @@ use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::time::Instant;
 
+use crate::net::bottleneck::Bottleneck;
 use crate::net::link::{BurstState, Link, Loss};
 use crate::net::rules::{Carried, Hosts, Rule, RuleId, Rules, Ruling};
 use crate::rng::{Consumer, fork};
@@ -131,6 +132,7 @@ impl Tally {
 pub struct Network {
     usual: Link,
     special: Vec<(Hosts, Hosts, Link)>,
+    bottlenecks: Vec<Bottleneck>,
     rules: Rules,
     bursts: BTreeMap<(SocketAddr, SocketAddr), BurstState>,
     held: Vec<Packet>,
@@ -153,6 +155,7 @@ impl Network {
         Network {
             usual,
             special: Vec::new(),
+            bottlenecks: Vec::new(),
             rules: Rules::default(),
             bursts: BTreeMap::new(),
             held: Vec::new(),
@@ -175,6 +178,11 @@ impl Network {
     /// Replaces the default link.
     pub fn set_usual_link(&mut self, link: Link) {
         self.usual = link;
+    }
+
+    /// Replaces the links of limited capacity.
+    pub fn set_bottlenecks(&mut self, bottlenecks: Vec<Bottleneck>) {
+        self.bottlenecks = bottlenecks;
     }
 
     /// The rules in force.
@@ -243,9 +251,14 @@ impl Network {
         if self.is_lost(&link, &packet, now) {
             return Sending::Dropped(self.drop(Dropped::Loss));
         }
+        let mut bottlenecks = self.bottlenecks.iter_mut();
+        let bottleneck = bottlenecks.find(|it| it.carries(packet.from, packet.to));
+        let Some(departure) = bottleneck.map_or(Some(now), |it| it.enqueue(now)) else {
+            return Sending::Dropped(self.drop(Dropped::Loss));
+        };
         let copy = self.duplicate(&link, &packet);
-        let arrival = self.dispatch(&link, packet, now);
-        let again = copy.map(|packet| Box::new(self.dispatch(&link, packet, now)));
+        let arrival = self.dispatch(&link, packet, departure);
+        let again = copy.map(|packet| Box::new(self.dispatch(&link, packet, departure)));
         Sending::UnderWay(arrival, again)
     }
 

@@ -98,7 +98,9 @@ impl World {
         };
         let process = &self.processes[id.0];
         let lost = match process.condition {
-            Condition::Running => return self.take_datagram(id, &packet),
+            Condition::Running if !self.scheduler.manages(id) => {
+                return self.take_datagram(id, &packet);
+            }
             Condition::Outage => Some(Dropped::Outage),
             _ => (process.waiting_datagrams() >= SOCKET_PACKETS_MAX).then_some(Dropped::SocketFull),
         };
@@ -113,6 +115,10 @@ impl World {
     pub(super) fn deliver(&mut self, id: ProcessId, arrival: Arrival) {
         let process = &mut self.processes[id.0];
         match process.condition {
+            Condition::Running if self.scheduler.manages(id) => {
+                process.inbox.push_back(arrival);
+                self.wait_for_cpu(id);
+            }
             Condition::Running => self.take(id, arrival),
             // The end of a stream is a timer's work, and timers run while IO is blocked.
             Condition::IoBlocked

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Scheduled, World};
 use crate::engine::process::{Condition, ProcessId};
 use crate::engine::queue::Class;
+use crate::net::bottleneck::Bottleneck;
 use crate::net::link::Link;
 use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 
@@ -73,7 +74,7 @@ impl World {
             self.transmit(id, transmit);
         }
         for arrival in inbox {
-            self.take(id, arrival);
+            self.deliver(id, arrival);
         }
         // Its deadlines have a lower class: they come after everything that waited.
         self.arm(id);
@@ -156,6 +157,11 @@ impl World {
                 effect: Effect::Lose(1.0),
             })
         })
+    }
+
+    /// Replaces the links of limited capacity. A datagram uses the first that matches it.
+    pub fn set_bottlenecks(&mut self, bottlenecks: Vec<Bottleneck>) {
+        self.network.set_bottlenecks(bottlenecks);
     }
 
     /// Replaces the default link.
