@@ -102,7 +102,6 @@ impl Membership {
             || cx.config.spreading == Spreading::Infection
             || cx.is_silent()
             || self.is_evicted(cx)
-            || !has_had_contact(cx, member)
         {
             return false;
         }
@@ -492,15 +491,4 @@ impl Membership {
             );
         }
     }
-}
-
-/// Whether any active member has ever answered, or there is no other member to ask. A newcomer
-/// that nobody answers must not suspect the whole cluster.
-fn has_had_contact(cx: &Context, accused: NameHash) -> bool {
-    let alone = cx.table.active().iter().all(|&member| member == accused);
-    alone
-        || cx
-            .contacts
-            .iter()
-            .any(|(member, contact)| contact.answered_at.is_some() && cx.table.is_active(member))
 }

@@ -14,7 +14,6 @@ fn probe_until(
 ) -> (Membership, Prober) {
     let (mut membership, mut prober) = (Membership::new(cx), Prober::new(cx));
     let (piggyback, on_time) = (&mut Piggyback::new(cx), Punctuality::OnTime);
-    cx.record_reply(member(1), cx.now);
     prober.ping(cx, piggyback, member(1), Purpose::Scheduled);
     while !done(cx, &membership) {
         assert!(cx.now.since(Instant::ORIGIN).as_secs() < 60, "timed out");

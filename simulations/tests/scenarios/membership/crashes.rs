@@ -200,6 +200,23 @@ fn the_only_one_that_ever_answered_is_found_dead_too() {
     }
 }
 
+/// A seed only answers joins, so it may lose its peers before any of them has acked a probe.
+#[test]
+fn peers_that_crash_right_after_joining_are_declared_dead() {
+    for seed in 1..=20 {
+        let mut world = World::new(Options::seeded(seed));
+        let first = world.start(Start::named("n1"));
+        let join = Some(world.address(first));
+        let others = ["n2", "n3"].map(|name| world.start(Start::named(name).joining(join)));
+        let shown_as = |world: &World, status| views(world, first, &others) == [Some(status); 2];
+        let joined = world.run_until(seconds(5.0), |world| shown_as(world, Status::Alive));
+        assert!(joined.is_some(), "seed {seed}");
+        others.iter().for_each(|&id| world.crash(id));
+        let detected = world.run_until(seconds(30.0), |world| shown_as(world, Status::Dead));
+        assert!(detected.is_some(), "seed {seed}");
+    }
+}
+
 /// The last survivor has no peer to confirm its verdicts, so they are local and reversible.
 #[test]
 fn the_last_of_three_concludes_for_itself() {
