@@ -35,6 +35,7 @@ pub use crypto::rejected_sources::{Strangeness, Stranger};
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;
 pub use driver::command::{DescribeError, Described, Expected, LeaveReport, MetadataVersion};
+pub use driver::publisher::sampling::SampleGuard;
 pub use error::{AddressError, Fault, StartError, Stopped};
 pub use events::backlog::{BACKLOG_BYTES_MAX, BACKLOG_EVENTS_MAX, Backlog, Place};
 pub use events::first_second::FirstSecond;

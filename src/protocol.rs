@@ -66,7 +66,7 @@ pub use stats::{
     SuspicionOutcome, Transport,
 };
 pub use table::{MEMBERS_MAX, Roster};
-pub use view::{MemberState, NodeState};
+pub use view::{MemberState, NodeState, TableCursor};
 
 // With its 12 bytes in the index, a member costs 60 bytes in addition to its record.
 const _: () = assert!(size_of::<Entry<ArrivalWindow>>() <= 48);

@@ -158,6 +158,7 @@ pub(crate) async fn run_configured(
         },
     )
     .await?;
+    node.sample_on_demand().await;
     let state = State {
         node: Arc::new(node.clone()),
         store: Arc::clone(&store),

@@ -6,5 +6,6 @@ pub(super) mod embedding;
 pub(super) mod endpoints;
 pub(super) mod handle;
 pub(super) mod keys;
+mod samples;
 pub(super) mod start;
 pub(super) mod subscription;

@@ -374,6 +374,7 @@ impl Driver {
                 self.joins.set_list(addresses);
                 self.look_up_at = Some(self.clock.now());
             }
+            Command::SampleOnDemand => self.publisher.sample_on_demand(),
             Command::Turn { reply } => {
                 // The caller may have stopped waiting.
                 let _ = reply.send(());

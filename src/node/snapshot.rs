@@ -123,8 +123,8 @@ pub struct MemberView {
     pub version: Version,
     /// Refutation counter.
     pub incarnation: Incarnation,
-    /// Sampled suspicion level (log10, 0 to 1e6): from the current suspicion if there is one,
-    /// otherwise from heartbeat silence.
+    /// Sampled suspicion level (0 to 1e6). A healthy member exceeds x in at most about 10^-x of
+    /// samples, and a suspect or dead member has at least the threshold of its status.
     pub phi: f64,
     /// Sampled smoothed round-trip time; `None` before the first ack.
     pub rtt: Option<Duration>,

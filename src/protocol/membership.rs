@@ -21,6 +21,7 @@ mod isolation;
 mod ledger;
 mod loss_test;
 mod partition;
+mod phi;
 mod quarantine;
 mod recording;
 mod relay_choice;

@@ -15,6 +15,7 @@ mod roster;
 mod tests;
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ use crate::wire::{NameHashHigh, RecordUpdate};
 
 /// The maximum number of members in a table, including dead ones. Further members are rejected.
 pub const MEMBERS_MAX: usize = 100_000;
+/// The number of revisions for which the changed member is recorded.
+const RECENT_CHANGES_MAX: usize = 64;
 
 /// The records of all members, including the local one.
 #[derive(Clone, Debug)]
@@ -51,6 +54,8 @@ pub struct Table<A> {
     retention: Duration,
     fingerprint: u64,
     revision: u64,
+    /// The member that each of the latest revisions changed, oldest first.
+    recent_changes: VecDeque<NameHash>,
     changed_at: Instant,
 }
 
@@ -71,6 +76,7 @@ impl<A> Table<A> {
             retention,
             fingerprint: 0,
             revision: 0,
+            recent_changes: VecDeque::new(),
             changed_at: now,
         }
     }
@@ -107,10 +113,11 @@ impl<A> Table<A> {
         Some(slot)
     }
 
-    /// Clears the lookup caches.
+    /// Clears the lookup caches and the record of recent changes.
     pub fn clear_caches(&mut self) {
         self.asked.set(None);
         self.walked.set(0);
+        self.recent_changes.clear();
     }
 
     /// All entries in the order of their hashes.
@@ -208,6 +215,13 @@ impl<A> Table<A> {
         self.revision
     }
 
+    /// The members changed after `revision`, with repetitions, or `None` if that is not recorded.
+    pub fn changed_since(&self, revision: u64) -> Option<impl Iterator<Item = NameHash>> {
+        let count = usize::try_from(self.revision.checked_sub(revision)?).ok()?;
+        let first = self.recent_changes.len().checked_sub(count)?;
+        Some(self.recent_changes.range(first..).copied())
+    }
+
     /// The time of the latest fingerprint change.
     #[must_use]
     pub fn changed_at(&self) -> Instant {
@@ -240,7 +254,7 @@ impl<A> Table<A> {
                 isolated_verdict: false,
                 arrivals: no_arrivals,
             });
-            self.note_change(now, 0, *hash);
+            self.note_change(member, now, 0, *hash);
         }
     }
 
@@ -272,7 +286,7 @@ impl<A> Table<A> {
         entry.isolated_verdict = false;
         let hash_after = entry.listed_hash();
         self.reindex(member, slot, change.after.status);
-        self.note_change(now, hash_before, hash_after);
+        self.note_change(member, now, hash_before, hash_after);
         Some(change)
     }
 
@@ -310,12 +324,9 @@ impl<A> Table<A> {
         let hash = entry.listed_hash();
         grow_gently(&mut self.entries);
         self.entries.push(entry);
-        self.reindex(
-            incoming.record.name.hash(),
-            self.entries.len() - 1,
-            after.status,
-        );
-        self.note_change(now, 0, hash);
+        let member = incoming.record.name.hash();
+        self.reindex(member, self.entries.len() - 1, after.status);
+        self.note_change(member, now, 0, hash);
         Some(Change {
             before: None,
             after,
@@ -327,6 +338,7 @@ impl<A> Table<A> {
     /// Increments the revision for a visible change outside the records.
     pub fn note_seen_change(&mut self) {
         self.revision += 1;
+        self.recent_changes.clear();
     }
 
     /// Sets or lifts the verdict of an isolated node.
@@ -335,7 +347,7 @@ impl<A> Table<A> {
             && entry.isolated_verdict != verdict
         {
             entry.isolated_verdict = verdict;
-            self.revision += 1;
+            self.revise(member);
         }
     }
 
@@ -348,7 +360,7 @@ impl<A> Table<A> {
             let before = self.entries[slot].listed_hash();
             self.active.remove(member);
             self.remove_entry(slot);
-            self.note_change(now, before, 0);
+            self.note_change(member, now, before, 0);
         }
     }
 
@@ -396,8 +408,16 @@ impl<A> Table<A> {
         }
     }
 
-    fn note_change(&mut self, now: Instant, before: u64, after: u64) {
+    fn revise(&mut self, member: NameHash) {
         self.revision += 1;
+        if self.recent_changes.len() == RECENT_CHANGES_MAX {
+            self.recent_changes.pop_front();
+        }
+        self.recent_changes.push_back(member);
+    }
+
+    fn note_change(&mut self, member: NameHash, now: Instant, before: u64, after: u64) {
+        self.revise(member);
         if before != after {
             self.fingerprint = self.fingerprint.wrapping_sub(before).wrapping_add(after);
             self.changed_at = now;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
+use super::accrual::ArrivalWindow;
 use super::context::{Life, PeriodStart};
 use super::events::{DeliveryState, EventBacklog};
 use super::gossip::{AgreementState, UnreachedPair};
@@ -11,6 +12,7 @@ use super::input::EventMark;
 use super::lifecycle::{Forgetting, Rival};
 use super::outbox::Explanation;
 use super::stats::{Queue, Stats};
+use super::table::Entry;
 use crate::member::{
     EventRange, EventRef, Generation, HeartbeatState, Incarnation, Keyring, Metadata, NameHash,
     NodeId, NodeName, Record, Remembered, Status, keyed_hash,
@@ -44,14 +46,18 @@ pub struct MemberState {
     pub maintenance_ends: Option<Instant>,
     /// The start of the current status, by the local clock.
     pub since: Instant,
-    /// The phi of the open suspicion, or else of the heartbeat silence. For a dead member it is a
-    /// lower bound. At most `PHI_MAX`.
+    /// The suspicion level. A healthy member exceeds x in at most about 10^-x of samples, and a
+    /// suspect or dead member has at least the threshold of its status. At most `PHI_MAX`.
     pub phi: f64,
     /// Smoothed round trip.
     pub round_trip: Option<Duration>,
     /// Whether this node declared the member dead during isolation, without gossiping it.
     pub isolated_verdict: bool,
 }
+
+/// A position in the history of one node's member table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableCursor(u64);
 
 /// The condition of this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -133,31 +139,59 @@ impl Node {
             .table
             .iter()
             .filter(|(_, entry)| entry.is_shown())
-            .map(move |(member, entry)| {
-                let local = member == self.cx.local.hash;
-                MemberState {
-                    name: entry.record.name.clone(),
-                    status: entry.shown_status(),
-                    local,
-                    node_id: entry.record.standing.node_id,
-                    incarnation: entry.record.standing.incarnation,
-                    generation: entry.record.standing.generation,
-                    heartbeat: entry.heartbeat(),
-                    metadata: entry.record.current_metadata().cloned(),
-                    maintenance_ends: self.cx.lease_end(member, now),
-                    since: self.subsystems.membership.shown_since(member, entry),
-                    phi: if local {
-                        0.0
-                    } else {
-                        self.subsystems.membership.phi(&self.cx, member, now)
-                    },
-                    round_trip: self
-                        .cx
-                        .contact(member)
-                        .and_then(|contact| contact.round_trip.mean()),
-                    isolated_verdict: entry.isolated_verdict,
-                }
-            })
+            .map(move |(member, entry)| self.member_state(member, entry, now))
+    }
+
+    /// One listed member.
+    #[must_use]
+    pub fn member(&self, member: NameHash, now: Instant) -> Option<MemberState> {
+        let entry = self.cx.table.get(member).filter(|entry| entry.is_shown())?;
+        Some(self.member_state(member, entry, now))
+    }
+
+    /// The current position in the history of the table, for [`changed_since`](Self::changed_since).
+    #[must_use]
+    pub fn table_cursor(&self) -> TableCursor {
+        TableCursor(self.cx.table.revision())
+    }
+
+    /// The members that were added, changed or removed after `cursor`, possibly with repetitions.
+    /// Heartbeats, phi and round trips are not changes. After `None`, read all
+    /// [`members`](Self::members) again.
+    #[must_use]
+    pub fn changed_since(&self, cursor: TableCursor) -> Option<impl Iterator<Item = NameHash>> {
+        self.cx.table.changed_since(cursor.0)
+    }
+
+    fn member_state(
+        &self,
+        member: NameHash,
+        entry: &Entry<ArrivalWindow>,
+        now: Instant,
+    ) -> MemberState {
+        let local = member == self.cx.local.hash;
+        MemberState {
+            name: entry.record.name.clone(),
+            status: entry.shown_status(),
+            local,
+            node_id: entry.record.standing.node_id,
+            incarnation: entry.record.standing.incarnation,
+            generation: entry.record.standing.generation,
+            heartbeat: entry.heartbeat(),
+            metadata: entry.record.current_metadata().cloned(),
+            maintenance_ends: self.cx.lease_end(member, now),
+            since: self.subsystems.membership.shown_since(member, entry),
+            phi: if local {
+                0.0
+            } else {
+                self.subsystems.membership.phi(&self.cx, member, entry, now)
+            },
+            round_trip: self
+                .cx
+                .contact(member)
+                .and_then(|contact| contact.round_trip.mean()),
+            isolated_verdict: entry.isolated_verdict,
+        }
     }
 
     /// The gossiped records of all listed and forgotten members including this node, ordered by
@@ -275,10 +309,19 @@ impl Node {
             self.subsystems.piggyback.gossip.laggards(&self.cx, now)
         };
         AgreementState {
-            fingerprint: self.cx.table.fingerprint(),
-            alive: self.cx.table.alive(),
             agree: self.cx.table.alive() - laggards.len(),
             laggards,
+            ..self.agreement_summary(now)
+        }
+    }
+
+    /// Like [`agreement`](Self::agreement), but without the cost of listing the laggards.
+    pub(crate) fn agreement_summary(&self, now: Instant) -> AgreementState {
+        AgreementState {
+            fingerprint: self.cx.table.fingerprint(),
+            alive: self.cx.table.alive(),
+            agree: self.agreeing(),
+            laggards: Vec::new(),
             converged: self.has_converged(),
             stable_for: now.since(self.cx.table.changed_at()),
         }

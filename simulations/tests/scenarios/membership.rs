@@ -1,5 +1,6 @@
 //! Suspicion, failure verdicts and recovery.
 
+mod calibration;
 mod crashes;
 mod eviction;
 mod evidence;

@@ -16,7 +16,7 @@ use crate::daemon::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, KeyringChange, NodeName};
 use crate::node::{
     Backlog, DescribeError, Described, EventLog, Expected, JoinResult, KeysError, LeaveReport,
-    Node, Snapshot, Stopped,
+    Node, SampleGuard, Snapshot, Stopped,
 };
 use crate::protocol::{DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport};
 
@@ -27,6 +27,10 @@ pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub trait Membership: Send + Sync + 'static {
     /// Returns the latest snapshot without blocking.
     fn snapshot(&self) -> Arc<Snapshot>;
+    /// Keeps the snapshot's samples current while the guard exists; see [`Node::samples`].
+    fn samples(&self) -> Pending<Option<SampleGuard>> {
+        Box::pin(async { None })
+    }
     /// Watches the snapshot's index. The channel closes when the node stops.
     fn changes(&self) -> watch::Receiver<u64>;
     /// Has members report convergence every `pause` for `length`, and watches whether the cluster
@@ -73,6 +77,11 @@ pub trait Membership: Send + Sync + 'static {
 impl Membership for Node {
     fn snapshot(&self) -> Arc<Snapshot> {
         Node::snapshot(self)
+    }
+
+    fn samples(&self) -> Pending<Option<SampleGuard>> {
+        let node = self.clone();
+        Box::pin(async move { Some(node.samples().await) })
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

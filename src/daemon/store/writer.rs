@@ -180,7 +180,9 @@ impl Writer {
 
     fn pause(&self) -> Duration {
         match self.failing {
-            0 => TICK,
+            0 if matches!(self.medium, Medium::File(_)) => TICK,
+            // A database in memory saves no members.
+            0 => SWEEP_PERIOD,
             _ => self.retry_at.saturating_duration_since(Instant::now()),
         }
     }

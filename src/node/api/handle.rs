@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
 use crate::node::discovery::joins::JoinResult;
 use crate::node::driver::command::{Command, DescribeError, Described, Expected, LeaveReport};
+use crate::node::driver::publisher::sampling::Sampling;
 use crate::node::driver::traffic::Traffic;
 use crate::node::error::Stopped;
 use crate::node::events::backlog::Backlog;
@@ -57,6 +58,7 @@ pub enum PublishError {
 #[derive(Clone)]
 pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
+    pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) converged: watch::Receiver<bool>,
     pub(super) commands: mpsc::Sender<Command>,

@@ -104,6 +104,7 @@ pub(crate) async fn start_at(
     let (changed, changes) = watch::channel(publisher.index());
     let node = Node {
         snapshot: Arc::clone(publisher.slot()),
+        sampling: publisher.sampling().clone(),
         changes,
         converged: publisher.converged(),
         commands,

@@ -122,6 +122,7 @@ pub(in crate::node) enum Command {
     SetJoin {
         addresses: Vec<String>,
     },
+    SampleOnDemand,
     Turn {
         reply: oneshot::Sender<()>,
     },

@@ -4,21 +4,24 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::Driver;
-use crate::node::snapshot::Snapshot;
+use crate::node::snapshot::MemberView;
 
 impl Driver {
     /// Call after a changed table has been published.
     pub(super) fn on_table_changed(&mut self) {
         let snapshot = self.publisher.slot().load_full();
-        let mut members: Vec<_> = snapshot.members.iter().collect();
+        let changed = self.publisher.take_changed_addresses();
+        let is_affected =
+            |member: &&MemberView| member.address.is_some_and(|at| changed.contains(&at));
+        let mut members: Vec<_> = snapshot.members.iter().filter(is_affected).collect();
         // A recycled address belongs to its active, or else its latest, member.
         members.sort_by_key(|member| (member.status.is_active(), member.generation));
         let known = members
-            .into_iter()
+            .iter()
             .filter_map(|member| Some((member.name.hash(), member.metadata.as_deref()?)));
-        self.checksums.set_members(known);
+        self.checksums.update_members(&changed, known);
 
-        let shared = shared_addresses(&snapshot);
+        let shared = shared_addresses(members);
         for (address, names) in &shared {
             if !self.shared_addresses.contains(address) {
                 tracing::warn!(
@@ -29,15 +32,15 @@ impl Driver {
                 );
             }
         }
-        self.shared_addresses = shared.into_keys().collect();
+        self.shared_addresses.retain(|it| !changed.contains(it));
+        self.shared_addresses.extend(shared.into_keys());
     }
 }
 
 /// The addresses that more than one active member advertises, with the names of those members.
-fn shared_addresses(snapshot: &Snapshot) -> BTreeMap<SocketAddr, Vec<&str>> {
-    let active = snapshot
-        .members
-        .iter()
+fn shared_addresses(members: Vec<&MemberView>) -> BTreeMap<SocketAddr, Vec<&str>> {
+    let active = members
+        .into_iter()
         .filter(|member| member.status.is_active());
     let mut members: Vec<_> = active
         .filter_map(|member| Some((member.address?, member.name.as_str())))
@@ -54,8 +57,7 @@ fn shared_addresses(snapshot: &Snapshot) -> BTreeMap<SocketAddr, Vec<&str>> {
 mod tests {
     use super::*;
     use crate::member::Status;
-    use crate::node::snapshot::MemberView;
-    use crate::node::snapshot::tests::{empty, member};
+    use crate::node::snapshot::tests::member;
 
     #[test]
     fn only_active_members_share_an_address() {
@@ -64,15 +66,14 @@ mod tests {
             address: Some(address(port)),
             ..member(name, status)
         };
-        let members = vec![
+        let members = [
             at("n1", Status::Alive, 1),
             at("n2", Status::Alive, 2),
             at("n3", Status::Suspect, 1),
             at("n4", Status::Dead, 2),
         ];
-        let snapshot = Snapshot { members, ..empty() };
         assert_eq!(
-            shared_addresses(&snapshot),
+            shared_addresses(members.iter().collect()),
             BTreeMap::from([(address(1), vec!["n1", "n3"])])
         );
     }

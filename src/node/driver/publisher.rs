@@ -1,6 +1,12 @@
 //! Builds and publishes snapshots.
+//!
+//! Two row buffers alternate. Once no reader holds the previous snapshot, its rows are reused and
+//! only changed members are replaced.
 
-use std::collections::BTreeMap;
+mod rows;
+pub(in crate::node) mod sampling;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -9,7 +15,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use super::clock::Clock;
-use crate::member::{self, Incarnation, NameHash, NodeId, NodeName, Status, Version};
+use crate::member::{NameHash, NodeId, NodeName};
 use crate::node::crypto::encryption::Encryption;
 use crate::node::events::backlog::Backlog;
 use crate::node::events::cursor;
@@ -20,9 +26,11 @@ use crate::node::snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, UnreachedView,
 };
 use crate::protocol::{
-    Event, EventBacklog, MemberState, Node, NodeState, Rejection, Rival, Stats, UnreachedPair,
+    Event, EventBacklog, Node, NodeState, Rejection, Rival, Stats, TableCursor, UnreachedPair,
 };
 use crate::time::Instant;
+use rows::Rows;
+use sampling::{SampleGuard, Sampling};
 
 /// Refresh interval of sampled values: phi, round-trip times, heartbeats and counters.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
@@ -42,6 +50,18 @@ pub(in crate::node) struct Publisher {
     shown: NodeState,
     converged: watch::Sender<bool>,
     published_at: Instant,
+    sampled_at: Option<Instant>,
+    sampling: Sampling,
+    /// Keeps the samples current for readers that hold no guard.
+    default_reader: Option<SampleGuard>,
+    /// The table position of the latest snapshot.
+    cursor: TableCursor,
+    /// Whether the latest snapshot has rows from the store, whose changes are not tracked.
+    has_stored_rows: bool,
+    /// The rows of the previous snapshot.
+    spare: Option<Rows>,
+    /// The old and new addresses of changed members, until the driver takes them.
+    changed_addresses: BTreeSet<SocketAddr>,
     store: Arc<dyn Store>,
     explanations: Arc<BTreeMap<NameHash, Arc<Explained>>>,
     /// The evidence revision that `explanations` reflects.
@@ -97,6 +117,7 @@ impl Publisher {
                 stats: core.stats().clone(),
             },
         };
+        let sampling = Sampling::default();
         let mut publisher = Publisher {
             slot: Arc::new(ArcSwap::from_pointee(first)),
             cluster: options.cluster.clone(),
@@ -109,6 +130,13 @@ impl Publisher {
             shown: core.state(),
             converged: watch::channel(false).0,
             published_at: now,
+            sampled_at: None,
+            default_reader: Some(sampling.guard()),
+            sampling,
+            cursor: core.table_cursor(),
+            has_stored_rows: false,
+            spare: None,
+            changed_addresses: BTreeSet::new(),
             store: Arc::clone(&options.store),
             explanations: Arc::default(),
             explained: 0,
@@ -136,6 +164,20 @@ impl Publisher {
         self.converged.subscribe()
     }
 
+    pub(in crate::node) fn sampling(&self) -> &Sampling {
+        &self.sampling
+    }
+
+    /// From now on, refreshes the samples only for readers that hold a guard.
+    pub(in crate::node) fn sample_on_demand(&mut self) {
+        self.default_reader = None;
+    }
+
+    /// The old and new addresses of the members that changed since the last call.
+    pub(in crate::node) fn take_changed_addresses(&mut self) -> BTreeSet<SocketAddr> {
+        std::mem::take(&mut self.changed_addresses)
+    }
+
     /// The newest snapshot's index.
     pub(in crate::node) fn index(&self) -> u64 {
         self.index_base + self.revision
@@ -156,7 +198,8 @@ impl Publisher {
             || state.rival != self.shown.rival;
         let turned = turned || core.has_converged() != *self.converged.borrow();
         let turned = turned || encryption.revision() != self.encryption_revision;
-        if !changed && !turned && now.since(self.published_at) < SAMPLE_PERIOD {
+        let due = now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
+        if !changed && !turned && !due {
             return None;
         }
         let base = cursor::base(&self.local, state.generation);
@@ -208,20 +251,77 @@ impl Publisher {
         self.explanations = all.into();
     }
 
+    /// Brings existing rows up to date, unless they must all be read again.
+    fn reuse_rows(
+        &mut self,
+        core: &Node,
+        now: Instant,
+        clock: &Clock,
+        sampled: bool,
+    ) -> Option<Rows> {
+        let spare = self.spare.take();
+        let stale = self
+            .sampled_at
+            .is_none_or(|at| now.since(at) >= SAMPLE_PERIOD);
+        if (sampled && stale) || self.has_stored_rows {
+            self.sampled_at = Some(now);
+            return None;
+        }
+        let rows = spare.unwrap_or_else(|| Rows {
+            members: self.slot.load().members.clone(),
+            cursor: self.cursor,
+        });
+        rows.update(core, now, clock)
+    }
+
     fn publish(&mut self, core: &Node, now: Instant, clock: &Clock, encryption: &Encryption) {
         self.shown = core.state();
         self.published_at = now;
-        self.explain(core, now, clock);
-        let mut members: Vec<MemberView> = core
-            .members(now)
-            .map(|member| view(member, clock))
-            .collect();
+        let sampled = self.sampling.begin();
+        if sampled {
+            self.explain(core, now, clock);
+        }
+        let reused = self.reuse_rows(core, now, clock, sampled);
+        // After a full read, the previous rows have outdated samples and must not come back.
+        let keep_previous = reused.is_some();
+        let rows = reused.unwrap_or_else(|| Rows::read(core, now, clock));
+        let cursor = std::mem::replace(&mut self.cursor, rows.cursor);
+        if cursor != rows.cursor {
+            let previous = self.slot.load();
+            let both = previous.members.iter().chain(&rows.members);
+            self.changed_addresses
+                .extend(rows::changed_addresses(core, cursor, both));
+        }
+        let mut snapshot = self.snapshot(core, now, clock, encryption, rows.members);
+        if sampled {
+            snapshot.agreement = core.agreement(now);
+        }
+        let previous = self.slot.swap(Arc::new(snapshot));
+        self.spare = Arc::into_inner(previous)
+            .filter(|_| keep_previous)
+            .map(|Snapshot { members, .. }| Rows { members, cursor });
+        // Notify last, so that watchers see the new snapshot.
+        self.converged.send_replace(core.has_converged());
+        if sampled {
+            self.sampling.finish();
+        }
+    }
+
+    fn snapshot(
+        &mut self,
+        core: &Node,
+        now: Instant,
+        clock: &Clock,
+        encryption: &Encryption,
+        mut members: Vec<MemberView>,
+    ) -> Snapshot {
+        let listed = members.len();
         let mut remembered: Vec<Remembered> = Vec::new();
         for member in core.remembered(now) {
             let last_seen = clock.wall_time(now).checked_sub(member.silence);
             let last_seen = last_seen.unwrap_or(SystemTime::UNIX_EPOCH);
             if member.stored {
-                members.push(stored(&member, last_seen));
+                members.push(rows::stored(&member, last_seen));
             }
             remembered.push(Remembered {
                 name: member.name,
@@ -231,16 +331,19 @@ impl Publisher {
                 last_seen,
             });
         }
-        members.sort_by(|one, other| one.name.cmp(&other.name));
+        self.has_stored_rows = members.len() > listed;
+        if self.has_stored_rows {
+            members.sort_by(|one, other| one.name.cmp(&other.name));
+        }
         remembered.sort_by(|one, other| one.name.cmp(&other.name));
         let sealing = encryption.view(|address| name_at(address, &members, &remembered));
         self.encryption_revision = encryption.revision();
-        self.slot.store(Arc::new(Snapshot {
+        Snapshot {
             cluster: self.cluster.clone(),
             local: self.local.clone(),
             index: self.index(),
             fingerprint: core.fingerprint(),
-            agreement: core.agreement(now),
+            agreement: core.agreement_summary(now),
             unreached: core
                 .unreached()
                 .into_iter()
@@ -270,9 +373,7 @@ impl Publisher {
                 quality: self.record.quality(),
                 stats: encryption.complete(self.stats(core)),
             },
-        }));
-        // Notify last, so that watchers see the new snapshot.
-        self.converged.send_replace(core.has_converged());
+        }
     }
 }
 
@@ -307,31 +408,6 @@ fn readiness(state: &NodeState) -> Readiness {
     }
 }
 
-fn view(member: MemberState, clock: &Clock) -> MemberView {
-    let current = member.heartbeat.generation == member.generation;
-    MemberView {
-        address: member.metadata.as_ref().map(|metadata| metadata.address),
-        version: if current {
-            member.heartbeat.version
-        } else {
-            Default::default()
-        },
-        since: clock.wall_time(member.since),
-        maintenance_until: member.maintenance_ends.map(|at| clock.wall_time(at)),
-        name: member.name,
-        status: member.status,
-        local: member.local,
-        node_id: member.node_id,
-        generation: member.generation,
-        incarnation: member.incarnation,
-        phi: member.phi,
-        rtt: member.round_trip,
-        metadata: member.metadata,
-        isolated_verdict: member.isolated_verdict,
-        stored: false,
-    }
-}
-
 fn unreached(pair: UnreachedPair, clock: &Clock) -> UnreachedView {
     UnreachedView {
         observer: pair.observer,
@@ -341,26 +417,5 @@ fn unreached(pair: UnreachedPair, clock: &Clock) -> UnreachedView {
         heard: pair.heard,
         since: clock.wall_time(pair.since),
         cause: pair.cause,
-    }
-}
-
-/// A member that only an earlier run has seen.
-fn stored(member: &member::Remembered, last_seen: SystemTime) -> MemberView {
-    MemberView {
-        name: member.name.clone(),
-        address: Some(member.address),
-        status: Status::Dead,
-        local: false,
-        node_id: member.node_id,
-        generation: member.generation,
-        version: Version::default(),
-        incarnation: Incarnation::default(),
-        phi: 0.0,
-        rtt: None,
-        since: last_seen,
-        metadata: None,
-        maintenance_until: None,
-        isolated_verdict: false,
-        stored: true,
     }
 }

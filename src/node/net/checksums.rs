@@ -12,7 +12,7 @@
 //! - A ping to a silent member is followed by a version 1 copy. Nodes that understand checksums
 //!   discard the copy. Only timers cause copies, so they cannot amplify forged requests.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -63,9 +63,10 @@ impl Checksums {
         }
     }
 
-    /// Replaces the known members. Of several at one address, the last counts.
-    pub(in crate::node) fn set_members<'a>(
+    /// Replaces the members at `addresses`. Of several at one address, the last counts.
+    pub(in crate::node) fn update_members<'a>(
         &mut self,
+        addresses: &BTreeSet<SocketAddr>,
         members: impl IntoIterator<Item = (NameHash, &'a Metadata)>,
     ) {
         let peers = members.into_iter().map(|(name, metadata)| {
@@ -77,7 +78,11 @@ impl Checksums {
             };
             (metadata.address, peer)
         });
-        self.members = peers.collect();
+        let peers: Vec<_> = peers.collect();
+        for address in addresses {
+            self.members.remove(address);
+        }
+        self.members.extend(peers);
     }
 
     /// Learns from a received datagram. Returns `false` if it is a version 1 copy to drop.

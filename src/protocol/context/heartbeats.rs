@@ -79,16 +79,11 @@ impl Context {
 
     /// The current phi of the heartbeat silence of an active member.
     pub fn heartbeat_phi(&self, member: NameHash) -> f64 {
-        self.heartbeat_phi_at(member, self.now)
-    }
-
-    /// Like [`Self::heartbeat_phi`], at the time `now`.
-    pub fn heartbeat_phi_at(&self, member: NameHash, now: Instant) -> f64 {
         self.table
             .get(member)
             .filter(|entry| entry.record.standing.status.is_active())
             .map_or(0.0, |entry| {
-                let silence = now.since(entry.counted_at);
+                let silence = self.now.since(entry.counted_at);
                 entry.arrivals.phi(silence, self.loss.share())
             })
     }

@@ -6,6 +6,7 @@ use super::Membership;
 use super::confirmation::round_interval;
 use super::eviction::was_evicted;
 use super::loss_test::ClosedSuspicion;
+use super::phi::death_threshold;
 use super::suspicion::{Conditions, Phase, Suspicion, Verdict};
 use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
@@ -22,9 +23,6 @@ pub const SUSPICIONS_MAX: usize = 64;
 pub const MAINTENANCE_SUSPICIONS_MAX: usize = 1024;
 /// Counting reachable members stops here.
 const REACHABLE_ENOUGH: usize = 3;
-/// Scales the death threshold to one false death per cluster and year, at one decision per member
-/// and second.
-const SECONDS_PER_YEAR: f64 = 3.15e7;
 /// An ack slower than this may have been in flight since before the member failed.
 const STALE_PROOF: Duration = Duration::from_secs(1);
 /// With more open suspicions than this, the members that a suspect monitored are not probed early.
@@ -153,10 +151,7 @@ impl Membership {
             reachable,
             phi_suspect: cx.config.phi_suspect,
             phi_late: cx.config.phi_late,
-            phi_dead: cx
-                .config
-                .phi_dead
-                .max(libm::log10(cluster as f64 * SECONDS_PER_YEAR)),
+            phi_dead: death_threshold(cx),
         }
     }
 

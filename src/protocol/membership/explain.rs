@@ -9,10 +9,11 @@ use super::ledger::{
     AccusationNote, Ledger, PhiNote, ProbeNote, RefutationNote, SuspicionHistory, VerdictNote,
     WitnessNote,
 };
+use super::phi::silence_phi;
 use super::suspicion::{Phase, Suspicion};
 use crate::member::{NameHash, NodeName, Status};
 use crate::protocol::accrual::{ArrivalWindow, PHI_MAX};
-use crate::protocol::context::{self, Context};
+use crate::protocol::context::Context;
 use crate::protocol::outbox::{
     Accusation, CasePhase, CaseReport, Evidence, Explanation, HeartbeatReport, OwnReport,
     PhiSample, ProbeReport, ProbeWay, RefutationReport, Thresholds, VerdictReport, WitnessReport,
@@ -69,22 +70,6 @@ impl Membership {
         self.suspicions.get(&name.hash()).map(Suspicion::phi)
     }
 
-    /// The phi shown for `member`: that of its suspicion, or else of its heartbeats.
-    pub fn phi(&self, cx: &Context, member: NameHash, now: Instant) -> f64 {
-        if let Some(suspicion) = self.suspicions.get(&member) {
-            return suspicion.phi().min(PHI_MAX);
-        }
-        let dead = |entry: &&Entry<ArrivalWindow>| entry.record.standing.status == Status::Dead;
-        match cx.table.get(member).filter(dead) {
-            Some(entry) => {
-                let silence = now.since(entry.counted_at);
-                let decades = context::miss_phi(cx.loss.share());
-                entry.arrivals.phi_far(silence, decades)
-            }
-            None => cx.heartbeat_phi_at(member, now),
-        }
-    }
-
     fn explain_member(&self, cx: &Context, member: NameHash, now: Instant) -> Option<Explanation> {
         let entry = cx.table.get(member).filter(|entry| entry.is_shown())?;
         let (rule, rule_at, told_by) = self.reason(cx, member, entry);
@@ -103,7 +88,7 @@ impl Membership {
             accusers: self.accusers(cx, member, now),
             refutations: history
                 .map_or_else(Vec::new, |history| refutation_reports(cx, history, now)),
-            heartbeats: (member != cx.local.hash).then(|| heartbeat_report(cx, member, entry, now)),
+            heartbeats: (member != cx.local.hash).then(|| heartbeat_report(cx, entry, now)),
             traffic: self.traffic_of(member, now),
             own: self.own_report(cx, now),
             thresholds: self.thresholds(cx, member),
@@ -287,18 +272,13 @@ fn refutation_reports(
     notes.map(report).collect()
 }
 
-fn heartbeat_report(
-    cx: &Context,
-    member: NameHash,
-    entry: &Entry<ArrivalWindow>,
-    now: Instant,
-) -> HeartbeatReport {
+fn heartbeat_report(cx: &Context, entry: &Entry<ArrivalWindow>, now: Instant) -> HeartbeatReport {
     let (mean, deviation) = entry.arrivals.intervals();
     HeartbeatReport {
         ago: now.since(entry.counted_at),
         mean,
         deviation,
-        phi: cx.heartbeat_phi_at(member, now),
+        phi: silence_phi(cx, entry, now),
     }
 }
 

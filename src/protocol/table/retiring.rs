@@ -33,7 +33,7 @@ impl<A> Table<A> {
             let before = entry.listed_hash();
             if std::mem::take(&mut entry.listed) {
                 self.list_dead(member, false);
-                self.note_change(now, before, 0);
+                self.note_change(member, now, before, 0);
             }
         }
         let purged: Vec<NameHash> = purged.into_iter().map(|(member, _)| member).collect();

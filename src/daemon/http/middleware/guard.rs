@@ -70,6 +70,7 @@ pub(crate) async fn admit(
             _unread: unread,
         }),
     });
+    let _samples = app.node.samples().await;
     next.run(request).await
 }
 

@@ -36,7 +36,7 @@ fn metadata(wire: WireRange) -> Metadata {
 
 fn with_member(wire: WireRange) -> Checksums {
     let mut checksums = Checksums::new(cluster());
-    checksums.set_members([(name().hash(), &metadata(wire))]);
+    checksums.update_members(&BTreeSet::new(), [(name().hash(), &metadata(wire))]);
     checksums
 }
 

@@ -1,0 +1,72 @@
+//! The phi shown to readers, which agrees with the member's status.
+//!
+//! Only a few observers probe a given member. While one of them holds a suspicion, it shows the
+//! phi that it has accrued. All other nodes have only forwarded heartbeats, which are weak
+//! evidence, and the observers' verdict, which proves that a threshold was reached.
+
+use std::f64::consts::LOG10_E;
+
+use super::Membership;
+use crate::member::{NameHash, Status};
+use crate::protocol::accrual::{ArrivalWindow, PHI_MAX};
+use crate::protocol::context::{Context, miss_phi};
+use crate::protocol::table::Entry;
+use crate::time::Instant;
+
+/// Scales the death threshold to one false death per cluster and year, at one decision per member
+/// and second.
+const SECONDS_PER_YEAR: f64 = 3.15e7;
+/// Heartbeats per period that come from random pings and their acks rather than by forwarding.
+const DIRECT_HEARTBEATS: f64 = 0.25;
+
+impl Membership {
+    /// The phi shown for another member.
+    pub fn phi(
+        &self,
+        cx: &Context,
+        member: NameHash,
+        entry: &Entry<ArrivalWindow>,
+        now: Instant,
+    ) -> f64 {
+        let status = entry.shown_status();
+        let threshold = match status {
+            Status::Left => return 0.0,
+            Status::Alive => 0.0,
+            Status::Suspect => cx.config.phi_suspect,
+            Status::Dead => death_threshold(cx),
+        };
+        let phi = match self.suspicions.get(&member) {
+            Some(suspicion) => suspicion.phi().max(threshold),
+            None if status == Status::Dead => {
+                let per_heartbeat = miss_phi(cx.loss.share());
+                threshold
+                    + entry
+                        .arrivals
+                        .phi_far(now.since(entry.since), per_heartbeat)
+            }
+            // Missing heartbeats alone never make a member suspect.
+            None => threshold + silence_phi(cx, entry, now).min(cx.config.phi_suspect / 2.0),
+        };
+        phi.min(PHI_MAX)
+    }
+}
+
+/// The phi required for a death at the current cluster size.
+pub(super) fn death_threshold(cx: &Context) -> f64 {
+    let decisions_per_year = cx.table.size() as f64 * SECONDS_PER_YEAR;
+    cx.config.phi_dead.max(libm::log10(decisions_per_year))
+}
+
+/// The phi of the age of a member's latest heartbeat.
+///
+/// Forwarded heartbeats arrive at random, so their age has an exponential tail. With `k` heartbeats
+/// per period shared among `n` members, one hop takes `n / k` periods and a path has about `ln n`
+/// hops. That estimate of the mean needs no samples, so it holds from the first second.
+pub(super) fn silence_phi(cx: &Context, entry: &Entry<ArrivalWindow>, now: Instant) -> f64 {
+    let members = cx.table.size() as f64;
+    let sent = cx.config.heartbeats_per_message as f64 + DIRECT_HEARTBEATS;
+    let periods = (members / sent * libm::log(members)).max(1.0) / (1.0 - cx.loss.share());
+    let (interval, _) = entry.arrivals.intervals();
+    let mean_age = (periods * cx.config.probe_period.as_secs_f64()).max(interval.as_secs_f64());
+    (LOG10_E * now.since(entry.counted_at).as_secs_f64() / mean_age).min(PHI_MAX)
+}
