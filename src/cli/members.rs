@@ -1,11 +1,14 @@
 //! `rumord members`: the member table.
 
+mod patterns;
+
 use std::io;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
+use self::patterns::Patterns;
 use super::api::{self, blocking};
 use super::client::{Client, Target};
 use super::output::{ListFormat, refresh};
@@ -21,6 +24,7 @@ listed member is in maintenance.
 
 Examples:
   rumord members --status suspect,dead
+  rumord members --name 'web-[0-9]+' --tag 'zone~a|b'
   rumord members --tag zone=a --service web --format json";
 
 /// Arguments of `rumord members`.
@@ -32,7 +36,11 @@ pub(super) struct Arguments {
     /// Filter by status; separate several with commas
     #[arg(long, value_name = "STATUS", value_delimiter = ',')]
     status: Vec<Status>,
-    /// Filter by tag. A bare key matches any value. May be repeated
+    /// Filter by a regular expression that matches the whole name, ignoring case
+    #[arg(long, value_name = "REGEX")]
+    name: Option<String>,
+    /// Filter by tag. A bare key matches any value, and KEY~REGEX matches the whole value against
+    /// a regular expression. May be repeated
     #[arg(long, value_name = "KEY[=VALUE]")]
     tag: Vec<String>,
     /// Filter by service
@@ -60,13 +68,15 @@ enum Status {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let filter = arguments.filter()?;
+    let patterns = Patterns::new(arguments.name.as_deref(), &arguments.tag)?;
+    let read = |after| read(&client, &filter, after).map(|table| patterns.apply(table));
     if !arguments.watch {
-        let body = read(&client, &filter, 0)?;
+        let body = read(0)?;
         return print(&render(&body, arguments.format)?);
     }
     let (mut shown, mut reconnect) = (0, Reconnect::default());
     loop {
-        let Some(body) = reconnect.take(read(&client, &filter, shown))? else {
+        let Some(body) = reconnect.take(read(shown))? else {
             continue;
         };
         let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
@@ -85,6 +95,8 @@ impl Arguments {
             filter.push(("status", status.get_name().to_owned()));
         }
         for tag in &self.tag {
+            // For a pattern, the agent selects the members that have the key.
+            let tag = patterns::split(tag).map_or(tag.as_str(), |(key, _)| key);
             filter.push(("tag", input::tag_filter(tag)?));
         }
         filter.extend(
