@@ -1,10 +1,10 @@
-//! `rumord config`: validates configuration files and prints the defaults.
+//! `rumord config`: validates and imports configuration files, and prints the defaults.
 
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueHint};
 
-use crate::daemon::settings::{AgentConfig, default_file};
+use crate::daemon::settings::{AgentConfig, default_file, serf};
 
 use super::output::{escape, print_stderr};
 use super::{Failure, print};
@@ -24,6 +24,15 @@ pub enum Command {
     },
     /// Print a configuration file with every setting commented out
     Default,
+    /// Convert a Serf configuration and print it as TOML
+    ///
+    /// Options that cannot be converted or need attention are listed on stderr. Keys and tokens
+    /// are never printed.
+    Import {
+        /// Serf's JSON files or directories, merged in order
+        #[arg(required = true, value_name = "PATH", value_hint = ValueHint::AnyPath)]
+        paths: Vec<PathBuf>,
+    },
 }
 
 /// Runs `rumord config`.
@@ -39,6 +48,13 @@ pub fn run(command: &Command) -> Result<(), Failure> {
             paths
                 .iter()
                 .try_for_each(|path| print(&format!("{}: ok\n", path.display())))
+        }
+        Command::Import { paths } => {
+            let import = serf::Import::read(paths)?;
+            for note in &import.notes {
+                print_stderr(&format!("warning: {}", escape(note)));
+            }
+            print(&import.to_toml())
         }
         Command::Default => print(&default_file()),
     }

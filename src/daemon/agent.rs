@@ -185,7 +185,7 @@ pub(crate) async fn run_configured(
         log: log.level(),
         store: Arc::clone(&store),
         credentials,
-        callers: Callers::start_signed(&settings.targets, &settings.signing, store.clone()),
+        callers: Callers::start_on(&node, &settings.targets, &settings.signing, store.clone()),
         supervisor: Arc::clone(&supervisor),
     };
     let mut reloads = JoinSet::new();

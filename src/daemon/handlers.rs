@@ -8,23 +8,31 @@
 
 mod call;
 mod failure;
+#[cfg(feature = "daemon")]
+mod native;
 mod payload;
 #[cfg(feature = "daemon")]
 mod program;
 #[cfg(feature = "daemon")]
 mod runner;
 #[cfg(feature = "daemon")]
+mod serf;
+mod serf_filter;
+#[cfg(feature = "daemon")]
 mod signing;
 mod target;
 #[cfg(feature = "daemon")]
 mod webhook;
 
+pub(crate) use call::Enqueue;
 pub use call::{Call, CallCursor, CallView, Calls, NextCall, Redriven, Settled};
 pub(super) use payload::Payload;
 #[cfg(feature = "daemon")]
 pub use runner::Callers;
+pub(crate) use serf_filter::SerfFilter;
 #[cfg(feature = "daemon")]
 pub(crate) use signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys};
+pub(crate) use target::QUERY_KIND;
 pub use target::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, Subject, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };

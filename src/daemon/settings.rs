@@ -16,6 +16,7 @@ mod keys;
 mod metadata;
 mod render;
 mod security;
+pub(crate) mod serf;
 mod sources;
 mod suggest;
 mod targets;

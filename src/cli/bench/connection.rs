@@ -21,7 +21,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     pub(super) fn parse(base: &str) -> Option<Self> {
         let uri = base
-            .parse::<ureq::http::Uri>()
+            .parse::<http::Uri>()
             .ok()
             .filter(|uri| uri.scheme_str() == Some("http"))?;
         Some(Endpoint {

@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 pub struct Call {
     /// The delivery's id in the outbox.
     pub id: u64,
-    /// The event's id in the log of this node.
+    /// The event's id in the log of this node, or 0 if it has no log entry.
     pub event: u64,
     /// The JSON payload.
     pub body: String,
@@ -54,7 +54,7 @@ pub struct CallView {
     pub id: u64,
     /// The name of the handler or webhook.
     pub target: String,
-    /// The event's id in the log of this node.
+    /// The event's id in the log of this node, or 0 if it has no log entry.
     pub event: u64,
     /// Attempts that have failed.
     pub attempts: u32,
@@ -107,4 +107,10 @@ pub trait Calls: Send + Sync + 'static {
     fn discard_call(&self, id: u64) -> oneshot::Receiver<bool>;
     /// Returns a channel that changes when deliveries are added or redriven.
     fn calls_changed(&self) -> watch::Receiver<u64>;
+}
+
+/// An outbox that also takes deliveries that have no entry in the event log.
+pub(crate) trait Enqueue: Calls {
+    /// Queues `body` for `target`, and replies once it is durable. Its event id is 0.
+    fn enqueue(&self, target: &str, body: &str) -> oneshot::Receiver<()>;
 }

@@ -1,25 +1,52 @@
-//! Runs a handler program for an event.
+//! Runs a handler program.
 
+use std::io::{self, PipeWriter};
 use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use serde_json::{Map, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{ChildStderr, ChildStdin, Command};
+use tokio::net::unix::pipe;
+use tokio::process::{ChildStdin, Command};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::Call;
 use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
 use crate::daemon::process::children::Child;
 use crate::daemon::process::supervisor::MANAGER_VARIABLES;
 
-/// How long to wait for the rest of a failed handler's stderr. A process that has left the
-/// handler's process group can keep the pipe open indefinitely.
+/// How long to wait for the rest of a handler's output after it has exited. Its background jobs can
+/// keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer fields are passed on stdin only, because the kernel limits the environment's size.
-const VARIABLE_BYTES_MAX: usize = 32 * 1024;
+pub(super) const VARIABLE_BYTES_MAX: usize = 32 * 1024;
+
+/// The environment variables and standard input of one run.
+#[derive(Debug, Default)]
+pub(super) struct Input {
+    pub(super) variables: Vec<(String, String)>,
+    pub(super) stdin: Vec<u8>,
+}
+
+impl Input {
+    /// Adds a variable whose name is made safe for shells, unless the environment cannot hold it.
+    pub(super) fn export(&mut self, name: &str, value: &str) {
+        if value.len() <= VARIABLE_BYTES_MAX && !value.contains('\0') {
+            let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+            self.variables
+                .push((name.to_ascii_uppercase(), value.into()));
+        }
+    }
+}
+
+/// The output to return, with its limit in bytes.
+#[derive(Clone, Copy)]
+pub(super) enum Capture {
+    Nothing,
+    Stdout(usize),
+    /// Stdout and stderr, in the order in which they were written.
+    Merged(usize),
+}
 
 /// Kills a process group when dropped, unless it is set to `None` first.
 struct KillOnDrop(Option<Pid>);
@@ -33,105 +60,129 @@ impl Drop for KillOnDrop {
     }
 }
 
-/// Runs `command` for `call`. It must exit with status 0 within `timeout`.
-pub(super) async fn run(command: &[String], call: &Call, timeout: Duration) -> Result<(), String> {
-    let mut child = spawn(command, &call.body)?;
+/// Runs `command` and returns the captured output. It must exit with status 0 within `timeout`.
+pub(super) async fn run(
+    command: &[String],
+    input: Input,
+    capture: Capture,
+    timeout: Duration,
+) -> Result<Vec<u8>, String> {
+    let (program, arguments) = command.split_first().ok_or("the command is empty")?;
+    let mut command = Command::new(program);
+    command.args(arguments).envs(input.variables);
+    let (mut child, output, errors) =
+        spawn(command, capture).map_err(|error| format!("cannot run {program:?} ({error})"))?;
     let mut group = KillOnDrop(Some(child.pid()));
-    let (stdin, stderr) = child.take_pipes();
     // Cancelled on return: the handler does not have to read its input.
-    let mut input = JoinSet::new();
-    input.spawn(write_input(stdin, format!("{}\n", call.body)));
-    // Outlives this function, so that the handler's background jobs do not get SIGPIPE.
-    let (sender, tail) = watch::channel(Vec::new());
-    let reader = tokio::spawn(read_tail(stderr, sender));
+    let mut writer = JoinSet::new();
+    writer.spawn(write_input(child.take_pipes().0, input.stdin));
 
     let summary = match tokio::time::timeout(timeout, child.wait()).await {
         Ok(Ok(status)) if status.success() => {
             group.0 = None;
-            return Ok(());
+            return match output {
+                Some(output) => output.whole().await,
+                None => Ok(Vec::new()),
+            };
         }
         Ok(Ok(status)) => status.to_string(),
         Ok(Err(error)) => format!("cannot wait for the handler ({error})"),
         Err(_) => format!("timed out after {timeout:?} and was killed"),
     };
     drop(group);
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, reader).await;
-    Err(with_excerpt(summary, &tail.borrow()))
+    let mut excerpt = errors.drain().await;
+    keep_last(&mut excerpt, EXCERPT_BYTES_MAX);
+    Err(with_excerpt(summary, &excerpt))
 }
 
-fn spawn(words: &[String], body: &str) -> Result<Child, String> {
-    let (program, arguments) = words.split_first().ok_or("the command is empty")?;
-    let mut command = Command::new(program);
+/// Returns the child, its captured output and its error output.
+fn spawn(mut command: Command, capture: Capture) -> io::Result<(Child, Option<Tail>, Tail)> {
     for variable in MANAGER_VARIABLES {
         command.env_remove(variable);
     }
+    let (errors, stderr) = Tail::open(match capture {
+        Capture::Merged(limit) => limit,
+        Capture::Nothing | Capture::Stdout(_) => EXCERPT_BYTES_MAX,
+    })?;
+    let (output, stdout) = match capture {
+        Capture::Nothing => (None, Stdio::null()),
+        Capture::Stdout(limit) => {
+            Tail::open(limit).map(|(tail, pipe)| (Some(tail), pipe.into()))?
+        }
+        Capture::Merged(_) => (Some(errors.clone()), stderr.try_clone()?.into()),
+    };
     command
-        .args(arguments)
-        .envs(variables(body))
         .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
+        .stdout(stdout)
+        .stderr(stderr)
         .process_group(0);
-    Child::spawn(&mut command).map_err(|error| format!("cannot run {program:?} ({error})"))
+    Ok((Child::spawn(&mut command)?, output, errors))
 }
 
-async fn write_input(stdin: Option<ChildStdin>, line: String) {
+async fn write_input(stdin: Option<ChildStdin>, bytes: Vec<u8>) {
     if let Some(mut stdin) = stdin {
-        let _ = stdin.write_all(line.as_bytes()).await;
+        let _ = stdin.write_all(&bytes).await;
     }
 }
 
-/// Reads `stderr` to its end and keeps the last bytes in `tail`.
-async fn read_tail(stderr: Option<ChildStderr>, tail: watch::Sender<Vec<u8>>) {
-    let Some(mut stderr) = stderr else {
-        return;
-    };
-    let mut buffer = [0; 4096];
-    while let Ok(read @ 1..) = stderr.read(&mut buffer).await {
-        tail.send_modify(|tail| {
-            tail.extend_from_slice(&buffer[..read]);
-            if tail.len() > EXCERPT_BYTES_MAX {
-                tail.splice(..tail.len() - EXCERPT_BYTES_MAX, *b"...");
+/// The last bytes written to a pipe.
+#[derive(Clone)]
+struct Tail {
+    /// Longer than `limit` only if bytes were dropped.
+    bytes: watch::Receiver<Vec<u8>>,
+    limit: usize,
+}
+
+impl Tail {
+    fn open(limit: usize) -> io::Result<(Self, PipeWriter)> {
+        let (reader, writer) = io::pipe()?;
+        let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
+        let (sender, bytes) = watch::channel(Vec::new());
+        // Outlives the handler, so that its background jobs do not get SIGPIPE.
+        tokio::spawn(async move {
+            let mut buffer = [0; 4096];
+            while let Ok(read @ 1..) = reader.read(&mut buffer).await {
+                sender.send_modify(|bytes| {
+                    bytes.extend_from_slice(&buffer[..read]);
+                    keep_last(bytes, limit);
+                });
             }
         });
+        Ok((Tail { bytes, limit }, writer))
+    }
+
+    async fn drain(mut self) -> Vec<u8> {
+        let closed = async { while self.bytes.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, closed).await;
+        self.bytes.borrow().clone()
+    }
+
+    async fn whole(self) -> Result<Vec<u8>, String> {
+        let limit = self.limit;
+        let bytes = self.drain().await;
+        if bytes.len() > limit {
+            return Err(format!("the output exceeds the limit of {limit} bytes"));
+        }
+        Ok(bytes)
     }
 }
 
-/// Converts the event's scalar fields and tags to variables such as `RUMORD_EVENT_KIND` and
-/// `RUMORD_EVENT_TAG_ROLE`.
-fn variables(body: &str) -> Vec<(String, String)> {
-    let mut fields: Map<String, Value> = serde_json::from_str(body).unwrap_or_default();
-    if let Some(Value::Object(tags)) = fields.remove("tags") {
-        fields.extend(
-            tags.into_iter()
-                .map(|(key, value)| (format!("tag_{key}"), value)),
-        );
+/// Replaces all but the last `count` bytes with an ellipsis.
+fn keep_last(bytes: &mut Vec<u8>, count: usize) {
+    if bytes.len() > count {
+        bytes.splice(..bytes.len() - count, *b"...");
     }
-    let variable = |(field, value): (String, Value)| {
-        let text = match value {
-            Value::String(text) => text,
-            Value::Number(number) => number.to_string(),
-            Value::Bool(flag) => flag.to_string(),
-            Value::Null | Value::Array(_) | Value::Object(_) => return None,
-        };
-        let name = field.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-        let fits = text.len() <= VARIABLE_BYTES_MAX && !text.contains('\0');
-        fits.then(|| (format!("RUMORD_EVENT_{}", name.to_ascii_uppercase()), text))
-    };
-    fields.into_iter().filter_map(variable).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::daemon::handlers::native;
 
-    fn call(body: &str) -> Call {
-        Call {
-            id: 1,
-            event: 17,
-            body: body.into(),
-            attempts: 0,
-        }
+    async fn run(command: &[String], body: &str, timeout: Duration) -> Result<(), String> {
+        super::run(command, native::input(body), Capture::Nothing, timeout)
+            .await
+            .map(drop)
     }
 
     fn shell(script: &str) -> Vec<String> {
@@ -144,24 +195,22 @@ mod tests {
     async fn a_program_has_the_event_on_its_input_and_in_its_environment() {
         let script = r#"test "$(cat)" = '{"id":17,"kind":"user"}' && \
                         test "$RUMORD_EVENT_KIND/$RUMORD_EVENT_ID" = user/17"#;
-        let event = call(r#"{"id":17,"kind":"user"}"#);
-        assert_eq!(run(&shell(script), &event, LONG).await, Ok(()));
+        let event = r#"{"id":17,"kind":"user"}"#;
+        assert_eq!(run(&shell(script), event, LONG).await, Ok(()));
     }
 
     #[tokio::test]
     async fn failure_includes_the_exit_status_and_stderr() {
-        let failed = run(&shell("echo no disk >&2; exit 3"), &call("{}"), LONG).await;
+        let failed = run(&shell("echo no disk >&2; exit 3"), "{}", LONG).await;
         assert_eq!(failed, Err("exit status: 3: no disk".into()));
-        let absent = run(&["/no/such/program".into()], &call("{}"), LONG).await;
+        let absent = run(&["/no/such/program".into()], "{}", LONG).await;
         assert!(absent.is_err_and(|error| error.contains("/no/such/program")));
     }
 
     #[tokio::test]
     async fn failure_keeps_the_tail_of_stderr() {
         let script = "seq 5000 >&2; echo KeyError >&2; exit 1";
-        let error = run(&shell(script), &call("{}"), LONG)
-            .await
-            .expect_err("exit 1");
+        let error = run(&shell(script), "{}", LONG).await.expect_err("exit 1");
         assert!(error.starts_with("exit status: 1: ..."), "{error}");
         assert!(error.ends_with("4999 | 5000 | KeyError"), "{error}");
     }
@@ -175,7 +224,7 @@ mod tests {
             dir.display()
         );
         // The timeout leaves time to start on a busy machine.
-        let ended = run(&shell(&script), &call("{}"), Duration::from_secs(5)).await;
+        let ended = run(&shell(&script), "{}", Duration::from_secs(5)).await;
         assert!(ended.is_err_and(|error| error.contains("was killed: stuck")));
         let child = std::fs::read_to_string(&dir).expect("it began");
         let child = child.trim().to_owned();
@@ -197,20 +246,24 @@ mod tests {
     #[tokio::test]
     async fn large_output_does_not_block_the_handler() {
         let script = "head -c 20000000 /dev/zero; head -c 20000000 /dev/zero >&2";
-        assert_eq!(run(&shell(script), &call("{}"), LONG).await, Ok(()));
+        assert_eq!(run(&shell(script), "{}", LONG).await, Ok(()));
     }
 
-    #[test]
-    fn tags_become_variables_with_shell_safe_names() {
-        let expected = [("RUMORD_EVENT_TAG_APP_ROLE".to_owned(), "db".to_owned())];
-        assert_eq!(variables(r#"{"tags":{"app.role":"db"}}"#), expected);
-    }
-
-    #[test]
-    fn oversized_binary_and_nested_fields_are_not_exported() {
-        let long = "x".repeat(VARIABLE_BYTES_MAX + 1);
-        let body = format!(r#"{{"payload":"{long}","name":"a\u0000b","evidence":{{}},"id":3}}"#);
-        let expected = vec![("RUMORD_EVENT_ID".to_owned(), "3".to_owned())];
-        assert_eq!(variables(&body), expected);
+    #[tokio::test]
+    async fn output_is_captured_up_to_the_limit() {
+        let script = shell("echo out; echo err >&2");
+        for (capture, expected) in [
+            (Capture::Stdout(4), Ok("out\n".into())),
+            (Capture::Merged(8), Ok("out\nerr\n".into())),
+            (
+                Capture::Merged(7),
+                Err("the output exceeds the limit of 7 bytes".into()),
+            ),
+        ] {
+            assert_eq!(
+                super::run(&script, Input::default(), capture, LONG).await,
+                expected
+            );
+        }
     }
 }

@@ -8,9 +8,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::failure::{Failure, Retry};
+use super::program::{self, Capture};
 use super::{
-    Action, Call, Calls, NextCall, Settled, Signing, SigningKeys, Target, program, webhook,
+    Action, Call, Calls, Enqueue, NextCall, Settled, Signing, SigningKeys, Target, native, serf,
+    webhook,
 };
+use crate::node::Node;
 
 /// Delay before retrying after a store error.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
@@ -19,6 +22,8 @@ const STORE_PAUSE: Duration = Duration::from_secs(1);
 /// in the outbox for the next run.
 pub struct Callers {
     calls: Arc<dyn Calls>,
+    /// The source of queries and of Serf's member events, and the outbox for the latter.
+    agent: Option<(Node, Arc<dyn Enqueue>)>,
     running: BTreeMap<String, Worker>,
 }
 
@@ -33,17 +38,25 @@ impl Callers {
     /// Starts a task for each target.
     #[must_use]
     pub fn start(targets: &[Target], calls: Arc<dyn Calls>) -> Self {
-        Self::start_signed(targets, &Signing::new(), calls)
-    }
-
-    /// Like [`Self::start`], with webhook signatures.
-    pub(crate) fn start_signed(
-        targets: &[Target],
-        signing: &Signing,
-        calls: Arc<dyn Calls>,
-    ) -> Self {
         let mut callers = Callers {
             calls,
+            agent: None,
+            running: BTreeMap::new(),
+        };
+        callers.serve(targets);
+        callers
+    }
+
+    /// Like [`Self::start`], with webhook signatures, queries and Serf's member events.
+    pub(crate) fn start_on(
+        node: &Node,
+        targets: &[Target],
+        signing: &Signing,
+        outbox: Arc<dyn Enqueue>,
+    ) -> Self {
+        let mut callers = Callers {
+            calls: outbox.clone(),
+            agent: Some((node.clone(), outbox)),
             running: BTreeMap::new(),
         };
         callers.serve_signed(targets, signing);
@@ -65,7 +78,18 @@ impl Callers {
             self.running.entry(target.name.clone()).or_insert_with(|| {
                 let keys = signing.get(&target.name).cloned();
                 let mut task = JoinSet::new();
-                task.spawn(serve(target.clone(), keys.clone(), Arc::clone(&self.calls)));
+                let node = self.agent.as_ref().map(|(node, _)| node.clone());
+                task.spawn(serve(
+                    target.clone(),
+                    keys.clone(),
+                    node,
+                    Arc::clone(&self.calls),
+                ));
+                if let Some((node, outbox)) = self.agent.clone()
+                    && target.is_serf()
+                {
+                    task.spawn(serf::members::watch(target.clone(), node, outbox));
+                }
                 Worker {
                     target: target.clone(),
                     keys,
@@ -76,12 +100,20 @@ impl Callers {
     }
 }
 
-async fn serve(target: Target, keys: Option<SigningKeys>, calls: Arc<dyn Calls>) {
+async fn serve(
+    target: Target,
+    keys: Option<SigningKeys>,
+    node: Option<Node>,
+    calls: Arc<dyn Calls>,
+) {
     let mut changed = calls.calls_changed();
     loop {
         changed.mark_unchanged();
         match calls.next_call(&target.name, SystemTime::now()).await {
-            Ok(NextCall::Now(call)) => deliver(&target, keys.as_ref(), &call, calls.as_ref()).await,
+            Ok(NextCall::Now(call)) => {
+                let result = attempt(&target, keys.as_ref(), node.as_ref(), &call).await;
+                settle(&target, &call, result, calls.as_ref()).await;
+            }
             Ok(NextCall::At(time)) => {
                 let left = time.duration_since(SystemTime::now());
                 wait(&mut changed, Some(left.unwrap_or_default())).await;
@@ -105,8 +137,8 @@ async fn wait(changed: &mut watch::Receiver<u64>, limit: Option<Duration>) {
     }
 }
 
-async fn deliver(target: &Target, keys: Option<&SigningKeys>, call: &Call, calls: &dyn Calls) {
-    let (settled, pause) = match attempt(target, keys, call).await {
+async fn settle(target: &Target, call: &Call, result: Result<(), Failure>, calls: &dyn Calls) {
+    let (settled, pause) = match result {
         Ok(()) => {
             tracing::debug!(name = target.name, event = call.event, "delivered an event");
             (Settled::Done, None)
@@ -123,12 +155,26 @@ async fn deliver(target: &Target, keys: Option<&SigningKeys>, call: &Call, calls
     }
 }
 
-async fn attempt(target: &Target, keys: Option<&SigningKeys>, call: &Call) -> Result<(), Failure> {
+async fn attempt(
+    target: &Target,
+    keys: Option<&SigningKeys>,
+    node: Option<&Node>,
+    call: &Call,
+) -> Result<(), Failure> {
     let timeout = target.timeout;
     match &target.action {
-        Action::Program { command } => program::run(command, call, timeout)
-            .await
-            .map_err(Failure::retryable),
+        Action::Program { command } => {
+            let input = if target.is_serf() {
+                serf::input(&call.body, node).ok_or_else(|| Failure {
+                    error: "the event was queued for a handler in another format".into(),
+                    retry: Retry::Never,
+                })?
+            } else {
+                native::input(&call.body)
+            };
+            let result = program::run(command, input, Capture::Nothing, timeout).await;
+            result.map(drop).map_err(Failure::retryable)
+        }
         Action::Webhook { url, headers } => {
             let request = webhook::Request {
                 url: url.clone(),

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use super::SerfFilter;
 use crate::member::Tags;
+
+/// The kind with which a handler subscribes to queries.
+pub(crate) const QUERY_KIND: &str = "query";
 
 /// Default number of attempts per delivery.
 pub const ATTEMPTS_DEFAULT: u32 = 8;
@@ -55,7 +59,10 @@ pub enum Action {
 /// Selects the events that match all three fields. An empty field matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Event kinds, such as `member-dead` or `user`.
+    /// Event kinds, such as `member-dead` or `user`. Queries match only if `query` is listed.
+    ///
+    /// A Serf handler lists Serf's filters instead, each with the prefix `serf:`, such as
+    /// `serf:user:deploy` or `serf:*`. Its program gets Serf's variables and input.
     pub kinds: Vec<String>,
     /// Member names for member events, and event names for user events.
     pub names: Vec<String>,
@@ -114,11 +121,29 @@ impl Filter {
                 held == Some(value)
             })
         };
-        among(&self.kinds, subject.kind) && among(&self.names, subject.name) && tagged()
+        self.takes_kind(subject) && among(&self.names, subject.name) && tagged()
+    }
+
+    fn takes_kind(&self, subject: &Subject<'_>) -> bool {
+        if self.kinds.is_empty() {
+            return subject.kind != QUERY_KIND;
+        }
+        self.kinds
+            .iter()
+            .any(|kind| match SerfFilter::from_kind(kind) {
+                Some(filter) => filter.matches(subject.kind, subject.name),
+                None => kind.eq_ignore_ascii_case(subject.kind),
+            })
     }
 }
 
 impl Target {
+    /// Whether this handler follows Serf's conventions.
+    pub(crate) fn is_serf(&self) -> bool {
+        let mut kinds = self.filter.kinds.iter();
+        kinds.any(|kind| SerfFilter::from_kind(kind).is_some())
+    }
+
     /// Returns the backoff after `attempts` failures, or `None` if no attempts remain.
     #[must_use]
     pub fn pause_after(&self, attempts: u32) -> Option<Duration> {
@@ -163,6 +188,31 @@ mod tests {
         };
         assert!(!filter(&[], &[], &[("role", "db")]).takes(&unknown));
         assert!(filter(&[], &["n3"], &[]).takes(&unknown));
+    }
+
+    #[test]
+    fn serf_filters_and_queries_match_only_their_own_events() {
+        for (kinds, kind, name, expected) in [
+            ("", "query", "load", false),
+            ("query", "query", "load", true),
+            ("serf:*", "query", "load", true),
+            ("serf:*", "member-join", "n1", true),
+            ("serf:*", "member-up", "n1", false),
+            ("serf:member-join serf:user:a:b", "user", "a:b", true),
+            ("serf:user:deploy", "user", "Deploy", false),
+            ("serf:user:deploy", "query", "deploy", false),
+        ] {
+            let filter = Filter {
+                kinds: kinds.split_whitespace().map(str::to_owned).collect(),
+                ..Filter::default()
+            };
+            let subject = Subject {
+                kind,
+                name,
+                tags: None,
+            };
+            assert_eq!(filter.takes(&subject), expected, "{kinds}: {subject:?}");
+        }
     }
 
     #[test]

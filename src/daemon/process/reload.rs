@@ -23,7 +23,14 @@ use crate::node::Node;
 pub type Reread = Arc<dyn Fn() -> Result<Settings, SettingsError> + Send + Sync>;
 
 /// Settings that can change at run time, in addition to handlers and webhooks.
-const RELOADABLE: [&str; 5] = ["join", "tag", "service", "sealing", "log_level"];
+const RELOADABLE: [&str; 6] = [
+    "event_handler",
+    "join",
+    "tag",
+    "service",
+    "sealing",
+    "log_level",
+];
 
 /// The components that a reload updates.
 pub(in crate::daemon) struct Reloader {
@@ -87,6 +94,8 @@ impl Reloader {
         }
         for key in changed {
             let result = match key {
+                // Applied above, with the other handlers.
+                "event_handler" => Ok(()),
                 "join" => self.apply_join(settings, &read).await,
                 "tag" => metadata::apply_tags(&self.node, settings, &read).await,
                 "service" => metadata::apply_services(&self.node, settings, &read).await,

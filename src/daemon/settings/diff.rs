@@ -2,10 +2,11 @@
 
 use super::keys::{self, Key};
 use super::{AgentConfig, Settings};
+use crate::daemon::handlers::Target;
 
 impl Settings {
     /// The names of the settings whose values differ in `other`, in table order. Configuration
-    /// file paths, handlers and webhooks are not compared.
+    /// file paths, JSON handlers and webhooks are not compared.
     #[must_use]
     pub fn differing(&self, other: &Settings) -> Vec<&'static str> {
         AgentConfig::from(self.clone()).differing(&other.clone().into())
@@ -32,6 +33,7 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "data_dir" => one.data_dir == other.data_dir,
         "event_retention_size" => one.event_retention_size == other.event_retention_size,
         "advertise" => one.gossip.advertise == other.gossip.advertise,
+        "event_handler" => serf_handlers(one).eq(serf_handlers(other)),
         "join" => one.join == other.join,
         "tag" => one.tags == other.tags,
         "service" => one.services == other.services,
@@ -42,6 +44,10 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "tls_client_ca" => security.client_ca == others.client_ca,
         _ => (key.default)(one) == (key.default)(other),
     }
+}
+
+fn serf_handlers(config: &AgentConfig) -> impl Iterator<Item = &Target> {
+    config.targets.iter().filter(|target| target.is_serf())
 }
 
 #[cfg(test)]

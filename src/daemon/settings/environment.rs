@@ -27,9 +27,15 @@ fn add(raw: &mut RawSettings, key: &'static Key, text: OsString) -> Result<(), S
     if !matches!(key.kind, Kind::List(_)) {
         return raw.add(key, Value { text, place });
     }
+    // Filters and commands contain commas.
+    let separator = if key.name == "event_handler" {
+        '\n'
+    } else {
+        ','
+    };
     let mut previous = "";
     for item in text
-        .split(',')
+        .split(separator)
         .map(str::trim)
         .filter(|item| !item.is_empty())
     {

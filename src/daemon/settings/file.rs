@@ -24,7 +24,7 @@ pub(super) fn read(
     let mut raw = RawSettings::default();
     for path in paths {
         let path = path.as_ref();
-        let files = expand(path).map_err(|error| unreadable(path, &error))?;
+        let files = expand(path, ".toml").map_err(|error| unreadable(path, &error))?;
         if files.is_empty() {
             let path = path.display();
             raw.warnings
@@ -47,7 +47,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<RawSettings, SettingsErro
 }
 
 /// Lists a directory's files by name. Hidden files, such as editors' lock files, are skipped.
-fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn expand(path: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.into()]);
     }
@@ -55,7 +55,7 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
-        if name.ends_with(".toml") && !name.starts_with('.') && !entry.path().is_dir() {
+        if name.ends_with(suffix) && !name.starts_with('.') && !entry.path().is_dir() {
             files.push(entry.path());
         }
     }
@@ -65,7 +65,7 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// On reload, a pipe is already drained and a file may be empty because it is being rewritten.
 /// Neither should reset every setting to its default.
-fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsError> {
+pub(super) fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsError> {
     let reject = |problem| Err(SettingsError::file(path.into(), problem));
     if phase == Phase::Reload && fs::metadata(path).is_ok_and(|file| !file.is_file()) {
         return reject("only regular files can be reloaded; restart the agent");
@@ -83,7 +83,7 @@ fn contents(path: &Path, phase: Phase) -> Result<Vec<u8>, SettingsError> {
     Ok(bytes)
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> SettingsError {
+pub(super) fn unreadable(path: &Path, error: &io::Error) -> SettingsError {
     let problem = format!("cannot be read ({error}); check the path and its permissions");
     SettingsError::file(path.into(), &problem)
 }

@@ -25,7 +25,7 @@ impl Value {
 #[derive(Clone, Debug, Default)]
 pub(super) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
-    /// Handlers and webhooks, which only files can define.
+    /// The `[[handler]]` and `[[webhook]]` tables.
     pub(super) targets: Targets,
     pub(super) warnings: Vec<String>,
 }
@@ -48,7 +48,10 @@ impl RawSettings {
         let is_list = matches!(key.kind, Kind::List(_));
         let replaced: BTreeSet<_> = values.iter().map(Value::item_key).collect();
         let earlier = self.values.entry(key.name).or_default();
-        earlier.retain(|value| is_list && !replaced.contains(value.item_key()));
+        // Several handlers may have the same filter.
+        if key.name != "event_handler" {
+            earlier.retain(|value| is_list && !replaced.contains(value.item_key()));
+        }
         values
             .into_iter()
             .try_for_each(|value| self.add(key, value))
@@ -82,14 +85,14 @@ impl RawSettings {
     /// Like [`Self::apply`], leaving out the key named `skipped`.
     pub fn apply_except(&self, skipped: Option<&str>) -> Result<AgentConfig, SettingsError> {
         let mut settings = AgentConfig::preset(Profile::Lan);
+        settings.targets.clone_from(&self.targets.list);
+        settings.signing.clone_from(&self.targets.signing);
         for key in keys::all().filter(|key| Some(key.name) != skipped) {
             for Value { text, place } in self.all(key.name) {
                 (key.set)(&mut settings, text)
                     .map_err(|reason| SettingsError::value(place, key, &reason))?;
             }
         }
-        settings.targets.clone_from(&self.targets.list);
-        settings.signing.clone_from(&self.targets.signing);
         Ok(settings)
     }
 }

@@ -7,17 +7,19 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{Place, SettingsError};
-use super::values::{Text, has_possible_port};
+use super::values::{Text, has_possible_port, invalid, normalize_word};
 use super::{parse_member_name, split_tag, suggest};
 use crate::daemon::handlers::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, SIGNATURE_HEADERS, Signing, SigningKey,
-    SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SIGNATURE_HEADERS, SerfFilter,
+    Signing, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };
-use crate::member::{NodeName, TAG_KEY_BYTES_MAX};
+use crate::member::{NodeName, TAG_KEY_BYTES_MAX, keyed_hash};
 use crate::protocol::EventKind;
 
 /// Maximum number of handlers and webhooks.
 const TARGETS_MAX: usize = 64;
+/// Domain separator for the hash that names an `--event-handler`.
+const NAME_HASH_DOMAIN: u64 = 0x7365_7266;
 /// Headers that the agent sets on every request.
 const OWN_HEADERS: [&str; 4] = ["content-type", "content-length", "host", "idempotency-key"];
 
@@ -92,20 +94,10 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
                 return Err(wrong(table.span()));
             };
             let (target, keys) = self.target(table.span(), fields)?;
-            let place = (self.place)(table.span());
-            if targets.iter().any(|other| other.name == target.name) {
-                let problem = format!("two targets are called {:?}; rename one", target.name);
-                return Err(SettingsError::at(&place, problem));
-            }
-            if targets.len() >= TARGETS_MAX {
-                let problem = format!(
-                    "more than {TARGETS_MAX} handlers and webhooks; combine or remove some"
-                );
-                return Err(SettingsError::at(&place, problem));
-            }
             all.signing
                 .extend(keys.map(|keys| (target.name.clone(), keys)));
-            targets.push(target);
+            add(targets, target)
+                .map_err(|problem| SettingsError::at(&(self.place)(table.span()), problem))?;
         }
         Ok(())
     }
@@ -131,6 +123,9 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             attempts: ATTEMPTS_DEFAULT,
         };
         let mut keys = None;
+        // The format decides which kinds are valid, so it is read first.
+        let mut fields: Vec<_> = fields.iter().collect();
+        fields.sort_by_key(|(key, _)| key.get_ref() != "format");
         for (key, value) in fields {
             set(&mut target, &mut keys, key.get_ref(), value.get_ref()).map_err(|problem| {
                 let text = format!("{} of a {}: {problem}", key.get_ref(), self.kind);
@@ -155,15 +150,79 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
     }
 }
 
+fn add(targets: &mut Vec<Target>, target: Target) -> Result<(), String> {
+    if targets.iter().any(|other| other.name == target.name) {
+        return Err(format!(
+            "two targets are called {:?}; rename one",
+            target.name
+        ));
+    }
+    if targets.len() >= TARGETS_MAX {
+        return Err(format!(
+            "more than {TARGETS_MAX} handlers and webhooks; combine or remove some"
+        ));
+    }
+    targets.push(target);
+    Ok(())
+}
+
+/// Adds a handler given in Serf's syntax, `[FILTER,...=]COMMAND`.
+pub(super) fn add_event_handler(targets: &mut Vec<Target>, text: &str) -> Result<(), String> {
+    let (filters, script) = text.split_once('=').unwrap_or(("", text));
+    if script.trim().is_empty() || script.contains('\0') {
+        return Err(invalid("handler", text, "[FILTER=]COMMAND"));
+    }
+    let kinds = serf_kinds(filters.split_terminator(','))
+        .map_err(|problem| format!("{problem}; put *= before a command that contains ="))?;
+    // The name identifies pending deliveries, so it must not depend on the handler's position.
+    let hash = keyed_hash(NAME_HASH_DOMAIN, text.as_bytes()) >> 32;
+    let target = Target {
+        name: format!("serf-{hash:08x}"),
+        action: Action::Program {
+            command: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),
+        },
+        filter: Filter {
+            kinds,
+            ..Filter::default()
+        },
+        // Serf has no timeout.
+        timeout: TIMEOUT_MAX,
+        attempts: ATTEMPTS_DEFAULT,
+    };
+    if targets.contains(&target) {
+        return Ok(());
+    }
+    add(targets, target)
+}
+
+/// Converts Serf filters to event kinds. No filter means all events.
+fn serf_kinds<'a>(filters: impl Iterator<Item = &'a str>) -> Result<Vec<String>, String> {
+    let parse = |filter: &str| SerfFilter::parse(filter.trim()).map(SerfFilter::to_kind);
+    let mut kinds = filters.map(parse).collect::<Result<Vec<_>, _>>()?;
+    if kinds.is_empty() {
+        kinds.push(SerfFilter::ALL.to_kind());
+    }
+    Ok(kinds)
+}
+
 fn set(
     target: &mut Target,
     keys: &mut Option<SigningKeys>,
     key: &str,
     value: &DeValue<'_>,
 ) -> Result<(), String> {
+    let is_serf = target.is_serf();
     match (key, &mut target.action) {
         ("name", _) => target.name = NodeName::read(text(value)?)?.to_string(),
-        ("kinds", _) => target.filter.kinds = kinds(value)?,
+        ("format", Action::Program { .. }) => match normalize_word(text(value)?).as_str() {
+            "json" => {}
+            "serf" => target.filter.kinds = vec![SerfFilter::ALL.to_kind()],
+            other => return Err(invalid("format", other, "json or serf")),
+        },
+        ("kinds", _) if is_serf => {
+            target.filter.kinds = serf_kinds(texts(value)?.iter().map(String::as_str))?
+        }
+        ("kinds", action) => target.filter.kinds = kinds(value, action)?,
         ("names", _) => target.filter.names = names(value)?,
         ("tags", _) => target.filter.tags = tags(value)?,
         ("timeout", _) => target.timeout = timeout(value)?,
@@ -188,7 +247,7 @@ fn set(
 
 fn unknown_key(unknown: &str, action: &Action) -> String {
     let own: &[&str] = match action {
-        Action::Program { .. } => &["command"],
+        Action::Program { .. } => &["command", "format"],
         Action::Webhook { .. } => &["url", "headers", "secret", "secret_file"],
     };
     let known = || COMMON_KEYS.iter().chain(own).copied();
@@ -284,9 +343,12 @@ fn inline_keys(value: &DeValue<'_>) -> Result<SigningKeys, String> {
     Ok(SigningKeys::Inline(keys))
 }
 
-fn kinds(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+fn kinds(value: &DeValue<'_>, action: &Action) -> Result<Vec<String>, String> {
     let kinds = texts(value)?;
     for kind in &kinds {
+        if kind.eq_ignore_ascii_case(QUERY_KIND) && matches!(action, Action::Webhook { .. }) {
+            return Err("a webhook cannot answer queries; use a [[handler]]".into());
+        }
         if event_kinds().all(|known| !known.eq_ignore_ascii_case(kind)) {
             let known = event_kinds().collect::<Vec<_>>().join(", ");
             return Err(match suggest::nearest(kind, event_kinds()) {
@@ -301,7 +363,7 @@ fn kinds(value: &DeValue<'_>) -> Result<Vec<String>, String> {
 /// The event kinds that a filter can name.
 fn event_kinds() -> impl Iterator<Item = &'static str> {
     let of_members = EventKind::ALL.iter().map(|kind| kind.as_str());
-    of_members.chain(["user", "gap"])
+    of_members.chain(["user", "gap", QUERY_KIND])
 }
 
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {
@@ -341,7 +403,7 @@ fn program(value: &DeValue<'_>) -> Result<Vec<String>, String> {
 }
 
 fn http_url(text: &str) -> Result<String, String> {
-    let uri = text.parse::<ureq::http::Uri>().ok();
+    let uri = text.parse::<http::Uri>().ok();
     let authority = uri.as_ref().and_then(|uri| uri.authority());
     let fits = authority.is_some_and(|it| !it.host().is_empty() && has_possible_port(it));
     match uri.as_ref().and_then(|uri| uri.scheme_str()) {
@@ -354,7 +416,7 @@ fn http_url(text: &str) -> Result<String, String> {
 }
 
 fn checked_headers(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, String> {
-    use ureq::http::{HeaderName, HeaderValue};
+    use http::{HeaderName, HeaderValue};
     let headers = pairs("", value)?;
     for (name, value) in &headers {
         if name.parse::<HeaderName>().is_err() || HeaderValue::from_str(value).is_err() {

@@ -59,6 +59,22 @@ pub(super) fn write(
     Ok(())
 }
 
+/// Queues a delivery that has no log entry. It gets a negative event id, because the column must be
+/// unique for each target, and that id is read as 0.
+pub(super) fn write_unlogged(
+    transaction: &Transaction<'_>,
+    target: &str,
+    body: &str,
+    now: SystemTime,
+) -> rusqlite::Result<()> {
+    transaction.execute(
+        "insert into call (target, event_id, body, due_ms, created_ms)
+         values (?1, min(0, coalesce((select min(event_id) from call), 0)) - 1, ?2, ?3, ?3)",
+        params![target, body, millis(now)],
+    )?;
+    Ok(())
+}
+
 /// Removes the deliveries for event `first` and later, which a failed commit may have left.
 pub(super) fn undo(transaction: &Transaction<'_>, first: u64) -> rusqlite::Result<()> {
     let first = first.cast_signed();
@@ -80,7 +96,7 @@ pub(super) fn next(
     let call = due.query_row(params![target, millis(now)], |row| {
         Ok(Call {
             id: row.get::<_, i64>(0)?.cast_unsigned(),
-            event: row.get::<_, i64>(1)?.cast_unsigned(),
+            event: row.get::<_, i64>(1)?.max(0).cast_unsigned(),
             body: row.get(2)?,
             attempts: row.get(3)?,
         })
@@ -136,7 +152,7 @@ fn view(row: &Row<'_>) -> rusqlite::Result<CallView> {
     Ok(CallView {
         id: row.get::<_, i64>(0)?.cast_unsigned(),
         target: row.get(1)?,
-        event: row.get::<_, i64>(2)?.cast_unsigned(),
+        event: row.get::<_, i64>(2)?.max(0).cast_unsigned(),
         attempts: row.get(3)?,
         parked: row.get(4)?,
         due: time(row.get(5)?),

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
-use crate::daemon::settings::metadata;
 use crate::daemon::settings::values::{
     Text, invalid, log_directives, parse_size, put, write_duration,
 };
+use crate::daemon::settings::{metadata, targets};
 use crate::member::NodeName;
 
 use super::{Key, Kind};
@@ -84,6 +84,17 @@ pub(super) static KEYS: &[Key] = &[
                 Ok(())
             }
         },
+    },
+    Key {
+        name: "event_handler",
+        value_name: "[FILTER=]COMMAND",
+        heading: NODE,
+        help: "Shell command to run as a Serf event handler, optionally only for events such as \
+               member-join,user:deploy,query:load",
+        kind: Kind::List("event_handlers"),
+        example: "user:deploy=/usr/local/bin/deploy",
+        default: |_| None,
+        set: |settings, text| targets::add_event_handler(&mut settings.targets, text),
     },
     Key {
         name: "leave_timeout",

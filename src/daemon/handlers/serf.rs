@@ -1,0 +1,113 @@
+//! The input of a handler in Serf's format.
+//!
+//! User events reach the outbox from the log, as they do for every target. Member events are derived
+//! from the table by [`members`].
+
+pub(super) mod members;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD as BASE64;
+use serde::Deserialize;
+
+use self::members::{Batch, Member};
+use super::program::Input;
+use crate::node::Node;
+
+/// The events whose input is a payload.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Kind {
+    User,
+    Query,
+}
+
+/// The parts of a delivery's body that a Serf handler needs.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Body {
+    Members(Batch),
+    Payload {
+        kind: Kind,
+        id: u64,
+        name: String,
+        payload: Option<String>,
+        payload_base64: Option<String>,
+    },
+}
+
+/// Converts `body`, and adds the current name and tags of `node`. Returns `None` for an event that
+/// Serf does not have.
+pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
+    let mut input = Input::default();
+    match serde_json::from_str(body).ok()? {
+        Body::Members(batch) => {
+            input.export("SERF_EVENT", &batch.kind);
+            input.stdin = batch.members.iter().map(line).collect::<String>().into();
+        }
+        Body::Payload {
+            kind,
+            id,
+            name,
+            payload,
+            payload_base64,
+        } => {
+            let (event, name_variable, time_variable) = match kind {
+                Kind::User => ("user", "SERF_USER_EVENT", "SERF_USER_LTIME"),
+                Kind::Query => ("query", "SERF_QUERY_NAME", "SERF_QUERY_LTIME"),
+            };
+            input.export("SERF_EVENT", event);
+            input.export(name_variable, &name);
+            input.export(time_variable, &id.to_string());
+            input.stdin = match payload {
+                Some(text) => text.into(),
+                None => BASE64.decode(payload_base64?).ok()?,
+            };
+            if input.stdin.last().is_some_and(|&last| last != b'\n') {
+                input.stdin.push(b'\n');
+            }
+        }
+    }
+    if let Some(local) = node.and_then(local_member) {
+        input.export("SERF_SELF_NAME", &local.name);
+        input.export("SERF_SELF_ROLE", role(&local));
+        for (key, value) in &local.tags {
+            input.export(&format!("SERF_TAG_{key}"), value);
+        }
+    }
+    Some(input)
+}
+
+fn local_member(node: &Node) -> Option<Member> {
+    Member::of(node.members().iter().find(|member| member.local)?)
+}
+
+fn role(member: &Member) -> &str {
+    member.tags.get("role").map_or("", String::as_str)
+}
+
+fn line(member: &Member) -> String {
+    let escape = |text: &str| text.replace('\t', "\\t").replace('\n', "\\n");
+    let tags: Vec<_> = member
+        .tags
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    let (role, tags) = (escape(role(member)), escape(&tags.join(",")));
+    format!("{}\t{}\t{role}\t{tags}\n", member.name, member.ip)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_binary_payload_is_passed_unchanged() {
+        let body = r#"{"kind":"user","id":1,"name":"a","payload_base64":"/wA="}"#;
+        assert_eq!(input(body, None).expect("a user event").stdin, b"\xff\0\n");
+    }
+
+    #[test]
+    fn a_native_member_event_has_no_serf_form() {
+        assert!(input(r#"{"kind":"member-suspect","id":1,"member":"a"}"#, None).is_none());
+    }
+}
