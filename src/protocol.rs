@@ -12,6 +12,7 @@
 //! | `gossip` | Dissemination by push and piggyback; convergence |
 //! | `metadata` | Tags, services and maintenance leases |
 //! | `probe` | SWIM probes and path diagnosis |
+//! | `watch` | Idle TCP connections that reveal process exits |
 //! | `membership` | Failure detection, refutation and eviction |
 //! | `sync` | Anti-entropy |
 //! | `lifecycle` | Joining, name conflicts, leaving and forgetting |
@@ -39,6 +40,7 @@ mod stats;
 mod sync;
 mod table;
 mod view;
+mod watch;
 
 use crate::member::NameHash;
 use crate::time::Instant;
@@ -55,11 +57,11 @@ pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
 pub use lifecycle::{Forgetting, Rival};
 pub use outbox::{
-    Accusation, CasePhase, CaseReport, Event, EventKind, Evidence, ExchangeId, Explanation,
-    HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld, MemberEvent, MetadataOutcome, Outbox,
-    OwnReport, PathReport, PathsReport, PhiSample, ProbeReport, ProbeWay, RefusalReason,
-    Refutation, RefutationReport, StreamId, Thresholds, TrafficReport, Transmit, VerdictReport,
-    WitnessReport,
+    Accusation, CasePhase, CaseReport, Decision, Event, EventKind, Evidence, ExchangeId,
+    Explanation, HeartbeatReport, JoinOutcome, KeyringReport, KeysHeld, MemberEvent,
+    MetadataOutcome, Outbox, OwnReport, PathReport, PathsReport, PhiSample, ProbeReport, ProbeWay,
+    RefusalReason, Refutation, RefutationReport, StreamId, Thresholds, TrafficReport, Transmit,
+    VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use stats::{
     Counts, Direction, EventCount, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,

@@ -35,6 +35,8 @@ mod reach;
 mod sealer;
 mod sealing;
 mod values;
+mod verdict;
+mod watch;
 
 use crate::member::{Metadata, UserEvent, keyed_hash};
 
@@ -65,6 +67,8 @@ pub use values::{
     MissRate, NameHashHigh, NodeIdLow, PeriodPhase, ProbeSeq, RefusalCode, Salt, ShortId,
     VersionLow,
 };
+pub(crate) use verdict::{VerdictOrigin, VerdictOrigins};
+pub(crate) use watch::WatchHandshake;
 
 /// The first bytes of every frame.
 pub const MAGIC: [u8; 2] = *b"rM";

@@ -258,6 +258,7 @@ fn describe(code: &str) -> &str {
     match code {
         "own" => "own (decided by this node)",
         "told" => "told (reported by another member)",
+        "exited" => "exited (its process ended)",
         "direct" | "asked-for" => "udp",
         "stream" => "tcp",
         "relayed" => "indirect",

@@ -188,7 +188,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         if let Some(reporter) = evidence["told_by"].as_str() {
             line.push_str(&format!(" told-by={}", escape(reporter)));
         }
-        if evidence["phase"].is_string() {
+        if evidence["phase"].is_string() || evidence["decided_by"].is_string() {
             let (witnesses, silence) = (&evidence["witnesses"], &evidence["silence_ms"]);
             line.push_str(&format!(" witnesses={witnesses} silence={silence}ms"));
         }

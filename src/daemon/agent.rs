@@ -152,6 +152,7 @@ pub(crate) async fn run_configured(
     store.tell(settings.targets.clone());
     let node = node::start_at(
         settings.gossip.clone(),
+        true,
         Options {
             observer: telemetry,
             ..options

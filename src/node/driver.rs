@@ -11,6 +11,7 @@ mod paths;
 mod peers;
 pub(super) mod publisher;
 pub(super) mod traffic;
+mod watches;
 
 use std::collections::{HashMap, HashSet};
 use std::future::pending;
@@ -36,7 +37,7 @@ use crate::node::net::checksums::Checksums;
 use crate::node::net::inbound;
 use crate::node::net::rate_limit::RateLimiter;
 use crate::node::net::sockets::Sockets;
-use crate::node::net::stream::StreamInput;
+use crate::node::net::stream::{Reply, StreamInput};
 use crate::node::net::udp::Udp;
 use crate::node::options::{Observer, Options};
 use crate::protocol::{Event, Input, KeyringReport, Node, Outbox, PathsReport, StreamId};
@@ -108,7 +109,8 @@ pub(super) struct Driver {
     /// Tasks of outbound connections.
     opened: JoinSet<()>,
     outbound: Arc<Semaphore>,
-    answers: HashMap<StreamId, oneshot::Sender<Vec<Vec<u8>>>>,
+    answers: HashMap<StreamId, oneshot::Sender<Reply>>,
+    watches: watches::Watches,
     encryption: Encryption,
     joins: Joins,
     lookups: mpsc::Receiver<Lookup>,
@@ -186,6 +188,7 @@ impl Driver {
             opened: JoinSet::new(),
             outbound: Arc::new(Semaphore::new(OUTBOUND_MAX)),
             answers: HashMap::new(),
+            watches: watches::Watches::default(),
             encryption,
             joins,
             lookups,
@@ -358,6 +361,10 @@ impl Driver {
                 // The caller may have stopped waiting.
                 let _ = reply.send(self.core.reported_gaps());
             }
+            Command::Decision { name, reply } => {
+                // The caller may have stopped waiting.
+                let _ = reply.send(self.core.decision(&name));
+            }
             Command::PollKeyrings { reply } => self.poll_keyrings(reply),
             Command::Examine { reply } => self.examine(reply),
             Command::ChangeKeyring { change, reply } => {
@@ -433,6 +440,7 @@ impl Driver {
                 from,
                 frame,
             } => self.on_reply(exchange, from, frame),
+            StreamInput::WatchEnded { exchange, end } => self.on_watch_ended(exchange, end),
             StreamInput::Ended { exchange } => {
                 self.core
                     .handle(now, Input::ExchangeEnded { exchange }, &mut self.outbox);

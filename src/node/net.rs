@@ -13,3 +13,4 @@ mod recent;
 pub(super) mod sockets;
 pub(super) mod stream;
 pub(super) mod udp;
+pub(super) mod watch;

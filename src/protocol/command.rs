@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::outbox::StreamId;
+use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
 use super::{Input, MetadataOutcome, Outbox};
 use crate::member::{EventRange, MetadataError, NodeName, UserEvent};
 
@@ -23,6 +23,16 @@ pub enum Command<'a> {
     /// Like [`Input::Forget`], but without probing the member first, so it also works on an
     /// isolated node. A member that is still running falls silent until it restarts or rejoins.
     ForceForget(&'a NodeName),
+    /// Turns on exit detection. The caller must then execute every [`Notification::Watch`], and
+    /// therefore pass all inputs as commands.
+    EnableWatches,
+    /// Reports the end of a connection that [`WatchAction::Connect`] requested.
+    WatchEnded {
+        /// The connection.
+        exchange: ExchangeId,
+        /// The way in which it ended.
+        end: WatchEnd,
+    },
     /// Declares that the caller stores events. The node then requests events that have left its
     /// cache with [`Notification::ReadEvents`], and pauses delivery while many events await
     /// [`Input::Stored`]. From now on, [`Input::Request`] must be passed as a command.
@@ -52,6 +62,8 @@ impl<'a> From<Input<'a>> for Command<'a> {
 pub enum Notification {
     /// The result of [`Command::SetAddress`]. After an error the address is unchanged.
     AddressSet(Result<MetadataOutcome, MetadataError>),
+    /// A socket operation for exit detection. Occurs only after [`Command::EnableWatches`].
+    Watch(WatchAction),
     /// A peer needs events from the store. Must be answered with [`Command::EventsRead`].
     ReadEvents {
         /// The stream on which the peer is waiting.

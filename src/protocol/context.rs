@@ -14,6 +14,7 @@ mod local;
 mod loss;
 mod member_events;
 mod members;
+mod origins;
 mod records;
 mod rngs;
 mod round_trip;
@@ -32,10 +33,10 @@ use super::input::{Bootstrap, Identity, NodeError};
 use super::outbox::{Event, ExchangeId};
 use super::stats::{Queue, Rejection, Stats};
 use super::table::Table;
-use crate::member::NameHash;
+use crate::member::{NameHash, Standing};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, nanos};
-use crate::wire::{ClusterTag, PeriodPhase};
+use crate::wire::{ClusterTag, PeriodPhase, VerdictOrigin};
 use announcements::DigestCache;
 use health::Health;
 use leases::Leases;
@@ -80,6 +81,8 @@ pub struct Context {
     pub stats: Stats,
     /// The sender of the message being handled.
     pub current_sender: Option<NameHash>,
+    /// At most one verdict origin per member, with the state that it explains.
+    origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
     leases: Leases,
     digests: DigestCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
@@ -123,6 +126,7 @@ impl Context {
             loss: LossEstimate::default(),
             stats: Stats::default(),
             current_sender: None,
+            origins: SortedMap::new(),
             leases: Leases::default(),
             digests: DigestCache::default(),
             exchanges: SortedMap::new(),
@@ -144,6 +148,7 @@ impl Context {
         self.exchanges.clear();
         for &member in self.table.active() {
             self.leases.drop(member);
+            self.origins.remove(&member);
             self.digests.drop(member);
         }
         self.table.drop_active(self.now);

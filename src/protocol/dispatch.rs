@@ -11,6 +11,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod watches;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,6 +26,7 @@ use super::metadata::{self, MetadataServer};
 use super::outbox::Event;
 use super::probe::Prober;
 use super::sync::AntiEntropy;
+use super::watch::Watches;
 use crate::member::Generation;
 use crate::time::Instant;
 
@@ -34,6 +36,7 @@ pub struct Subsystems {
     pub piggyback: Piggyback,
     pub metadata: MetadataServer,
     pub prober: Prober,
+    pub watches: Watches,
     pub membership: Membership,
     pub sync: AntiEntropy,
     pub lifecycle: Lifecycle,
@@ -46,6 +49,7 @@ impl Subsystems {
             piggyback: Piggyback::new(cx),
             metadata: MetadataServer::new(cx),
             prober: Prober::new(cx),
+            watches: Watches::default(),
             membership: Membership::new(cx),
             sync: AntiEntropy::new(cx),
             lifecycle: Lifecycle::new(cx),
@@ -62,6 +66,8 @@ impl Subsystems {
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);
             }
+            Command::EnableWatches => self.watches.enabled = true,
+            Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Command::ForceForget(name) => {
                 let member = name.hash();
                 if cx.life == Life::Ready && cx.table.active().contains(&member) {
@@ -102,15 +108,24 @@ impl Subsystems {
             }
             Input::Datagram { from, payload } => self.on_datagram(cx, from, payload),
             Input::Request { stream, frame, .. } => self.on_request(cx, stream, frame),
+            Input::Reply { exchange, frame } if self.watches.outgoing.owns(exchange) => {
+                self.on_watch_reply(cx, exchange, frame);
+            }
             Input::Reply { exchange, frame } => self.on_reply(cx, exchange, frame),
-            Input::StreamClosed { stream } => sync.on_stream_closed(stream),
+            Input::StreamClosed { stream } => {
+                sync.on_stream_closed(stream);
+                self.watches.incoming.on_stream_closed(stream);
+            }
             Input::Forget { name } => lifecycle.forget(cx, piggyback, prober, membership, name),
             Input::Return => lifecycle.on_return(cx),
             Input::ExchangeEnded { exchange } => self.on_exchange_ended(cx, exchange),
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
             Input::Remember { members } => lifecycle.restore_peers(cx, members),
-            Input::Leave { timeout } => lifecycle.leave(cx, piggyback, prober, timeout),
+            Input::Leave { timeout } => {
+                lifecycle.leave(cx, piggyback, prober, timeout);
+                self.watches.on_leave(cx);
+            }
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
             Input::Publish { events } => piggyback.events.on_publish(cx, events),
             Input::Stored { events } => piggyback.events.on_stored(cx, events),
@@ -186,6 +201,7 @@ impl Subsystems {
         self.piggyback.gossip.reset(cx);
         metadata::reset(cx);
         self.prober.reset(cx);
+        self.watches.reset(cx);
         self.membership.reset(cx);
         self.sync.reset(cx);
         cx.reset_members();

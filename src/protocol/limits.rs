@@ -16,6 +16,7 @@
 //! | tracked relay requesters | 4,096 | idle ones are evicted, else dropped | `relays` |
 //! | pending probes | 4,096 | the oldest is dropped | `probes` |
 //! | open streams before a TCP ping | 512 | ping skipped | `streams` |
+//! | accepted watches | 16 | refused; the watcher retries | `streams` |
 //! | open suspicions | 64 | retried at the next miss | `cases` |
 //! | suspicions during maintenance | 1,024 | not opened | `cases` |
 //! | deferred verdicts | 16,384 | dropped until the next sync | `held-verdicts` |
@@ -46,13 +47,15 @@
 
 #[cfg(test)]
 mod tests {
-    use super::super::{MEMBERS_MAX, context, events, keyring, lifecycle, membership, probe, sync};
+    use super::super::{
+        MEMBERS_MAX, context, events, keyring, lifecycle, membership, probe, sync, watch,
+    };
     use crate::protocol::Queue;
 
     const TEXT: &str = include_str!("limits.rs");
 
     /// The constant for each row of the table, in order.
-    const LIMITS: [(&str, u64); 33] = [
+    const LIMITS: [(&str, u64); 34] = [
         ("members, including dead ones", MEMBERS_MAX as u64),
         ("cached peer addresses", lifecycle::ADDRESSES_MAX as u64),
         ("join addresses", lifecycle::JOIN_ADDRESSES_MAX as u64),
@@ -72,6 +75,7 @@ mod tests {
         ("tracked relay requesters", probe::ASKERS_MAX as u64),
         ("pending probes", probe::PROBES_MAX as u64),
         ("open streams before a TCP ping", probe::STREAMS_MAX as u64),
+        ("accepted watches", watch::WATCHERS_MAX as u64),
         ("open suspicions", membership::SUSPICIONS_MAX as u64),
         (
             "suspicions during maintenance",

@@ -4,7 +4,7 @@
 //! accrue as phi, weighted by the measured packet loss. At one threshold the member becomes
 //! suspect. It is declared dead at a higher one, and only after the pause tolerance. Any fresh ack
 //! closes the suspicion, but only the member itself can refute a gossiped status, by raising its
-//! incarnation ([`updates`]).
+//! incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]).
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] are delayed so that they can be refuted. Members with heavy packet loss
@@ -15,11 +15,13 @@ mod confirmation;
 mod deferred;
 mod detector;
 mod eviction;
+mod exits;
 mod explain;
 mod flaps;
 mod isolation;
 mod ledger;
 mod loss_test;
+mod origins;
 mod partition;
 mod phi;
 mod quarantine;
@@ -36,12 +38,14 @@ use crate::member::NameHash;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
 use deferred::DeferredVerdicts;
+use exits::Exits;
 use flaps::FlapHistory;
 use ledger::Ledgers;
 use loss_test::{ClosedSuspicion, LossTest};
 use quarantine::Quarantine;
 use suspicion::Suspicion;
 
+pub use origins::{decision, receive_origins};
 pub use updates::{Source, set_own_standing};
 
 // For the test of the table in `limits`.
@@ -58,6 +62,7 @@ pub struct Membership {
     /// Suspicions closed a moment ago, whose late replies may still start a loss test.
     recently_closed: SortedMap<NameHash, ClosedSuspicion>,
     loss_tests: SortedMap<NameHash, LossTest>,
+    exits: Exits,
     flaps: FlapHistory,
     /// Set while this node itself is evicted.
     quarantine: Option<Quarantine>,
@@ -82,6 +87,7 @@ impl Membership {
             suspicions: SortedMap::new(),
             recently_closed: SortedMap::new(),
             loss_tests: SortedMap::new(),
+            exits: Exits::default(),
             flaps: FlapHistory::default(),
             quarantine: None,
             contact_at: Instant::ORIGIN,

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod paths;
+mod watch;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,11 +16,12 @@ use crate::member::{
 use super::stats::labels;
 
 pub use evidence::{
-    Accusation, CasePhase, CaseReport, Evidence, Explanation, HeartbeatReport, OwnReport,
+    Accusation, CasePhase, CaseReport, Decision, Evidence, Explanation, HeartbeatReport, OwnReport,
     PhiSample, ProbeReport, ProbeWay, Refutation, RefutationReport, Thresholds, TrafficReport,
     VerdictReport, WitnessReport,
 };
 pub use paths::{Inquiry, PathReport, PathsReport};
+pub use watch::{WatchAction, WatchEnd};
 
 /// A stream that this node opened, numbered by the core.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]

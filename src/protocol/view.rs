@@ -381,6 +381,19 @@ impl Node {
         self.subsystems.membership.explain(&self.cx, name, now)
     }
 
+    /// The decision behind the suspect or dead status of `name`. `None` for other members, and if
+    /// the status arrived without it: on joining, through anti-entropy or from a version 1 node.
+    #[must_use]
+    pub fn decision(&self, name: &NodeName) -> Option<super::Decision> {
+        super::membership::decision(&self.cx, name)
+    }
+
+    /// The members whose exit this node would notice at once.
+    pub fn watched(&self) -> impl Iterator<Item = NodeName> + '_ {
+        let members = self.subsystems.watches.outgoing.established();
+        members.filter_map(|member| self.cx.name_of(member))
+    }
+
     /// A counter that grows whenever evidence is recorded.
     #[must_use]
     pub fn evidence_revision(&self) -> u64 {

@@ -4,6 +4,7 @@ mod cpu;
 pub(crate) mod datagrams;
 mod encryption;
 mod events;
+mod exits;
 mod faults;
 mod hosts;
 mod lifecycle;
@@ -128,6 +129,8 @@ enum Scheduled {
     Datagram(Packet),
     /// Something happens to a connection.
     Stream(ConnectionId, Step),
+    /// Something happens to a connection for exit detection.
+    Exit(exits::Step),
     /// A process resumes, unless its condition has changed since.
     Resume(ProcessId, u64),
     /// A starved process stalls again, unless its condition has changed since.
@@ -148,6 +151,7 @@ pub struct World {
     scheduler: cpu::Scheduler,
     network: Network,
     connections: Connections,
+    exits: exits::Sockets,
     processes: Vec<Process>,
     listeners: BTreeMap<SocketAddr, ProcessId>,
     effects: Effects,
@@ -180,6 +184,7 @@ impl World {
             scheduler: cpu::Scheduler::default(),
             network: Network::new(options.seed, options.link),
             connections: Connections::default(),
+            exits: exits::Sockets::new(options.seed),
             processes: Vec::new(),
             listeners: BTreeMap::new(),
             effects: Effects::new(),
@@ -259,6 +264,7 @@ impl World {
         match scheduled_event {
             Scheduled::Datagram(packet) => self.arrive(packet),
             Scheduled::Stream(id, step) => self.on_stream(id, step),
+            Scheduled::Exit(step) => self.on_watch_step(step),
             Scheduled::Resume(id, change) => self.on_resume(id, change),
             Scheduled::Stall(id, change) => self.on_stall(id, change),
             Scheduled::ReadWallClock(id) => self.read_wall_clock(id),
@@ -326,6 +332,11 @@ impl World {
         }
         let told = !self.effects.outbox.events.is_empty();
         let stored = self.take_events(id);
+        for notification in &notifications {
+            if let Notification::Watch(action) = notification {
+                self.apply_watch_action(id, action.clone());
+            }
+        }
         self.take_transmits(id);
         let node = &self.processes[id.0].node;
         let changed = node.revision() != revision;

@@ -41,6 +41,7 @@ impl Stage {
     /// Continues in `world`, carrying over the digest if one is recorded.
     pub(super) fn replace_world(&mut self, mut world: World) {
         world.digest = self.world.final_digest();
+        world.inherit_watch_options(&self.world);
         self.world = world;
     }
 

@@ -207,7 +207,12 @@ impl Run<'_> {
 
     pub(super) fn restart(&mut self, slot: Slot, way: Restart) -> Option<()> {
         let id = self.slots[slot]?;
-        self.world.crash(id);
+        // Failures alternate between the process and its host.
+        if id.0.is_multiple_of(2) {
+            self.world.exit(id);
+        } else {
+            self.world.crash(id);
+        }
         self.slots[slot] = Some(self.world.restart(id, way));
         Some(())
     }

@@ -24,6 +24,8 @@ use crate::engine::world::{
 };
 use crate::net::rules::RuleId;
 
+/// The mean time between forged signs of an exit.
+const FORGED_EXIT_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -126,7 +128,7 @@ pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
 
 impl<'a> Run<'a> {
     fn new(plan: &'a Plan, manner: Manner) -> Self {
-        let world = World::new(Options {
+        let mut world = World::new(Options {
             seed: plan.seed,
             config: plan.config.clone(),
             link: plan.link,
@@ -137,6 +139,11 @@ impl<'a> Run<'a> {
             tampering: manner.tampering,
             sealing: SealingMode::Accept,
         });
+        // Every other run detects exits, on a network that also forges them.
+        if plan.seed.is_multiple_of(2) {
+            world.enable_watches();
+            world.forge_exits(FORGED_EXIT_INTERVAL);
+        }
         let mut run = Run {
             plan,
             world,
@@ -202,7 +209,7 @@ impl<'a> Run<'a> {
             Action::Rekey(number) => self.rekey(number),
             Action::Report(number) => self.report(number),
             Action::Lift(rules) => rules.into_iter().for_each(|rule| self.world.lift(rule)),
-            Action::Stop(id) => self.world.crash(id),
+            Action::Stop(id) => self.world.exit(id),
             Action::DeafSlots(slot, left) => self.deafen_again(slot, left),
             Action::TimersOnTime(id) => self.world.delay_timers(id, Lateness::None),
             Action::Deploy(slot, gap, way) => self.deploy(slot, gap, way),

@@ -4,6 +4,7 @@ mod calibration;
 mod crashes;
 mod eviction;
 mod evidence;
+mod exits;
 mod partition_recovery;
 mod partitions;
 mod pauses;

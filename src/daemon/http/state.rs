@@ -18,7 +18,9 @@ use crate::node::{
     Backlog, DescribeError, Described, EventLog, Expected, JoinResult, KeysError, LeaveReport,
     Node, SampleGuard, Snapshot, Stopped,
 };
-use crate::protocol::{DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport};
+use crate::protocol::{
+    Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport,
+};
 
 /// A boxed future returned by [`Membership`].
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -49,6 +51,10 @@ pub trait Membership: Send + Sync + 'static {
     /// The ranges of this node's events that members have reported as lost.
     fn reported_gaps(&self) -> Pending<Result<Vec<(NodeName, EventRange)>, Stopped>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+    /// The decision behind a member's suspect or dead status, if known.
+    fn decision(&self, _name: NodeName) -> Pending<Result<Option<Decision>, Stopped>> {
+        Box::pin(async { Ok(None) })
     }
     /// Joins through `addresses` and returns the result for each.
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>>;
@@ -113,6 +119,11 @@ impl Membership for Node {
     fn reported_gaps(&self) -> Pending<Result<Vec<(NodeName, EventRange)>, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.reported_gaps().await })
+    }
+
+    fn decision(&self, name: NodeName) -> Pending<Result<Option<Decision>, Stopped>> {
+        let node = self.clone();
+        Box::pin(async move { node.decision(name).await })
     }
 
     fn join(&self, addresses: Vec<String>) -> Pending<Result<Vec<JoinResult>, Stopped>> {

@@ -17,18 +17,23 @@ use crate::protocol::{
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
 #[schema(as = Evidence)]
 pub(in crate::daemon) struct EvidenceJson {
-    /// The suspicion level, on a log10 scale. 0 if the change was learned through gossip.
+    /// The suspicion level at the deciding node, on a log10 scale. 0 if unknown.
     phi: f64,
-    /// The source of the change, such as `own`, `told`, `isolated` or `degraded`, or what changed.
+    /// The source of the change, such as `own`, `told`, `exited`, `isolated` or `degraded`, or what
+    /// changed.
     rule: Cow<'static, str>,
     /// The number of peers whose probes also failed.
     witnesses: usize,
     /// Time since the member's last sign of life.
     silence_ms: u64,
-    /// The member that reported the change.
+    /// The member that reported the change: the deciding node if known, or else the sender.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     told_by: Option<String>,
+    /// The deciding node, if it is another member and known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    decided_by: Option<String>,
     #[serde(default, flatten, skip_serializing_if = "Option::is_none")]
     report: Option<ReportJson>,
 }
@@ -133,6 +138,7 @@ impl EvidenceJson {
             witnesses: evidence.witnesses,
             silence_ms: millis(evidence.silence),
             told_by: text(evidence.told_by.as_ref()),
+            decided_by: text(evidence.decided_by()),
             report: report.map(|report| ReportJson::new(report, time)),
         }
     }

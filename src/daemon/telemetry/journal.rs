@@ -142,6 +142,7 @@ fn log_member(event: &MemberEvent) {
                 from = event.from.map(tracing::field::display),
                 to = %event.to,
                 rule = evidence.map(|evidence| &*evidence.rule),
+                decided_by = evidence.and_then(|it| Some(it.decided_by()?.as_str())),
                 phi = evidence.map(|evidence| evidence.phi),
                 witnesses = evidence.map(|evidence| evidence.witnesses),
                 silence = evidence.map(|evidence| tracing::field::debug(evidence.silence)),
@@ -170,6 +171,9 @@ fn regained_contact(event: &MemberEvent) -> bool {
 fn phrase(event: &MemberEvent) -> &'static str {
     match event.kind {
         EventKind::MemberUp => "is alive",
+        EventKind::MemberSuspect if event.evidence.as_ref().is_some_and(|it| it.is_exit()) => {
+            "is suspected: its process exited"
+        }
         EventKind::MemberSuspect => "is suspected",
         EventKind::MemberDead => "is dead",
         EventKind::MemberLeft => "has left",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::handle::Node;
-use super::start::{GossipAddresses, random, start_at};
+use super::start::{EXIT_DETECTION_DEFAULT, GossipAddresses, random, start_at};
 use crate::member::{Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, Tags};
 use crate::node::error::StartError;
 use crate::node::events::store::Store;
@@ -26,6 +26,7 @@ pub struct Builder {
     services: Vec<(String, u16, Tags)>,
     keys: Vec<Key>,
     addresses: GossipAddresses,
+    exit_detection: bool,
     identity: Option<(Generation, NodeId)>,
     /// The remaining settings. The fields above override theirs at spawn.
     options: Options,
@@ -40,6 +41,7 @@ impl Builder {
             services: Vec::new(),
             keys: Vec::new(),
             identity: None,
+            exit_detection: EXIT_DETECTION_DEFAULT,
             addresses: GossipAddresses::literal(options.bind, options.advertise),
             options,
         }
@@ -158,6 +160,13 @@ impl Builder {
         self
     }
 
+    /// Sets whether process exits are detected through idle TCP connections to four other members.
+    /// It is on by default, so a node that stops without leaving becomes suspect everywhere at once.
+    pub fn exit_detection(mut self, enabled: bool) -> Self {
+        self.exit_detection = enabled;
+        self
+    }
+
     /// Sets how long [`Node::leave`] waits for acks. The default is 5 s.
     pub fn leave_timeout(mut self, timeout: Duration) -> Self {
         self.options.leave_timeout = timeout;
@@ -178,7 +187,12 @@ impl Builder {
     /// A setting is invalid or a system call failed; [`StartError::fault`] says which. No task or
     /// socket remains.
     pub async fn spawn(self) -> Result<Node, StartError> {
-        start_at(self.addresses.clone(), self.into_options()?).await
+        start_at(
+            self.addresses.clone(),
+            self.exit_detection,
+            self.into_options()?,
+        )
+        .await
     }
 
     fn into_options(mut self) -> Result<Options, StartError> {

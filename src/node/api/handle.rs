@@ -18,7 +18,7 @@ use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
 use crate::node::snapshot::{Readiness, Snapshot};
-use crate::protocol::{DeliveryState, Forgetting, MetadataChange, PathsReport};
+use crate::protocol::{Decision, DeliveryState, Forgetting, MetadataChange, PathsReport};
 
 /// The reason an event was not published. The event was not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -151,6 +151,20 @@ impl Node {
         let (reply, answer) = oneshot::channel();
         self.commands
             .send(Command::ReportedGaps { reply })
+            .await
+            .map_err(|_| Stopped)?;
+        answer.await.map_err(|_| Stopped)
+    }
+
+    /// Which node declared `name` suspect or dead, and on what evidence; see
+    /// [`protocol::Node::decision`](crate::protocol::Node::decision).
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn decision(&self, name: NodeName) -> Result<Option<Decision>, Stopped> {
+        let (reply, answer) = oneshot::channel();
+        self.commands
+            .send(Command::Decision { name, reply })
             .await
             .map_err(|_| Stopped)?;
         answer.await.map_err(|_| Stopped)

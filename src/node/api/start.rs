@@ -22,8 +22,10 @@ use crate::node::net::address::{AddressSpec, Host};
 use crate::node::net::advertise::Advertised;
 use crate::node::net::sockets::Sockets;
 use crate::node::options::Options;
-use crate::protocol::{self, Bootstrap, Identity, Input, NodeError, Outbox};
+use crate::protocol::{self, Bootstrap, Command, Effects, Identity, Input, NodeError, Outbox};
 
+/// Whether nodes watch each other for process exits unless configured otherwise.
+pub(super) const EXIT_DETECTION_DEFAULT: bool = true;
 /// Capacity of the command channel.
 const COMMANDS_MAX: usize = 64;
 
@@ -51,6 +53,7 @@ impl GossipAddresses {
 pub async fn start(options: Options) -> Result<Node, StartError> {
     start_at(
         GossipAddresses::literal(options.bind, options.advertise),
+        EXIT_DETECTION_DEFAULT,
         options,
     )
     .await
@@ -59,6 +62,7 @@ pub async fn start(options: Options) -> Result<Node, StartError> {
 /// Like [`start`], but `addresses` replace those in `options`.
 pub(crate) async fn start_at(
     addresses: GossipAddresses,
+    exit_detection: bool,
     options: Options,
 ) -> Result<Node, StartError> {
     // Sockets and tasks would panic without a runtime.
@@ -80,7 +84,10 @@ pub(crate) async fn start_at(
     let restored = options.store.load();
     let rng_seed = random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
-    let core = core(identity, &options, &restored, rng_seed, &clock)?;
+    let mut core = core(identity, &options, &restored, rng_seed, &clock)?;
+    if exit_detection {
+        core.handle_command(clock.now(), Command::EnableWatches, &mut Effects::new());
+    }
     let encryption = encryption(&options, bound);
     let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
     let first_id = cursor::base(&options.name, options.generation).saturating_add(1);

@@ -11,7 +11,8 @@ use crate::member::{
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::Stopped;
 use crate::protocol::{
-    DeliveryState, Forgetting, KeyringReport, MetadataChange, MetadataOutcome, PathsReport,
+    Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, MetadataOutcome,
+    PathsReport,
 };
 use crate::wire::SealingMode;
 
@@ -97,6 +98,10 @@ pub(in crate::node) enum Command {
     Delivery {
         event: EventRef,
         reply: oneshot::Sender<Option<DeliveryState>>,
+    },
+    Decision {
+        name: NodeName,
+        reply: oneshot::Sender<Option<Decision>>,
     },
     ReportedGaps {
         reply: oneshot::Sender<Vec<(NodeName, EventRange)>>,

@@ -46,7 +46,7 @@ impl Driver {
             self.execute(input.into());
         } else if let Some(reply) = self.answers.remove(&stream) {
             // The peer may have disconnected.
-            let _ = reply.send(vec![self.encryption.mark()]);
+            let _ = reply.send(vec![self.encryption.mark()].into());
         }
     }
 

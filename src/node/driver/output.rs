@@ -44,6 +44,7 @@ impl Driver {
             self.note_marks();
         }
         self.hand_over_arrivals();
+        self.flush_watches(now);
         for transmit in outbox.transmits.drain(..) {
             self.transmit(transmit, now);
         }
@@ -134,7 +135,7 @@ impl Driver {
                 self.checksums.protect_reply(stream, &mut frames);
                 if let Some(reply) = self.answers.remove(&stream) {
                     // The peer may have disconnected.
-                    let _ = reply.send(frames);
+                    let _ = reply.send(frames.into());
                 }
             }
         }

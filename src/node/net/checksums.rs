@@ -204,8 +204,8 @@ impl Checksums {
     }
 
     /// Adds checksums to the reply on `stream` if the requester supports them.
-    pub(in crate::node) fn protect_reply(&mut self, stream: StreamId, frames: &mut [Vec<u8>]) {
-        if self.streams.remove(&stream) {
+    pub(in crate::node) fn protect_reply(&self, stream: StreamId, frames: &mut [Vec<u8>]) {
+        if self.streams.contains(&stream) {
             frames
                 .iter_mut()
                 .for_each(|frame| wire::add_checksum(frame));

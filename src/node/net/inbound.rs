@@ -8,15 +8,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::accept_errors::Refusals;
-use super::stream::{StreamInput, read_frame, write_frames};
+use super::stream::{Reply, StreamInput, read_frame, write_frames};
 use super::udp::canonical;
+use super::watch;
 use crate::protocol::StreamId;
 use crate::sorted::SortedMap;
 
@@ -103,8 +103,7 @@ async fn accept(
                 next += 1;
                 let (inputs, incomplete) = (inputs.clone(), Arc::clone(&incomplete));
                 streams.spawn(async move {
-                    serve_stream(StreamId(next), stream, from, &inputs, &incomplete).await;
-                    drop(permit);
+                    serve_stream(StreamId(next), stream, from, &inputs, &incomplete, permit).await;
                 });
             }
             Err(error) => refusals.endure(&error).await,
@@ -118,11 +117,19 @@ async fn serve_stream(
     from: SocketAddr,
     inputs: &mpsc::Sender<StreamInput>,
     incomplete: &IncompleteRequests,
+    permit: OwnedSemaphorePermit,
 ) {
     let evicted = incomplete.enter(stream);
     let served = transfer(stream, socket, from, (inputs, incomplete), evicted);
     match timeout(STREAM_TIMEOUT, served).await {
-        Ok(Ok(())) => {}
+        Ok(Ok(None)) => {}
+        Ok(Ok(Some(watch))) => {
+            // The core limits watches, so they need no place among the requests.
+            drop(permit);
+            if let Err(error) = watch.hold(stream, from, inputs).await {
+                tracing::debug!(%from, %error, "inbound watch failed");
+            }
+        }
         Ok(Err(error)) => tracing::debug!(%from, %error, "inbound TCP connection failed"),
         Err(_) => tracing::debug!(%from, "inbound TCP connection timed out"),
     }
@@ -131,30 +138,30 @@ async fn serve_stream(
     let _ = inputs.send(StreamInput::Closed { stream }).await;
 }
 
+/// Serves one request. Returns the connection if it becomes a watch.
 async fn transfer(
     stream: StreamId,
-    socket: TcpStream,
+    mut socket: TcpStream,
     from: SocketAddr,
     (inputs, incomplete): (&mpsc::Sender<StreamInput>, &IncompleteRequests),
     evicted: oneshot::Receiver<()>,
-) -> io::Result<()> {
+) -> io::Result<Option<watch::Incoming>> {
     socket.set_nodelay(true)?;
-    let (mut reader, mut writer) = socket.into_split();
     let (reply, mut answer) = oneshot::channel();
     if inputs
         .send(StreamInput::Opened { stream, reply })
         .await
         .is_err()
     {
-        return Ok(());
+        return Ok(None);
     }
-    let frames = tokio::select! {
+    let reply = tokio::select! {
         biased;
         answer = &mut answer => answer,
-        read = read_requests((stream, from), &mut reader, inputs, incomplete) => {
+        read = read_requests((stream, from), &mut socket, inputs, incomplete) => {
             match read? {
                 // An empty request is a health check or a port scan.
-                0 => return Ok(()),
+                0 => return Ok(None),
                 _ => {
                     incomplete.leave(stream);
                     answer.await
@@ -164,17 +171,24 @@ async fn transfer(
         _ = evicted => return Err(io::ErrorKind::TimedOut.into()),
     };
     incomplete.leave(stream);
-    match frames {
-        Ok(frames) => write_frames(&mut writer, &frames).await,
+    let Ok(Reply { frames, next }) = reply else {
         // The core sent no reply.
-        Err(_) => Ok(()),
+        return Ok(None);
+    };
+    match next {
+        Some(last) => Ok(Some(watch::Incoming {
+            socket,
+            frames,
+            last,
+        })),
+        None => write_frames(&mut socket, &frames).await.map(|()| None),
     }
 }
 
 /// Forwards all request frames to the driver and returns their number.
 async fn read_requests(
     (stream, from): (StreamId, SocketAddr),
-    reader: &mut OwnedReadHalf,
+    reader: &mut TcpStream,
     inputs: &mpsc::Sender<StreamInput>,
     incomplete: &IncompleteRequests,
 ) -> io::Result<usize> {

@@ -4,12 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::OwnedWriteHalf;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::protocol::{ExchangeId, StreamId};
+use crate::protocol::{ExchangeId, StreamId, WatchEnd};
 use crate::wire::STREAM_FRAME_BYTES_MAX;
 
 /// Timeout for writing one chunk, in case the peer stops reading.
@@ -22,7 +21,7 @@ pub(in crate::node) enum StreamInput {
     /// A peer has connected. Its reply goes to `reply`.
     Opened {
         stream: StreamId,
-        reply: oneshot::Sender<Vec<Vec<u8>>>,
+        reply: oneshot::Sender<Reply>,
     },
     /// A frame of a peer's request.
     Request {
@@ -40,26 +39,46 @@ pub(in crate::node) enum StreamInput {
     },
     /// An outbound connection has ended.
     Ended { exchange: ExchangeId },
+    /// The connection of an outgoing watch has ended.
+    WatchEnded { exchange: ExchangeId, end: WatchEnd },
 }
 
-/// Writes length-prefixed `frames` and closes the sending side.
+/// The driver's reply on an inbound connection.
+#[derive(Debug)]
+pub(in crate::node) struct Reply {
+    pub(in crate::node) frames: Vec<Vec<u8>>,
+    /// If set, the connection stays open as a watch until this further reply.
+    pub(in crate::node) next: Option<oneshot::Receiver<Reply>>,
+}
+
+impl From<Vec<Vec<u8>>> for Reply {
+    fn from(frames: Vec<Vec<u8>>) -> Self {
+        Reply { frames, next: None }
+    }
+}
+
+/// Writes `frames` and closes the sending side.
 pub(in crate::node) async fn write_frames(
-    writer: &mut OwnedWriteHalf,
+    writer: &mut (impl AsyncWrite + Unpin),
     frames: &[Vec<u8>],
 ) -> io::Result<()> {
     for frame in frames {
-        let length = u32::try_from(frame.len()).map_err(io::Error::other)?;
-        let mut bytes = Vec::with_capacity(frame.len() + 4);
-        bytes.extend_from_slice(&length.to_be_bytes());
-        bytes.extend_from_slice(frame);
-        for chunk in bytes.chunks(CHUNK_BYTES) {
-            match timeout(CHUNK_TIMEOUT, writer.write_all(chunk)).await {
-                Ok(sent) => sent?,
-                Err(_) => return Err(io::ErrorKind::TimedOut.into()),
-            }
-        }
+        write_frame(writer, frame).await?;
     }
     writer.shutdown().await
+}
+
+/// Writes one frame with its length prefix.
+pub(super) async fn write_frame(
+    writer: &mut (impl AsyncWrite + Unpin),
+    frame: &[u8],
+) -> io::Result<()> {
+    let length = u32::try_from(frame.len()).map_err(io::Error::other)?;
+    let bytes = [&length.to_be_bytes(), frame].concat();
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        timeout(CHUNK_TIMEOUT, writer.write_all(chunk)).await??;
+    }
+    Ok(())
 }
 
 /// The next frame; `None` when the peer has closed its side.

@@ -154,6 +154,7 @@ impl Context {
         let purged = self.table.sweep(self.now);
         for &member in &purged {
             self.contacts.remove(member);
+            self.origins.remove(&member);
             self.leases.drop(member);
             self.announced.drop(member);
             self.digests.drop(member);

@@ -10,6 +10,8 @@ pub struct Rngs {
     pub schedule: Xoshiro256PlusPlus,
     /// Relays for indirect probes.
     pub relays: Xoshiro256PlusPlus,
+    /// Watch nonces and the jitter of exit detection.
+    pub watches: Xoshiro256PlusPlus,
     /// Push targets.
     pub spread: Xoshiro256PlusPlus,
     /// Dead members to probe.
@@ -36,6 +38,7 @@ impl Rngs {
         Rngs {
             schedule: fork(1),
             relays: fork(2),
+            watches: fork(12),
             spread: fork(3),
             contact: fork(4),
             join: fork(5),

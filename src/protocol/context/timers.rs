@@ -19,6 +19,8 @@ pub enum Timer {
     LossTest(NameHash),
     /// A suspicion raised by another member is overdue.
     ForeignSuspicion(NameHash),
+    /// The next connection attempt of a watch, or the timeout of its handshake.
+    Watch(NameHash),
     /// The next probe of the holder of a contested name.
     Admission(StreamId),
     /// The next step of forgetting a member.

@@ -180,15 +180,14 @@ impl Context {
     }
 
     fn encode_stream(&mut self, messages: &[Message]) -> Vec<Vec<u8>> {
-        let encode = |message: &Message| {
-            let frame = wire::encode(self.cluster, message);
-            (message.kind(), frame)
-        };
-        let frames: Vec<_> = messages.iter().map(encode).collect();
-        for (kind, frame) in &frames {
-            self.count_sent(*kind, Transport::Stream, frame.len());
-        }
-        frames.into_iter().map(|(_, frame)| frame).collect()
+        messages.iter().map(|it| self.encode_frame(it)).collect()
+    }
+
+    /// Encodes a message for a stream and counts it as sent.
+    pub fn encode_frame(&mut self, message: &Message) -> Vec<u8> {
+        let frame = wire::encode(self.cluster, message);
+        self.count_sent(message.kind(), Transport::Stream, frame.len());
+        frame
     }
 
     /// Counts a message that goes out.

@@ -7,7 +7,7 @@
 use super::Subsystems;
 use crate::member::{NameHash, Standing, Version};
 use crate::protocol::context::{Context, Life, RequestSource};
-use crate::protocol::membership::Source;
+use crate::protocol::membership::{self, Source};
 use crate::protocol::metadata;
 use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::Rejection;
@@ -22,6 +22,7 @@ impl Subsystems {
     pub(super) fn merge_gossip(&mut self, cx: &mut Context, gossip: &Gossip) -> usize {
         self.piggyback.gossip.on_reports(cx, &gossip.extensions);
         self.membership.begin_message();
+        membership::receive_origins(cx, &mut self.piggyback.gossip, gossip);
         let changed = self.merge_updates(cx, gossip.updates.iter());
         self.membership.correct_ages(cx);
         cx.record_forwarded_heartbeats(&gossip.heartbeats);

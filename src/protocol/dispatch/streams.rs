@@ -27,6 +27,9 @@ impl Subsystems {
             }
         };
         cx.count_received(&message, Transport::Stream, frame.len());
+        if self.watches.enabled && self.watches.incoming.on_request(cx, stream, &message) {
+            return;
+        }
         match message {
             Message::Ping(ping) => {
                 let answer = self.answer_ping(cx, &ping, cx.datagram_budget());

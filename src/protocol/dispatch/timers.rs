@@ -70,6 +70,7 @@ impl Subsystems {
             Timer::ForeignSuspicion(member) => {
                 membership.on_foreign_suspicion(cx, piggyback, prober, member)
             }
+            Timer::Watch(member) => self.watches.outgoing.on_timer(cx, member),
             Timer::Admission(stream) => {
                 if lifecycle.on_admission_timer(cx, piggyback, prober, stream) {
                     self.admit_pending(cx, stream);
@@ -118,6 +119,7 @@ impl Subsystems {
         metadata::sweep_fetches(cx);
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);
+        self.watches.on_period(cx);
         if cx.life == Life::Forgotten {
             return;
         }

@@ -8,7 +8,8 @@ use crate::protocol::context::Context;
 use crate::protocol::table::Entry;
 use crate::wire::{
     self, Centiseconds, Extension, Fingerprint, Flags, GenerationLow, Gossip, HEADER_BYTES,
-    HeartbeatEntry, Heartbeats, Holders, List, NameHashHigh, StatusUpdate, Update, VersionLow,
+    HeartbeatEntry, Heartbeats, Holders, List, NameHashHigh, StatusUpdate, Update, VerdictOrigin,
+    VerdictOrigins, VersionLow,
 };
 
 /// The maximum encoded size of a heartbeat.
@@ -26,6 +27,7 @@ pub(super) struct Payload {
     pub(super) heartbeats: Heartbeats,
     pub(super) updates: Vec<Update>,
     members: Vec<NameHash>,
+    origins: VerdictOrigins,
     pub(super) extensions: List<Extension, 16>,
 }
 
@@ -36,12 +38,45 @@ impl Payload {
             heartbeats: Heartbeats::default(),
             updates: Vec::new(),
             members: Vec::new(),
+            origins: List::default(),
             extensions: List::default(),
         }
     }
 
-    /// Adds `update` unless `member` already has one. Returns `false` if it does not fit.
-    pub(super) fn put(&mut self, member: NameHash, update: Update) -> bool {
+    /// Adds `update` and the origin of its verdict, unless `member` already has an update. Returns
+    /// `false` if they do not fit.
+    pub(super) fn put(&mut self, cx: &Context, member: NameHash, update: Update) -> bool {
+        let origin = cx.verdict_origin(member);
+        let Some(origin) = origin.filter(|_| !self.members.contains(&member)) else {
+            return self.put_bare(member, update);
+        };
+        let mut bytes = origin.entry_bytes();
+        if self.origins.is_empty() {
+            bytes += VerdictOrigin::LIST_BYTES;
+        }
+        let total = bytes + wire::update_bytes(&update);
+        if total > holders_room(cx.datagram_budget()) {
+            // No datagram holds both, and the update matters more.
+            return self.put_bare(member, update);
+        }
+        let index = self.updates.len() as u8;
+        let fits = total <= self.room && self.origins.len() < VerdictOrigins::MAX;
+        if !fits || !self.put_bare(member, update) {
+            return false;
+        }
+        self.room -= bytes;
+        self.origins.push((index, origin.clone()));
+        true
+    }
+
+    /// Encodes the collected origins. Call this once, after the last update.
+    pub(super) fn finish(&mut self) {
+        if !self.origins.is_empty() {
+            self.extensions.push(Extension::verdicts(&self.origins));
+        }
+    }
+
+    fn put_bare(&mut self, member: NameHash, update: Update) -> bool {
         if self.members.contains(&member) {
             return true;
         }
@@ -67,7 +102,7 @@ impl Disseminator {
             let Some(update) = update_for(cx, member, form) else {
                 continue;
             };
-            if payload.put(member, update) {
+            if payload.put(cx, member, update) {
                 self.queue.piggybacked(member);
                 continue;
             }
@@ -82,7 +117,7 @@ impl Disseminator {
     pub(super) fn add_recent(&self, cx: &Context, payload: &mut Payload) {
         for member in self.queue.recent() {
             if let Some(update) = update_for(cx, member, Form::Record)
-                && !payload.put(member, update)
+                && !payload.put(cx, member, update)
             {
                 break;
             }
@@ -128,7 +163,7 @@ pub(super) fn add_peer_status(cx: &Context, peer: Option<NameHash>, payload: &mu
     if entry.record.standing.status != Status::Alive {
         let age = entry.age(cx.now);
         let accusation = StatusUpdate::of(member, &entry.record.standing, age);
-        payload.put(member, Update::Status(accusation));
+        payload.put_bare(member, Update::Status(accusation));
     }
 }
 

@@ -63,6 +63,7 @@ impl Piggyback {
                 self.gossip.add_recent(cx, &mut payload);
             }
         }
+        payload.finish();
         if let Some(reports) = self.gossip.piggyback_reports(cx, &mut payload.room) {
             payload.extensions.put_first(reports);
         }

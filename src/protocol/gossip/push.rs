@@ -9,7 +9,7 @@ use crate::member::NameHash;
 use crate::protocol::common::{self, Round};
 use crate::protocol::context::{Context, Timer};
 use crate::time::Instant;
-use crate::wire::{Message, News, Update};
+use crate::wire::{Gossip, Message, News, Update};
 
 impl Disseminator {
     /// Sets the push timer to the first instant at which an update is due, the push window has
@@ -57,7 +57,7 @@ impl Disseminator {
         let mut done = Vec::new();
         for &(member, form) in batch {
             let update = update_for(cx, member, form);
-            if update.is_some_and(|update| !payload.put(member, update)) {
+            if update.is_some_and(|update| !payload.put(cx, member, update)) {
                 break;
             }
             done.push(member);
@@ -70,14 +70,18 @@ impl Disseminator {
             .pushed(&done, cx.now, cx.config.push_gap, rounds.len());
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), false) = (round, payload.updates.is_empty()) {
-            self.push_to_round(cx, round, payload.updates);
+            self.push_to_round(cx, round, payload);
         }
     }
 
-    fn push_to_round(&mut self, cx: &mut Context, round: Round, updates: Vec<Update>) {
+    fn push_to_round(&mut self, cx: &mut Context, round: Round, mut payload: Payload) {
+        payload.finish();
         let message = Message::News(News {
             sender: cx.sender(),
-            gossip: bare_gossip(cx, updates),
+            gossip: Gossip {
+                extensions: payload.extensions,
+                ..bare_gossip(cx, payload.updates)
+            },
         });
         for peer in cx.push_peers(round) {
             if let Some(to) = cx.address_of(peer) {

@@ -29,11 +29,11 @@ pub enum Form {
 pub enum Urgency {
     /// Refutations and the local record.
     First,
-    /// Deaths and leaves.
+    /// Deaths, leaves and process exits.
     Verdict,
     /// Everything else.
     Normal,
-    /// Suspicions, which are piggybacked and sent to the suspect but not pushed.
+    /// Other suspicions, which are piggybacked and sent to the suspect but not pushed.
     PiggybackOnly,
 }
 

@@ -216,7 +216,7 @@ impl Membership {
     }
 
     /// Probes `member` through the `wanted` most suitable relays.
-    fn ask_relays(
+    pub(super) fn ask_relays(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,

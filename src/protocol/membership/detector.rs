@@ -70,7 +70,7 @@ impl Membership {
             // The suspicion is already closed. The member's next ack counts this probe as lost.
             return;
         }
-        if opened && !self.open_suspicion(cx, member, probe) {
+        if opened && !self.open_suspicion(cx, member, probe.sent_at) {
             return;
         }
         let conditions = self.conditions(cx, member);
@@ -95,7 +95,13 @@ impl Membership {
         }
     }
 
-    fn open_suspicion(&mut self, cx: &mut Context, member: NameHash, probe: &Probe) -> bool {
+    /// Opens a suspicion of a silence since `began`. Returns whether that was possible.
+    pub(super) fn open_suspicion(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        began: Instant,
+    ) -> bool {
         if !cx.table.is_active(member)
             || cx.config.spreading == Spreading::Infection
             || cx.is_silent()
@@ -108,8 +114,7 @@ impl Membership {
             return false;
         }
         let awake = cx.health.awake(cx.now);
-        self.suspicions
-            .insert(member, Suspicion::new(probe.sent_at, awake));
+        self.suspicions.insert(member, Suspicion::new(began, awake));
         true
     }
 

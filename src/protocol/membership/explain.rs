@@ -109,7 +109,10 @@ impl Membership {
         }
         let verdict = self.ledgers.verdict(member);
         let shown = standing.with_status(entry.shown_status());
-        if let Some(verdict) = verdict.filter(|verdict| verdict.standing == shown) {
+        let exited = shown.status == Status::Suspect && cx.has_exited(member);
+        // Another node's report of an exit says more than this node's plain suspicion.
+        let applies = |it: &&VerdictNote| it.standing == shown && it.evidence.is_exit() == exited;
+        if let Some(verdict) = verdict.filter(applies) {
             return (verdict.evidence.rule.clone(), Some(verdict.at), None);
         }
         if entry.isolated_verdict {
@@ -121,11 +124,10 @@ impl Membership {
         }
         let remote_verdict = self.ledgers.remote_verdict(member);
         let at = remote_verdict.map(|incoming| incoming.at);
-        (
-            "told".into(),
-            at,
-            remote_verdict.and_then(|incoming| incoming.by),
-        )
+        let decider = cx.verdict_origin(member).map(|origin| origin.decider);
+        let sender = remote_verdict.and_then(|incoming| incoming.by);
+        let rule = if exited { Evidence::EXITED } else { "told" };
+        (rule.into(), at, decider.or(sender))
     }
 
     fn report(

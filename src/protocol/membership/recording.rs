@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::Membership;
 use super::explain::phi_by_source;
 use super::ledger::{AccusationNote, Ledgers, PhiNote, ProbeNote, RefutationNote};
 use super::suspicion::Phase;
+use super::{Membership, origins};
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::context::Context;
 use crate::protocol::outbox::{Event, Evidence, ProbeWay, Refutation};
@@ -136,10 +136,11 @@ impl Membership {
             );
         }
         let told_by = cx.current_sender.and_then(|sender| cx.name_of(sender));
-        Evidence {
+        let evidence = Evidence {
             told_by,
             ..Evidence::new("told", self.silence_of(cx, member))
-        }
+        };
+        origins::attribute(cx, member, evidence)
     }
 
     /// Records that an ack cleared `member`. The latest recorded probe shows how.

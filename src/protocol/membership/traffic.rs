@@ -29,7 +29,20 @@ impl Membership {
         }
         self.ledgers
             .note_traffic(member, (tally.answered, tally.failed), cx.now);
-        if tally.failed > 0 && self.may_probe_out_of_turn(cx, prober, member) {
+        if tally.failed > 0 {
+            self.probe_early(cx, piggyback, prober, member);
+        }
+    }
+
+    /// Brings the next probe of `member` forward, after a hint that it may have failed.
+    pub fn probe_early(
+        &self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if self.may_probe_out_of_turn(cx, prober, member) {
             prober.ping(cx, piggyback, member, Purpose::Early);
         }
     }

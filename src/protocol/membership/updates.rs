@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Membership;
+use super::{Membership, origins};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Life, Timer, restated};
@@ -82,7 +82,7 @@ impl Membership {
         };
         let now = cx.now;
         if change.after.status == Status::Suspect {
-            let wait = cx.config.pause_tolerance + 2 * cx.config.probe_period;
+            let wait = self.takeover_delay(cx, member);
             cx.timers.set(Timer::ForeignSuspicion(member), now, wait);
         }
         let evidence = self.record_remote_verdict(cx, member, &change);
@@ -144,12 +144,15 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
         status: Status,
-        evidence: Evidence,
+        mut evidence: Evidence,
     ) {
         let Some(entry) = cx.table.get(member) else {
             return;
         };
         let standing = entry.record.standing.with_status(status);
+        if status == Status::Suspect && self.is_exit_verified(cx, member) {
+            evidence.rule = Evidence::EXITED.into();
+        }
         self.declare_standing(cx, gossip, prober, member, standing, evidence);
     }
 
@@ -167,8 +170,13 @@ impl Membership {
             return;
         };
         let update = restated(entry, standing);
+        let adds_exit = evidence.is_exit() && !cx.has_exited(member);
+        if standing <= entry.record.standing && !adds_exit {
+            return;
+        }
+        origins::record_own(cx, gossip, member, standing, &evidence);
+        self.record_verdict(cx, member, standing, &evidence);
         if let Some(change) = cx.merge(&update) {
-            self.record_verdict(cx, member, change.after, &evidence);
             self.apply_change(cx, gossip, prober, member, &change, Some(evidence));
         }
     }
@@ -246,7 +254,7 @@ impl Membership {
         } else {
             Form::Status
         };
-        gossip.publish(cx, member, form, urgency(change));
+        gossip.publish(cx, member, form, urgency(change, cx.has_exited(member)));
     }
 
     /// Like [`Self::apply_change`], without gossiping the change.
@@ -260,6 +268,7 @@ impl Membership {
     ) {
         let after = change.after;
         self.record_false_positive(cx, member, change);
+        self.review_origin(cx, member, change);
         self.deferred.settle(member, after);
         let new_instance = change.is_new_instance();
         if let Some(before) = change.before
@@ -311,9 +320,10 @@ pub fn set_own_standing(
 }
 
 /// The dissemination priority of a change.
-fn urgency(change: &Change) -> Urgency {
+fn urgency(change: &Change, exited: bool) -> Urgency {
     let before = change.before.map(|before| before.status);
     match (before, change.after.status) {
+        (_, Status::Suspect) if exited => Urgency::Verdict,
         (_, Status::Suspect) => Urgency::PiggybackOnly,
         (_, Status::Dead | Status::Left) => Urgency::Verdict,
         (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,

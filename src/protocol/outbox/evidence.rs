@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::member::{Generation, Incarnation, NodeName, Status};
+use crate::member::{Generation, Incarnation, NodeName, Standing, Status};
 
 use super::super::stats::{ProbeOutcome, labels};
 
@@ -14,21 +14,36 @@ use super::super::stats::{ProbeOutcome, labels};
 #[derive(Clone, PartialEq, Debug)]
 pub struct Evidence {
     /// The rule that applied, such as `own` (decided by this node), `told` (received through
-    /// gossip) or `isolated` (decided during isolation and not gossiped).
+    /// gossip), `exited` (the process exited, whichever node saw it) or `isolated` (decided during
+    /// isolation and not gossiped).
     pub rule: Cow<'static, str>,
-    /// The accrued phi; 0 for a received verdict.
+    /// The phi at the deciding node; 0 for a verdict that arrived without its evidence.
     pub phi: f64,
     /// The number of relays that confirmed the member's silence.
     pub witnesses: usize,
     /// The time from the last proof of life to the verdict.
     pub silence: Duration,
-    /// The sender of a received verdict.
+    /// The node that reached a received verdict, or its sender if it arrived without evidence.
     pub told_by: Option<NodeName>,
     /// The full report, if this node decided.
     pub report: Option<Arc<CaseReport>>,
 }
 
 impl Evidence {
+    pub(crate) const EXITED: &'static str = "exited";
+
+    /// Whether the member became suspect because its process exited.
+    #[must_use]
+    pub fn is_exit(&self) -> bool {
+        self.rule == Self::EXITED
+    }
+
+    /// The other node that reached the verdict, if known.
+    #[must_use]
+    pub fn decided_by(&self) -> Option<&NodeName> {
+        self.told_by.as_ref().filter(|_| self.phi > 0.0)
+    }
+
     /// Creates evidence that consists only of a rule and a silence.
     #[must_use]
     pub fn new(rule: &'static str, silence: Duration) -> Self {
@@ -41,6 +56,24 @@ impl Evidence {
             report: None,
         }
     }
+}
+
+/// The decision behind a member's suspect or dead status, wherever it was made.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Decision {
+    /// The state that was declared.
+    pub standing: Standing,
+    /// The deciding node, or `None` if it is no longer listed.
+    pub by: Option<NodeName>,
+    /// Whether the member's process was seen to exit.
+    pub exited: bool,
+    /// The phi at the deciding node, rounded up to a tenth.
+    pub phi: f64,
+    /// The number of relays that confirmed the failure.
+    pub witness_count: usize,
+    /// Up to three of them, by descending contribution to phi.
+    pub witnesses: Vec<NodeName>,
 }
 
 labels! {
@@ -276,11 +309,11 @@ pub struct Explanation {
     /// The member's name.
     pub name: NodeName,
     /// The rule behind the status, such as `self`, `answered` (it answered this node), `told`
-    /// (received through gossip), `own` or `isolated`.
+    /// (received through gossip), `own`, `exited` or `isolated`.
     pub rule: Cow<'static, str>,
     /// The time since the rule applied.
     pub rule_ago: Option<Duration>,
-    /// The sender for the rule `told`, if still recorded.
+    /// For a received status: the deciding node if known, or else the sender if still recorded.
     pub told_by: Option<NodeName>,
     /// The open suspicion.
     pub case: Option<CaseReport>,

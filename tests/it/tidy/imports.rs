@@ -13,7 +13,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::protocol",
-        "accrual table common context keyring events gossip metadata probe membership sync \
+        "accrual table common context keyring events gossip metadata probe watch membership sync \
          lifecycle dispatch view",
     ),
     (

@@ -123,6 +123,7 @@ impl World {
         self.changes += 1;
         self.feed(id, Input::WallClock { since_epoch: wall });
         self.feed(id, Input::Keyring { ring: &ring });
+        self.offer_watches(id);
         if !start.join.is_empty() {
             self.join(id, &start.join);
         }
@@ -338,7 +339,8 @@ impl World {
         self.join(id, addresses);
     }
 
-    /// Crashes a process. Its host then refuses connections.
+    /// Crashes a process without notice to its watchers, as a host failure does; compare
+    /// [`World::exit`]. The host then refuses connections.
     pub fn crash(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         if !process.is_up() {

@@ -37,6 +37,9 @@ impl World {
 
     /// A core answers a request.
     pub(super) fn answer_stream(&mut self, callee: ProcessId, stream: StreamId, frames: Frames) {
+        if self.exits.owns(stream) {
+            return self.end_watch(stream, frames);
+        }
         let id = ConnectionId::of(stream);
         let open = self.connections.get(id);
         if let Some(connection) = open.filter(|connection| connection.callee == Some(callee)) {
@@ -70,7 +73,7 @@ impl World {
 
     /// Whether nothing passes between the two ends, in either direction: every step needs both,
     /// because each is acknowledged.
-    fn is_stream_cut(&self, connection: Connection) -> bool {
+    pub(super) fn is_stream_cut(&self, connection: Connection) -> bool {
         let Connection { from, to, .. } = connection;
         let rules = self.network.rules();
         let silent = |address: SocketAddr| {
@@ -188,7 +191,7 @@ impl World {
     }
 
     /// Allocates a stream whose caller has already gone, so that replies are dropped.
-    fn orphan_stream(&mut self, callee: ProcessId, from: SocketAddr) -> StreamId {
+    pub(super) fn orphan_stream(&mut self, callee: ProcessId, from: SocketAddr) -> StreamId {
         let id = self.connections.open(Connection {
             caller: callee,
             exchange: ExchangeId(u64::MAX),

@@ -122,7 +122,8 @@ fn a_death_is_explained_in_full_and_stays_so() {
             if evidence.rule == "told" {
                 assert!(evidence.told_by.is_some() && evidence.report.is_none());
                 assert_eq!(later.told_by, evidence.told_by);
-                assert!(later.accusers.iter().any(|it| it.by == evidence.told_by));
+                assert!(later.accusers.iter().any(|it| it.status == Status::Dead));
+                assert!(evidence.phi >= later.thresholds.phi_dead, "{evidence:?}");
                 continue;
             }
             deciders += 1;

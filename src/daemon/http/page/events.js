@@ -116,17 +116,19 @@ export function why(event) {
     const other = event.other_address ? ` and ${event.other_address}` : "";
     return event.address ? visible(event.address + other) : "";
   }
-  if (evidence.told_by) {
+  if (evidence.told_by && !evidence.decided_by) {
     return `reported by ${visible(evidence.told_by)}`;
   }
   if (!evidence.phi) {
     return evidence.rule === "told" ? "learned through gossip" : visible(evidence.rule);
   }
   const parts = [
+    evidence.rule === "exited" ? "process exited" : null,
+    evidence.decided_by ? `decided by ${visible(evidence.decided_by)}` : null,
     `phi ${phi(evidence.phi)}`,
     evidence.silence_ms ? `no ack for ${seconds(evidence.silence_ms)}` : null,
     evidence.witnesses ? `confirmed by ${counted(evidence.witnesses, "peer")}` : null,
-    evidence.rule === "own" ? null : `rule ${visible(evidence.rule)}`,
+    ["own", "told", "exited"].includes(evidence.rule) ? null : `rule ${visible(evidence.rule)}`,
   ];
   return parts.filter(Boolean).join(", ");
 }

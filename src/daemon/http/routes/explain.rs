@@ -22,9 +22,11 @@ use crate::daemon::json::{
     EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, before, millis, probes, schema,
     text, thousandths, timestamp,
 };
+use crate::member::Standing;
 use crate::node::{Explained, MemberView, Snapshot};
 use crate::protocol::{
-    Accusation, Explanation, HeartbeatReport, OwnReport, PhiSample, RefutationReport, VerdictReport,
+    Accusation, Decision, Explanation, HeartbeatReport, OwnReport, PhiSample, RefutationReport,
+    VerdictReport,
 };
 
 /// The evidence for a member's status.
@@ -39,14 +41,17 @@ struct ExplainJson<'a> {
     /// The reason in a few sentences. The wording may change.
     summary: String,
     /// The source of the status: `self`, `answered` (a probe was acked), `told` (gossip), `own`
-    /// (this node's detector), `isolated`, `degraded` (evicted for packet loss) or `stored`. Other
-    /// values may occur.
+    /// (this node's detector), `exited` (the process exited), `isolated`, `degraded` (evicted for
+    /// packet loss) or `stored`. Other values may occur.
     rule: Cow<'a, str>,
     #[schema(format = DateTime, required)]
     rule_time: Option<String>,
-    /// The member that reported the status, if known.
+    /// The member that reported the status: the deciding node if known, or else the sender.
     #[schema(required)]
     told_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    decision: Option<DecisionJson>,
     generation: u64,
     incarnation: u32,
     #[schema(format = DateTime)]
@@ -78,6 +83,24 @@ struct ExplainJson<'a> {
     heartbeats: Option<HeartbeatsJson>,
     #[schema(required)]
     own: Option<OwnJson>,
+}
+
+/// The decision behind a suspect or dead status, whichever node made it.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Decision)]
+struct DecisionJson {
+    /// The deciding node. Null if it is no longer listed.
+    #[schema(required)]
+    by: Option<String>,
+    /// `exited` if the process was seen to exit, and otherwise `unresponsive`.
+    cause: &'static str,
+    /// Phi at the deciding node.
+    phi: f64,
+    /// The number of peers whose probes also failed.
+    witnesses: usize,
+    /// The peers that contributed most.
+    #[schema(max_items = 3)]
+    witnessed_by: Vec<String>,
 }
 
 /// This node's latest decision about the member, even if it has since been refuted.
@@ -177,7 +200,27 @@ pub(crate) async fn show(
     let snapshot = app.node.snapshot();
     let member = listed(&snapshot, path)?;
     let explained = snapshot.explanation(&member.name).map(AsRef::as_ref);
-    Ok(Json(ExplainJson::new(&snapshot, member, explained)).into_response())
+    let decision = decision(&app, member).await;
+    Ok(Json(ExplainJson::new(
+        &snapshot,
+        member,
+        explained,
+        decision.as_ref(),
+    ))
+    .into_response())
+}
+
+/// The decision behind the status in `member`. The node may be ahead of that snapshot.
+async fn decision(app: &App, member: &MemberView) -> Option<Decision> {
+    let decision = app.node.decision(member.name.clone()).await.ok()??;
+    let Standing {
+        generation,
+        incarnation,
+        status,
+        ..
+    } = decision.standing;
+    let shown = (member.generation, member.incarnation, member.status);
+    ((generation, incarnation, status) == shown).then_some(decision)
 }
 
 pub(crate) fn show_doc() -> Operation {
@@ -192,7 +235,12 @@ pub(crate) fn show_doc() -> Operation {
 }
 
 impl<'a> ExplainJson<'a> {
-    fn new(snapshot: &Snapshot, member: &'a MemberView, explained: Option<&'a Explained>) -> Self {
+    fn new(
+        snapshot: &Snapshot,
+        member: &'a MemberView,
+        explained: Option<&'a Explained>,
+        decision: Option<&Decision>,
+    ) -> Self {
         let at = explained.map_or(SystemTime::UNIX_EPOCH, |it| it.at);
         let what = explained.map(|it| &it.what);
         let report = what.and_then(|what| what.case.as_ref());
@@ -201,7 +249,8 @@ impl<'a> ExplainJson<'a> {
             name: member.name.as_str(),
             address: member.address,
             status: member.status.as_str(),
-            summary: summary::of(snapshot, member, explained),
+            summary: summary::of(snapshot, member, explained, decision),
+            decision: decision.map(DecisionJson::new),
             rule: rule(member, what),
             rule_time: what
                 .and_then(|what| what.rule_ago)
@@ -255,6 +304,22 @@ fn all<'a, T: 'a, J>(
     json: impl Fn(&'a T) -> J,
 ) -> Vec<J> {
     what.map_or_else(Vec::new, |what| list(what).iter().map(json).collect())
+}
+
+impl DecisionJson {
+    fn new(decision: &Decision) -> Self {
+        DecisionJson {
+            by: text(decision.by.as_ref()),
+            cause: if decision.exited {
+                "exited"
+            } else {
+                "unresponsive"
+            },
+            phi: decision.phi,
+            witnesses: decision.witness_count,
+            witnessed_by: decision.witnesses.iter().map(ToString::to_string).collect(),
+        }
+    }
 }
 
 impl VerdictJson {

@@ -7,7 +7,8 @@ use crate::daemon::json::{before, timestamp};
 use crate::member::Status;
 use crate::node::{Explained, MemberView, Snapshot};
 use crate::protocol::{
-    CaseReport, Evidence, Explanation, PhiSample, ProbeOutcome, ProbeReport, ProbeWay, Refutation,
+    CaseReport, Decision, Evidence, Explanation, PhiSample, ProbeOutcome, ProbeReport, ProbeWay,
+    Refutation,
 };
 
 /// The maximum age of a local stall that is mentioned.
@@ -18,8 +19,16 @@ const STALL_MIN: Duration = Duration::from_millis(200);
 const REFUTED_WITHIN: Duration = Duration::from_secs(600);
 
 /// Why `member` has the status that `snapshot` shows.
-pub(super) fn of(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) -> String {
-    let mut text = verdict(snapshot, member, known);
+pub(super) fn of(
+    snapshot: &Snapshot,
+    member: &MemberView,
+    known: Option<&Explained>,
+    decision: Option<&Decision>,
+) -> String {
+    let mut text = verdict(snapshot, member, known, decision);
+    if decision.is_some_and(|it| it.exited) {
+        text.push_str(" Its process exited: its host closed a connection and refused a new one.");
+    }
     if let Some(until) = member.maintenance_until {
         let until = timestamp(until);
         let _ = write!(
@@ -42,7 +51,12 @@ pub(super) fn of(snapshot: &Snapshot, member: &MemberView, known: Option<&Explai
     text
 }
 
-fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) -> String {
+fn verdict(
+    snapshot: &Snapshot,
+    member: &MemberView,
+    known: Option<&Explained>,
+    decision: Option<&Decision>,
+) -> String {
     let (name, since) = (member.name.as_str(), timestamp(member.since));
     if member.local {
         let alone = match snapshot.node.isolated {
@@ -63,6 +77,11 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
              from since."
         );
     }
+    let what = known.map(|it| &it.what);
+    if let Some(decision) = decision.filter(|_| what.is_none_or(is_received)) {
+        let local = what.map_or_else(String::new, |what| local_view(member, what));
+        return decided_elsewhere(member, decision) + &local;
+    }
     let Some(Explained { at, what }) = known else {
         return format!(
             "{name} is {} according to gossip received at {since}. This node has no probe \
@@ -72,7 +91,7 @@ fn verdict(snapshot: &Snapshot, member: &MemberView, known: Option<&Explained>) 
     };
     match (&*what.rule, what.verdict.as_ref()) {
         ("isolated", _) => isolated(name, what, *at),
-        ("told", _) => told(name, member, what, *at),
+        _ if is_received(what) => told(name, member, what, *at),
         ("answered", _) => answered(name, what, *at),
         (_, Some(verdict)) => {
             let time = before(*at, verdict.ago);
@@ -104,19 +123,50 @@ fn told(name: &str, member: &MemberView, what: &Explanation, at: SystemTime) -> 
         Some(ago) => timestamp(before(at, ago)),
         None => timestamp(member.since),
     };
-    let own = match (&what.case, member.status) {
-        (Some(case), _) => format!(" This node's probes are failing; {}.", confirmations(case)),
-        (None, Status::Left) => String::new(),
-        (None, _) if what.probes.is_empty() => " This node has not probed it.".to_owned(),
-        (None, Status::Dead) => local_evidence(what),
-        (None, _) => String::new(),
-    };
+    let own = local_view(member, what);
     match member.status {
         Status::Left => format!("{name} has left gracefully, as reported by {who} at {time}."),
         status => format!(
             "{name} is {}, as reported by {who} at {time}.{own}",
             status.as_str()
         ),
+    }
+}
+
+/// Whether the status came from another node.
+fn is_received(what: &Explanation) -> bool {
+    what.rule == "told" || what.told_by.is_some()
+}
+
+fn decided_elsewhere(member: &MemberView, decision: &Decision) -> String {
+    let by = decision
+        .by
+        .as_ref()
+        .map_or("a former member", |by| by.as_str());
+    let names: Vec<&str> = decision.witnesses.iter().map(|it| it.as_str()).collect();
+    let witnesses = match (
+        names.len(),
+        decision.witness_count.saturating_sub(names.len()),
+    ) {
+        (0, 0) => "no peer".to_owned(),
+        (0, 1) => "1 peer".to_owned(),
+        (0, count) => format!("{count} peers"),
+        (_, 0) => names.join(", "),
+        (_, more) => format!("{} and {more} more", names.join(", ")),
+    };
+    format!(
+        "{} is {}: {by} decided this at phi {:.1}, confirmed by {witnesses}.",
+        member.name, member.status, decision.phi
+    )
+}
+
+/// Describes what this node's own probes add to a received status.
+fn local_view(member: &MemberView, what: &Explanation) -> String {
+    match (&what.case, member.status) {
+        (Some(case), _) => format!(" This node's probes are failing; {}.", confirmations(case)),
+        (None, _) if what.probes.is_empty() => " This node has not probed it.".to_owned(),
+        (None, Status::Dead) => local_evidence(what),
+        (None, _) => String::new(),
     }
 }
 
@@ -192,7 +242,7 @@ fn decided(
         status.as_str(),
         timestamp(time)
     );
-    if evidence.rule != "own" {
+    if evidence.rule != "own" && !evidence.is_exit() {
         let _ = write!(text, " (rule {:?})", evidence.rule);
     }
     if let Some(report) = &evidence.report {

@@ -1,0 +1,347 @@
+//! Process exits, and the idle TCP connections (watches) that reveal them.
+//!
+//! Segments arrive in order. They wait while the path is cut or the receiver is stalled, and a cut
+//! that outlasts the retransmissions fails the connection at both ends.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IteratorRandom;
+use rumord::protocol::{Command, ExchangeId, Input, StreamId, WatchAction, WatchEnd};
+use rumord::time::Instant;
+
+use super::{Scheduled, World};
+use crate::engine::process::{Arrival, Condition, ProcessId};
+use crate::engine::queue::Class;
+use crate::engine::streams::{Connection, Frames};
+use crate::net::link::exponential;
+use crate::rng::{Consumer, fork};
+
+/// The interval between attempts to deliver a segment, and the time after which a cut is fatal.
+const RETRANSMIT: Duration = Duration::from_millis(200);
+const GIVE_UP: Duration = Duration::from_secs(60);
+
+/// A scheduled event.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// The oldest segment for one end of a connection is due.
+    Deliver(StreamId, End),
+    Forge,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum End {
+    Watcher,
+    Member,
+}
+
+#[derive(Debug)]
+enum Segment {
+    Syn(Frames),
+    Data(Frames),
+    Last(WatchEnd),
+}
+
+#[derive(Debug)]
+struct Socket {
+    connection: Connection,
+    /// The segments on their way to each [`End`], with their send times.
+    queues: [VecDeque<(Instant, Segment)>; 2],
+}
+
+/// All watch connections.
+#[derive(Debug)]
+pub(super) struct Sockets {
+    enabled: bool,
+    forge_interval: Option<Duration>,
+    open: BTreeMap<StreamId, Socket>,
+    /// The connections that their watcher still holds.
+    held: BTreeMap<(ProcessId, ExchangeId), StreamId>,
+    /// Whether connection attempts get a forged refusal.
+    refusing: bool,
+    rng: Xoshiro256PlusPlus,
+}
+
+impl Sockets {
+    pub(super) fn new(seed: u64) -> Self {
+        Sockets {
+            enabled: false,
+            forge_interval: None,
+            open: BTreeMap::new(),
+            held: BTreeMap::new(),
+            refusing: false,
+            rng: fork(!seed, Consumer::Streams),
+        }
+    }
+
+    pub(super) fn owns(&self, stream: StreamId) -> bool {
+        self.open.contains_key(&stream)
+    }
+
+    fn accepted_by(&self, id: ProcessId) -> Vec<StreamId> {
+        let open = self.open.iter();
+        let accepted = open.filter(|(_, socket)| socket.connection.callee == Some(id));
+        accepted.map(|(&stream, _)| stream).collect()
+    }
+}
+
+impl World {
+    /// Turns on exit detection for the processes that start from now on.
+    pub fn enable_watches(&mut self) {
+        self.exits.enabled = true;
+    }
+
+    /// Ends a process as `kill -9` does: its host closes its watches and refuses new connections.
+    pub fn exit(&mut self, id: ProcessId) {
+        self.crash(id);
+        for stream in self.exits.accepted_by(id) {
+            self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Closed));
+        }
+        let held = self.exits.held.keys().filter(|(watcher, _)| *watcher == id);
+        for (_, exchange) in held.copied().collect::<Vec<_>>() {
+            self.close_watch(id, exchange);
+        }
+    }
+
+    /// Shows the running watchers of a process a FIN and a refusal, as a killed proxy would.
+    pub fn forge_exit(&mut self, id: ProcessId) {
+        for stream in self.exits.accepted_by(id) {
+            self.forge_end(stream, WatchEnd::Closed, true);
+        }
+    }
+
+    /// Forges FINs, resets and refusals on random watches from now on, once per `mean` on average.
+    pub fn forge_exits(&mut self, mean: Duration) {
+        if self.exits.forge_interval.replace(mean).is_none() {
+            self.plan_watch_step(mean, Step::Forge);
+        }
+    }
+
+    /// The number of watch connections that are open at either end.
+    #[must_use]
+    pub fn watch_connections(&self) -> usize {
+        self.exits.open.len()
+    }
+
+    pub(crate) fn inherit_watch_options(&mut self, other: &World) {
+        self.exits.enabled |= other.exits.enabled;
+        if let Some(mean) = other.exits.forge_interval {
+            self.forge_exits(mean);
+        }
+    }
+
+    pub(super) fn offer_watches(&mut self, id: ProcessId) {
+        if self.exits.enabled {
+            self.execute(id, Command::EnableWatches);
+        }
+    }
+
+    pub(super) fn apply_watch_action(&mut self, id: ProcessId, action: WatchAction) {
+        match action {
+            WatchAction::Connect {
+                exchange,
+                to,
+                frame,
+            } => {
+                let from = self.address(id);
+                let stream = self.orphan_stream(id, from);
+                let socket = Socket {
+                    connection: Connection {
+                        caller: id,
+                        exchange,
+                        from,
+                        to,
+                        callee: None,
+                    },
+                    queues: Default::default(),
+                };
+                self.exits.open.insert(stream, socket);
+                self.exits.held.insert((id, exchange), stream);
+                if self.exits.refusing {
+                    self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Refused));
+                } else {
+                    let frames = self.encrypt_request(id, to, vec![frame]);
+                    self.send_segment(stream, End::Member, Segment::Syn(frames));
+                }
+            }
+            WatchAction::Confirm {
+                exchange,
+                to,
+                frame,
+            } => {
+                if let Some(&stream) = self.exits.held.get(&(id, exchange)) {
+                    let frames = self.encrypt_request(id, to, vec![frame]);
+                    self.send_segment(stream, End::Member, Segment::Data(frames));
+                }
+            }
+            WatchAction::Close { exchange } => self.close_watch(id, exchange),
+            WatchAction::Accept { stream, frame } => {
+                let frames = self.encrypt_reply(id, stream, vec![frame]);
+                self.send_segment(stream, End::Watcher, Segment::Data(frames));
+            }
+            other => panic!("the simulator does not support {other:?}"),
+        }
+    }
+
+    /// The watched member sends its last `frames`, or resets the connection if there are none.
+    pub(super) fn end_watch(&mut self, stream: StreamId, frames: Frames) {
+        if frames.is_empty() {
+            return self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Failed));
+        }
+        self.send_segment(stream, End::Watcher, Segment::Data(frames));
+        self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Closed));
+    }
+
+    pub(super) fn on_watch_step(&mut self, step: Step) {
+        match step {
+            Step::Deliver(stream, end) => self.deliver_segment(stream, end),
+            Step::Forge => self.forge_at_random(),
+        }
+    }
+
+    fn forge_at_random(&mut self) {
+        let Sockets {
+            held,
+            rng,
+            forge_interval: Some(mean),
+            ..
+        } = &mut self.exits
+        else {
+            return;
+        };
+        let (wait, refuse) = (exponential(*mean, rng), rng.random_bool(0.8));
+        let end = if rng.random_bool(0.8) {
+            WatchEnd::Closed
+        } else {
+            WatchEnd::Failed
+        };
+        if let Some(&stream) = held.values().choose(rng) {
+            self.forge_end(stream, end, refuse);
+        }
+        self.plan_watch_step(wait, Step::Forge);
+    }
+
+    fn forge_end(&mut self, stream: StreamId, end: WatchEnd, refuse: bool) {
+        let connection = self.exits.open[&stream].connection;
+        if self.processes[connection.caller.0].condition == Condition::Running {
+            self.exits.refusing = refuse;
+            self.receive_as_watcher(connection, Segment::Last(end));
+            self.exits.refusing = false;
+        }
+    }
+
+    fn close_watch(&mut self, watcher: ProcessId, exchange: ExchangeId) {
+        if let Some(stream) = self.exits.held.remove(&(watcher, exchange)) {
+            self.send_segment(stream, End::Member, Segment::Last(WatchEnd::Closed));
+        }
+    }
+
+    fn plan_watch_step(&mut self, after: Duration, step: Step) {
+        self.queue
+            .push(self.now + after, Class::Delivery, Scheduled::Exit(step));
+    }
+
+    fn send_segment(&mut self, stream: StreamId, end: End, segment: Segment) {
+        let Some(socket) = self.exits.open.get_mut(&stream) else {
+            return;
+        };
+        socket.queues[end as usize].push_back((self.now, segment));
+        let Connection { from, to, .. } = socket.connection;
+        let delay = match end {
+            End::Watcher => self.network.stream_delay(to, from, 0),
+            End::Member => self.network.stream_delay(from, to, 0),
+        };
+        self.plan_watch_step(delay, Step::Deliver(stream, end));
+    }
+
+    fn deliver_segment(&mut self, stream: StreamId, end: End) {
+        let Some(connection) = self.exits.open.get(&stream).map(|it| it.connection) else {
+            return;
+        };
+        let is_cut = self.is_stream_cut(connection);
+        let watcher = &self.processes[connection.caller.0];
+        // The member's inbox holds segments during a stall; the watcher's has no entry for them.
+        let is_stalled = watcher.is_up() && watcher.condition != Condition::Running;
+        let socket = self.exits.open.get_mut(&stream).expect("found above");
+        let queue = &mut socket.queues[end as usize];
+        let (sent_at, mut segment) = queue.pop_front().expect("one step per segment");
+        if (is_stalled && end == End::Watcher) || (is_cut && self.now.since(sent_at) < GIVE_UP) {
+            queue.push_front((sent_at, segment));
+            return self.plan_watch_step(RETRANSMIT, Step::Deliver(stream, end));
+        }
+        if is_cut {
+            segment = Segment::Last(WatchEnd::Failed);
+        }
+        match end {
+            End::Watcher => self.receive_as_watcher(connection, segment),
+            End::Member => self.receive_as_member(stream, connection, segment),
+        }
+    }
+
+    fn receive_as_watcher(&mut self, connection: Connection, segment: Segment) {
+        let Connection {
+            caller, exchange, ..
+        } = connection;
+        if !self.processes[caller.0].is_up() || !self.exits.held.contains_key(&(caller, exchange)) {
+            return self.close_watch(caller, exchange);
+        }
+        match segment {
+            Segment::Syn(frames) | Segment::Data(frames) => {
+                for frame in &self.decrypt_frames(caller, None, frames) {
+                    self.feed(caller, Input::Reply { exchange, frame });
+                }
+            }
+            Segment::Last(end) => {
+                let (process, to) = (Some(&self.processes[caller.0]), connection.to);
+                self.trace
+                    .note(self.now, process, "unwatch", format_args!("{end:?} {to}"));
+                self.close_watch(caller, exchange);
+                self.execute(caller, Command::WatchEnded { exchange, end });
+            }
+        }
+    }
+
+    fn receive_as_member(&mut self, stream: StreamId, connection: Connection, segment: Segment) {
+        let Connection {
+            caller,
+            exchange,
+            from,
+            to,
+            mut callee,
+        } = connection;
+        let arrival = match segment {
+            Segment::Syn(frames) => {
+                callee = self.listener(to);
+                self.exits
+                    .open
+                    .entry(stream)
+                    .and_modify(|it| it.connection.callee = callee);
+                if callee.is_none() {
+                    self.send_segment(stream, End::Watcher, Segment::Last(WatchEnd::Refused));
+                }
+                Arrival::Request {
+                    stream,
+                    from,
+                    frames,
+                }
+            }
+            Segment::Data(frames) => Arrival::Request {
+                stream,
+                from,
+                frames,
+            },
+            Segment::Last(_) if self.exits.held.contains_key(&(caller, exchange)) => {
+                return self.send_segment(stream, End::Watcher, segment);
+            }
+            Segment::Last(_) => {
+                self.exits.open.remove(&stream);
+                Arrival::Closed { stream }
+            }
+        };
+        if let Some(callee) = callee {
+            self.deliver(callee, arrival);
+        }
+    }
+}

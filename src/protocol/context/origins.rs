@@ -1,0 +1,49 @@
+//! The origin of each member's suspect or dead status.
+//!
+//! An origin is outside the merge order and the fingerprint. It belongs to one exact state of a
+//! member, so any later state invalidates it.
+
+use super::Context;
+use crate::member::{NameHash, Standing};
+use crate::wire::VerdictOrigin;
+
+impl Context {
+    /// The origin of the current status of `member`, if known.
+    pub(crate) fn verdict_origin(&self, member: NameHash) -> Option<&VerdictOrigin> {
+        let (standing, origin) = self.origins.get(&member)?;
+        (self.table.get(member)?.record.standing == *standing).then_some(origin)
+    }
+
+    /// Whether `member` is suspect or dead because its process exited.
+    pub fn has_exited(&self, member: NameHash) -> bool {
+        self.verdict_origin(member)
+            .is_some_and(VerdictOrigin::exited)
+    }
+
+    /// Stores the origin of `standing` and returns whether it is new. The first origin stays,
+    /// unless only the later one reports an exit.
+    pub(crate) fn store_origin(
+        &mut self,
+        member: NameHash,
+        standing: Standing,
+        origin: VerdictOrigin,
+    ) -> bool {
+        let known = self.origins.get(&member);
+        let is_new =
+            known.is_none_or(|(of, known)| *of != standing || (origin.exited() && !known.exited()));
+        if is_new {
+            self.origins.insert(member, (standing, origin));
+        }
+        is_new
+    }
+
+    /// Removes and returns the origin of a state of `member` that precedes `current`.
+    pub(crate) fn take_outdated_origin(
+        &mut self,
+        member: NameHash,
+        current: Standing,
+    ) -> Option<VerdictOrigin> {
+        self.origins.get(&member).filter(|(of, _)| *of < current)?;
+        self.origins.remove(&member).map(|(_, origin)| origin)
+    }
+}

@@ -1,0 +1,128 @@
+//! Verifies that a watched member's process has exited.
+//!
+//! A closed watch opens an ordinary suspicion without waiting for a missed probe. Socket events add
+//! no phi, because firewalls and proxies produce them too. If the suspicion reaches the status
+//! suspect and the member's port refuses connections, the verdict is marked as an exit and pushed
+//! to all members. Any ack closes the suspicion, and a death needs the same evidence as always.
+
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::Membership;
+use super::suspicion::Phase;
+use crate::member::{NameHash, Status};
+use crate::protocol::context::{self, Context};
+use crate::protocol::gossip::{Disseminator, Piggyback};
+use crate::protocol::outbox::Evidence;
+use crate::protocol::probe::Prober;
+use crate::protocol::table::Change;
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+
+/// The time for which closed watches are distrusted after a member has refuted an exit.
+const DISTRUST: Duration = Duration::from_secs(600);
+/// The bounds on the relays asked in addition to a suspicion's first stage.
+const EXTRA_RELAYS_MIN: usize = 2;
+const EXTRA_RELAYS_MAX: usize = 6;
+
+/// The exits being verified, and those that proved false.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Exits {
+    signals: SortedMap<NameHash, Signal>,
+    distrusted_until: SortedMap<NameHash, Instant>,
+}
+
+/// A closed watch. It counts only while the same suspicion stays open.
+#[derive(Clone, Copy, Debug)]
+struct Signal {
+    suspicion_began: Instant,
+    refused: bool,
+}
+
+impl Membership {
+    /// Starts probing `member` after its host closed a watch.
+    pub fn verify_exit(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        let distrusted = self.exits.distrusted_until.get(&member) > Some(&cx.now);
+        if distrusted || cx.in_maintenance(member) {
+            return self.probe_early(cx, piggyback, prober, member);
+        }
+        if !self.suspicions.contains_key(&member) && self.open_suspicion(cx, member, cx.now) {
+            self.escalate(cx, piggyback, prober, member);
+            // Ask enough relays to reach the threshold in one round.
+            let nacks = cx.config.phi_suspect / context::miss_phi(cx.loss.share());
+            let relays = (nacks as usize).clamp(EXTRA_RELAYS_MIN, EXTRA_RELAYS_MAX);
+            self.ask_relays(cx, piggyback, prober, member, relays);
+        }
+        let Some(suspicion) = self.suspicions.get(&member) else {
+            return;
+        };
+        let signal = Signal {
+            suspicion_began: suspicion.began,
+            refused: false,
+        };
+        let signals = &mut self.exits.signals;
+        signals.retain(|other, _| self.suspicions.contains_key(other));
+        signals.insert(member, signal);
+    }
+
+    /// Handles a refused connection that follows [`Self::verify_exit`].
+    pub fn on_connection_refused(
+        &mut self,
+        cx: &mut Context,
+        gossip: &mut Disseminator,
+        prober: &mut Prober,
+        member: NameHash,
+    ) {
+        if let Some(signal) = self.exits.signals.get_mut(&member) {
+            signal.refused = true;
+        }
+        // Usually the probes finish later, and their verdict finds the signal.
+        if self.is_exit_verified(cx, member) {
+            let evidence = self.evidence(cx, Evidence::EXITED, member);
+            self.declare_status(cx, gossip, prober, member, Status::Suspect, evidence);
+        }
+    }
+
+    /// Whether the watch closed, the port refused a connection and probes confirmed the silence.
+    pub(super) fn is_exit_verified(&self, cx: &Context, member: NameHash) -> bool {
+        let signal = self.exits.signals.get(&member);
+        let Some((signal, suspicion)) = signal.zip(self.suspicions.get(&member)) else {
+            return false;
+        };
+        signal.refused
+            && signal.suspicion_began == suspicion.began
+            && suspicion.phase != Phase::Open
+            && !self.isolated
+            && !cx.in_maintenance(member)
+    }
+
+    /// Drops the origin that `change` outdates, and notes if the member has refuted an exit.
+    pub(super) fn review_origin(&mut self, cx: &mut Context, member: NameHash, change: &Change) {
+        let outdated = cx.take_outdated_origin(member, change.after);
+        let distrusted = &mut self.exits.distrusted_until;
+        if change.is_new_instance() {
+            distrusted.remove(&member);
+        } else if change.after.status == Status::Alive && outdated.is_some_and(|it| it.exited()) {
+            distrusted.retain(|_, until| *until > cx.now);
+            distrusted.insert(member, cx.now + DISTRUST);
+        }
+    }
+
+    /// The time after which this node probes a member that others suspect. All nodes learn of an
+    /// exit at once, so without jitter they would also probe at once.
+    pub(super) fn takeover_delay(&self, cx: &mut Context, member: NameHash) -> Duration {
+        let margin = 2 * cx.config.probe_period;
+        if !cx.has_exited(member) {
+            return cx.config.pause_tolerance + margin;
+        }
+        let jitter = cx.rngs.watches.random_range(1.0..2.0);
+        self.tolerance(cx, member).mul_f64(jitter) + margin
+    }
+}

@@ -1,0 +1,74 @@
+//! Detects process exits through idle TCP connections.
+//!
+//! The kernel closes a process's sockets as soon as it exits. Each node therefore holds a *watch*
+//! on its two ring successors ([`outgoing`]) and accepts those of its predecessors ([`incoming`]).
+//! After the handshake a watch carries no data, because unread bytes would turn the kernel's FIN
+//! into a reset. This module only reports what the sockets show; `membership` verifies it.
+
+mod incoming;
+mod outgoing;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use super::command::Notification;
+use super::context::{Context, Life};
+use super::gossip::bare_gossip;
+use super::outbox::WatchAction;
+use crate::wire::{Gossip, WatchHandshake};
+use incoming::IncomingWatches;
+use outgoing::OutgoingWatches;
+
+pub use outgoing::WatchSignal;
+
+// For the test of the table in `limits`.
+#[cfg(test)]
+pub use incoming::WATCHERS_MAX;
+
+/// The time for connecting and completing the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The watches of a node in both directions.
+#[derive(Clone, Debug, Default)]
+pub struct Watches {
+    /// Whether the driver executes [`WatchAction`]s.
+    pub enabled: bool,
+    pub outgoing: OutgoingWatches,
+    pub incoming: IncomingWatches,
+}
+
+impl Watches {
+    /// Brings the watches into line with the member table.
+    pub fn on_period(&mut self, cx: &mut Context) {
+        if self.enabled && cx.life == Life::Ready {
+            self.outgoing.follow_ring(cx);
+            self.incoming.sweep(cx);
+        } else {
+            self.reset(cx);
+        }
+    }
+
+    /// Closes all watches, and tells the watchers why.
+    pub fn on_leave(&mut self, cx: &mut Context) {
+        self.incoming.announce_leave(cx);
+        self.reset(cx);
+    }
+
+    /// Closes all watches.
+    pub fn reset(&mut self, cx: &mut Context) {
+        self.outgoing.close_all(cx);
+        self.incoming.close_all(cx);
+    }
+}
+
+fn request(cx: &mut Context, action: WatchAction) {
+    cx.notify(Notification::Watch(action));
+}
+
+/// A gossip section that carries only `handshake`.
+fn handshake_gossip(cx: &Context, handshake: WatchHandshake) -> Gossip {
+    let mut gossip = bare_gossip(cx, Vec::new());
+    gossip.extensions.push(handshake.to_extension());
+    gossip
+}

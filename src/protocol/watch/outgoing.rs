@@ -1,0 +1,307 @@
+//! The watches that this node holds on its ring successors.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::{Rng, RngExt};
+
+use super::{HANDSHAKE_TIMEOUT, handshake_gossip, request};
+use crate::member::{NameHash, NodeId};
+use crate::protocol::context::{Context, Life, Timer};
+use crate::protocol::outbox::{ExchangeId, WatchAction, WatchEnd};
+use crate::time::Instant;
+use crate::wire::{Ack, Message, News, Ping, ProbeSeq, Target, WatchHandshake};
+
+/// The number of watched successors.
+const WATCHED: usize = 2;
+/// The delays between connection attempts after a FIN. An exiting process closes its sockets one by
+/// one, so its listener may still accept the first attempt.
+const RECHECK_DELAYS: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(10)];
+/// The bounds of the reconnect delay.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// A watch that has lasted this long resets the backoff.
+const STABLE: Duration = Duration::from_secs(30);
+
+/// What the end of a connection suggests about the watched member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WatchSignal {
+    /// An established watch was closed, as by an exit. A new connection is being tried.
+    Closed,
+    /// That connection was refused.
+    Refused,
+    /// An established watch was lost in another way.
+    Lost,
+}
+
+/// The watches on other members.
+#[derive(Clone, Debug, Default)]
+pub struct OutgoingWatches(Vec<Watch>);
+
+/// The watched process. A restart or a new address needs a new watch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Subject {
+    target: Target,
+    node_id: NodeId,
+    address: SocketAddr,
+}
+
+#[derive(Clone, Debug)]
+struct Watch {
+    subject: Subject,
+    connection: Option<Connection>,
+    /// The lower bound of the next reconnect delay.
+    backoff: Duration,
+    /// The number of failed attempts since a FIN, while the port is being checked.
+    rechecks: Option<usize>,
+    /// A FIN before this time is not checked, so that a proxy cannot cause a reconnect loop.
+    next_check: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Connection {
+    exchange: ExchangeId,
+    opened_at: Instant,
+    /// The nonce that the member has yet to echo.
+    challenge: Option<u64>,
+}
+
+impl OutgoingWatches {
+    /// Watches the current successors and no others.
+    pub(super) fn follow_ring(&mut self, cx: &mut Context) {
+        let (before, after) = cx
+            .table
+            .active()
+            .split_at(cx.table.ring_after(cx.local.hash));
+        let successors = after.iter().chain(before).take(WATCHED);
+        let wanted: Vec<_> = successors.filter_map(|&it| Subject::of(cx, it)).collect();
+        for mut watch in self.0.extract_if(.., |it| !wanted.contains(&it.subject)) {
+            watch.close(cx);
+        }
+        for subject in wanted {
+            if self.0.iter().all(|watch| watch.subject != subject) {
+                self.0.push(Watch::open(cx, subject));
+            }
+        }
+    }
+
+    pub(super) fn close_all(&mut self, cx: &mut Context) {
+        for mut watch in self.0.drain(..) {
+            watch.close(cx);
+        }
+    }
+
+    /// The members whose watch is established.
+    pub fn established(&self) -> impl Iterator<Item = NameHash> {
+        let is_established = |it: &&Watch| it.connection.is_some_and(|it| it.challenge.is_none());
+        self.0.iter().filter(is_established).map(Watch::member)
+    }
+
+    /// Whether `exchange` is the connection of a watch.
+    pub fn owns(&self, exchange: ExchangeId) -> bool {
+        self.0.iter().any(|watch| watch.uses(exchange))
+    }
+
+    /// Handles the answer to a handshake. If it is valid, returns when the request was sent.
+    pub fn on_ack(&mut self, cx: &mut Context, exchange: ExchangeId, ack: &Ack) -> Option<Instant> {
+        let watch = self.0.iter_mut().find(|watch| watch.uses(exchange))?;
+        let (subject, timer) = (watch.subject, watch.timer());
+        let connection = watch.connection.as_mut()?;
+        let nonce = connection.challenge?;
+        let sender = Target {
+            member: ack.sender.member,
+            generation: ack.sender.generation,
+        };
+        if sender != subject.target || ack.seq != sequence_number(nonce) {
+            return None;
+        }
+        let Some(answer) = WatchHandshake::find(&ack.gossip) else {
+            // The member does not support watches. Without a timer, this one is never retried.
+            watch.close(cx);
+            return None;
+        };
+        if (answer.node_id, answer.echo) != (subject.node_id, nonce) {
+            return None;
+        }
+        connection.challenge = None;
+        watch.rechecks = None;
+        cx.timers.cancel(timer);
+        let handshake = WatchHandshake {
+            nonce: 0,
+            echo: answer.nonce,
+            ..answer
+        };
+        let news = Message::News(News {
+            sender: cx.sender(),
+            gossip: handshake_gossip(cx, handshake),
+        });
+        let (to, frame) = (subject.address, cx.encode_frame(&news));
+        request(
+            cx,
+            WatchAction::Confirm {
+                exchange,
+                to,
+                frame,
+            },
+        );
+        subject.is_current(cx).then_some(connection.opened_at)
+    }
+
+    /// Handles the end of a connection and schedules the next one.
+    pub fn on_ended(
+        &mut self,
+        cx: &mut Context,
+        exchange: ExchangeId,
+        end: WatchEnd,
+    ) -> Option<(NameHash, WatchSignal)> {
+        let index = self.0.iter().position(|watch| watch.uses(exchange))?;
+        let watch = &mut self.0[index];
+        let connection = watch.connection.take()?;
+        if !watch.subject.is_current(cx) {
+            self.0.remove(index).close(cx);
+            return None;
+        }
+        let signal = match connection.challenge {
+            None => watch.on_lost(cx, connection, end),
+            Some(_) => watch.on_attempt_failed(cx, end)?,
+        };
+        Some((watch.member(), signal))
+    }
+
+    /// Reconnects, or gives up an overdue handshake.
+    pub fn on_timer(&mut self, cx: &mut Context, member: NameHash) {
+        let Some(watch) = self.0.iter_mut().find(|watch| watch.member() == member) else {
+            return;
+        };
+        if watch.connection.is_none() && watch.subject.is_current(cx) {
+            watch.connect(cx);
+        } else {
+            watch.close(cx);
+            watch.retry_later(cx);
+        }
+    }
+}
+
+impl Subject {
+    fn of(cx: &Context, member: NameHash) -> Option<Self> {
+        Some(Subject {
+            target: cx.target(member)?,
+            node_id: cx.table.get(member)?.record.standing.node_id,
+            address: cx.address_of(member)?,
+        })
+    }
+
+    /// Whether both this node and the watched process are still members.
+    fn is_current(self, cx: &Context) -> bool {
+        let member = self.target.member;
+        cx.life == Life::Ready && cx.table.is_active(member) && Self::of(cx, member) == Some(self)
+    }
+}
+
+impl Watch {
+    fn open(cx: &mut Context, subject: Subject) -> Self {
+        let mut watch = Watch {
+            subject,
+            connection: None,
+            backoff: BACKOFF_MIN,
+            rechecks: None,
+            next_check: cx.now,
+        };
+        watch.connect(cx);
+        watch
+    }
+
+    fn member(&self) -> NameHash {
+        self.subject.target.member
+    }
+
+    fn timer(&self) -> Timer {
+        Timer::Watch(self.member())
+    }
+
+    fn uses(&self, exchange: ExchangeId) -> bool {
+        self.connection.is_some_and(|it| it.exchange == exchange)
+    }
+
+    fn connect(&mut self, cx: &mut Context) {
+        let (exchange, nonce) = (cx.new_exchange_id(), cx.rngs.watches.next_u64());
+        self.connection = Some(Connection {
+            exchange,
+            opened_at: cx.now,
+            challenge: Some(nonce),
+        });
+        let handshake = WatchHandshake {
+            node_id: self.subject.node_id,
+            nonce,
+            echo: 0,
+        };
+        let ping = Message::Ping(Ping {
+            sender: cx.sender(),
+            seq: sequence_number(nonce),
+            target: self.subject.target,
+            period: cx.period_phase(),
+            gossip: handshake_gossip(cx, handshake),
+        });
+        let (to, frame) = (self.subject.address, cx.encode_frame(&ping));
+        request(
+            cx,
+            WatchAction::Connect {
+                exchange,
+                to,
+                frame,
+            },
+        );
+        cx.timers.set(self.timer(), cx.now, HANDSHAKE_TIMEOUT);
+    }
+
+    fn close(&mut self, cx: &mut Context) {
+        cx.timers.cancel(self.timer());
+        if let Some(Connection { exchange, .. }) = self.connection.take() {
+            request(cx, WatchAction::Close { exchange });
+        }
+    }
+
+    fn on_lost(&mut self, cx: &mut Context, connection: Connection, end: WatchEnd) -> WatchSignal {
+        if cx.now.since(connection.opened_at) >= STABLE {
+            (self.backoff, self.next_check) = (BACKOFF_MIN, cx.now);
+        }
+        if end != WatchEnd::Closed || cx.now < self.next_check {
+            self.retry_later(cx);
+            return WatchSignal::Lost;
+        }
+        self.next_check = cx.now + self.next_delay(cx);
+        self.rechecks = Some(0);
+        self.connect(cx);
+        WatchSignal::Closed
+    }
+
+    fn on_attempt_failed(&mut self, cx: &mut Context, end: WatchEnd) -> Option<WatchSignal> {
+        let refused = self.rechecks.is_some() && end == WatchEnd::Refused;
+        match self.rechecks {
+            Some(failed) if !refused && failed < RECHECK_DELAYS.len() => {
+                self.rechecks = Some(failed + 1);
+                cx.timers.set(self.timer(), cx.now, RECHECK_DELAYS[failed]);
+            }
+            _ => self.retry_later(cx),
+        }
+        refused.then_some(WatchSignal::Refused)
+    }
+
+    fn retry_later(&mut self, cx: &mut Context) {
+        self.rechecks = None;
+        let delay = self.next_delay(cx);
+        cx.timers.set(self.timer(), cx.now, delay);
+    }
+
+    /// Draws a delay and doubles the backoff.
+    fn next_delay(&mut self, cx: &mut Context) -> Duration {
+        let delay = self.backoff.mul_f64(cx.rngs.watches.random_range(1.0..2.0));
+        self.backoff = (2 * self.backoff).min(BACKOFF_MAX / 2);
+        delay
+    }
+}
+
+/// The sequence number of a handshake's ping. It ties even an ack without an echo to the request.
+fn sequence_number(nonce: u64) -> ProbeSeq {
+    ProbeSeq(nonce as u32)
+}
