@@ -26,9 +26,11 @@ mod names;
 mod outbox;
 mod output;
 mod progress;
+mod query;
 mod reachability;
 mod reconnect;
 mod ring;
+mod rtt;
 mod service;
 mod table;
 mod tags;
@@ -96,6 +98,8 @@ enum Command {
     Info(info::Arguments),
     /// List members that cannot reach each other over UDP or TCP
     Reachability(reachability::Arguments),
+    /// Estimate the round-trip time between two members
+    Rtt(rtt::Arguments),
     /// Diagnose problems with the agent and its network connections
     Doctor(doctor::Arguments),
     /// Look up the members that own a key on the hash ring
@@ -119,6 +123,8 @@ enum Command {
     Wait(wait::Arguments),
     /// Broadcast a user event to all members
     Event(event::Arguments),
+    /// Run a query handler on many members and collect the responses
+    Query(query::Arguments),
     /// Stream membership changes and user events
     Watch(watch::Arguments),
     /// Monitor the cluster in an interactive terminal view
@@ -266,6 +272,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Explain(arguments) => explain::run(&arguments),
         Command::Info(arguments) => info::run(&arguments),
         Command::Reachability(arguments) => reachability::run(&arguments),
+        Command::Rtt(arguments) => rtt::run(&arguments),
         Command::Doctor(arguments) => doctor::run(&arguments),
         Command::Ring(arguments) => ring::run(&arguments),
         Command::Join(arguments) => join::run(&arguments),
@@ -276,6 +283,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Maintenance(command) => maintenance::run(&command),
         Command::Wait(arguments) => wait::run(&arguments),
         Command::Event(arguments) => event::run(&arguments),
+        Command::Query(arguments) => query::run(&arguments),
         Command::Keys(command) => keys::run(&command),
         Command::Keygen => keys::generate(),
         Command::Bench(command) => bench::run(&command),

@@ -5,10 +5,12 @@
 
 mod attribute;
 mod capability;
+mod coordinate;
 mod event_range;
 mod keyring;
 mod metadata;
 mod name;
+mod query;
 mod record;
 mod remembered;
 pub mod ring;
@@ -17,6 +19,7 @@ mod user_event;
 
 pub use attribute::Attribute;
 pub use capability::Capability;
+pub use coordinate::Coordinate;
 pub use event_range::EventRange;
 pub use keyring::{
     KEY_BYTES, KEYRING_ENTRIES_MAX, KEYS_MAX, Key, KeyId, Keyring, KeyringChange, KeyringEntry,
@@ -28,6 +31,7 @@ pub use metadata::{
     TAG_KEY_BYTES_MAX, Tags, WireRange, is_advertisable,
 };
 pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
+pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;
 pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};

@@ -5,7 +5,7 @@
 //! handles received messages before it fires timers.
 //!
 //! Internally, each module imports only those before it: `error`, `net`, `crypto`, `discovery`,
-//! `snapshot`, `events`, `options`, `driver`, `api`.
+//! `snapshot`, `events`, `queries`, `options`, `driver`, `api`.
 
 mod api;
 mod crypto;
@@ -15,10 +15,13 @@ mod error;
 mod events;
 mod net;
 mod options;
+mod queries;
 mod snapshot;
 
 use std::io;
 
+pub use crate::member::{QueryError, QueryOutcome, QueryReply};
+pub use crate::protocol::Coordinates;
 pub use api::builder::Builder;
 pub use api::embedding::Members;
 #[cfg(feature = "tower")]
@@ -52,6 +55,9 @@ pub use net::accept_errors::Refusals;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 pub use net::interfaces::is_of_this_host;
 pub use options::{Observer, Options};
+pub use queries::query::Query;
+pub use queries::replies::QueryReplies;
+pub use queries::responder::{IncomingQuery, Responder};
 pub use snapshot::quality::{Mistake, Quality};
 pub use snapshot::selection::Selection;
 pub use snapshot::{

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `accrual`, `table`, `common` | Phi accrual, the member table and other data structures |
 //! | `context` | Shared state: configuration, time, table, timers, output |
+//! | `coordinates` | Round-trip prediction with Vivaldi coordinates |
+//! | `queries` | Requests to many members, and their responses |
 //! | `keyring` | Distribution of encryption keys |
 //! | `events` | User events and their delivery guarantees |
 //! | `gossip` | Dissemination by push and piggyback; convergence |
@@ -25,6 +27,7 @@ mod command;
 mod common;
 mod config;
 mod context;
+mod coordinates;
 mod dispatch;
 mod events;
 mod gossip;
@@ -36,6 +39,7 @@ mod membership;
 mod metadata;
 mod outbox;
 mod probe;
+mod queries;
 mod stats;
 mod sync;
 mod table;
@@ -49,9 +53,10 @@ use dispatch::Subsystems;
 use table::Entry;
 
 pub use accrual::{ArrivalWindow, PHI_MAX, phi_loss_aware, phi_normal};
-pub use command::{Command, Effects, Notification};
+pub use command::{Command, Effects, Notification, QueryAnswer, QueryToken, ReceivedQuery};
 pub use config::{Config, ConfigError, Schedule, Spreading};
 pub use context::{Life, PeriodStart, RELEASE_UNIX_SECONDS};
+pub use coordinates::Coordinates;
 pub use events::{DeliveryState, EventBacklog};
 pub use gossip::{AgreementState, Laggard, Reach, ReachCause, UnreachedPair};
 pub use input::{Bootstrap, EventMark, Identity, Input, MetadataChange, NodeError, TrafficTally};
@@ -158,6 +163,12 @@ impl Node {
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
         self.cx.next_deadline()
+    }
+
+    /// The known network coordinates. [`Command::RefreshCoordinates`] fetches the others.
+    #[must_use]
+    pub fn coordinates(&self) -> &Coordinates {
+        self.subsystems.locator.coordinates()
     }
 
     /// Adds the members of `roster` without gossip or events, and makes the node ready.

@@ -21,6 +21,7 @@
 
 mod checksum;
 mod codec;
+mod coordinate;
 mod event;
 mod exchange;
 mod extension;
@@ -31,6 +32,8 @@ mod keyring;
 mod large;
 mod list;
 mod message;
+mod message_v2;
+mod query;
 mod reach;
 mod sealer;
 mod sealing;
@@ -41,6 +44,7 @@ mod watch;
 use crate::member::{Metadata, UserEvent, keyed_hash};
 
 pub use checksum::{add_checksum, has_valid_checksum};
+pub(crate) use coordinate::{CoordinateExchange, PackedCoordinate};
 pub use event::{
     AckHolders, AckSet, EVENT_HEADS_MAX, EVENT_SPANS_MAX, EVENTS_PER_MESSAGE_MAX, EventAcks,
     EventHead, EventHeads, EventPull, EventSpan, EventValues, Events, ToldEvent, ToldWhat,
@@ -59,6 +63,8 @@ pub use message::{
     Ack, Busy, Gossip, Join, Message, MessageKind, Nack, News, Ping, PingReq, RecordUpdate,
     Refused, RelayedAck, Sender, StatusUpdate, Superseded, Table, Target, Update, WrongTarget,
 };
+pub(crate) use message_v2::MessageV2;
+pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus};
 pub use reach::{ReachReport, Unreached, Ways};
 pub use sealer::{Opened, Sealer, SealingMode};
 pub use sealing::NONCE_BYTES;
@@ -150,26 +156,40 @@ fn put_head(cluster: ClusterTag, kind: u8, bytes: &mut Vec<u8>) {
     bytes.extend_from_slice(&head);
 }
 
-/// Decodes a frame.
+/// Decodes a frame with a message type of wire version 1.
 ///
 /// # Errors
 /// See [`DecodeError`].
 pub fn decode(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<Message, DecodeError> {
-    let (header, body) = bytes
-        .split_at_checked(HEADER_BYTES)
-        .ok_or(DecodeError::NotOurs)?;
-    let &[.., kind] = header else {
-        return Err(DecodeError::NotOurs);
-    };
-    sealing::check_head(cluster, bytes)?;
-    if sealing::sealed_with(header).is_some() {
-        return Err(DecodeError::Sealed);
-    }
+    let (kind, body) = split_frame(cluster, bytes)?;
     let kind = MessageKind::from_wire(kind).ok_or(DecodeError::UnknownType)?;
     match fast_path::read(kind, body) {
         Some(message) => Ok(message),
         None => Message::decode_body(kind, body, carrier),
     }
+}
+
+/// Checks that a frame holds a well-formed message of any supported wire version.
+///
+/// # Errors
+/// See [`DecodeError`].
+pub fn validate(cluster: ClusterTag, bytes: &[u8], carrier: Carrier) -> Result<(), DecodeError> {
+    match decode(cluster, bytes, carrier) {
+        Err(DecodeError::UnknownType) => MessageV2::decode(cluster, bytes, carrier).map(drop),
+        decoded => decoded.map(drop),
+    }
+}
+
+/// Checks the header of an unencrypted frame, and returns the message type and the body.
+fn split_frame(cluster: ClusterTag, bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
+    let (header, body) = bytes
+        .split_first_chunk::<HEADER_BYTES>()
+        .ok_or(DecodeError::NotOurs)?;
+    sealing::check_head(cluster, bytes)?;
+    if sealing::sealed_with(header).is_some() {
+        return Err(DecodeError::Sealed);
+    }
+    Ok((header[HEADER_BYTES - 1], body))
 }
 
 /// The digest that announces `metadata`. It costs as much as encoding the metadata.

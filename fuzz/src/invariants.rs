@@ -156,7 +156,7 @@ impl Before {
         let message = bytes.map(|bytes| wire::decode(tag(), bytes, carrier).ok());
         Before {
             given,
-            undecodable: message == Some(None),
+            undecodable: bytes.is_some_and(|it| wire::validate(tag(), it, carrier).is_err()),
             message: message.flatten(),
             revision: node.revision(),
             fingerprint: node.fingerprint(),
@@ -242,7 +242,7 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
                     "{} bytes",
                     payload.len()
                 );
-                let decoded = wire::decode(tag(), payload, Carrier::Datagram);
+                let decoded = wire::validate(tag(), payload, Carrier::Datagram);
                 assert!(
                     decoded.is_ok(),
                     "{decoded:?} of the own datagram {payload:02x?}"
@@ -257,7 +257,7 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
                 "{} bytes",
                 frame.len()
             );
-            let decoded = wire::decode(tag(), frame, Carrier::Stream);
+            let decoded = wire::validate(tag(), frame, Carrier::Stream);
             assert!(decoded.is_ok(), "{:?} of an own frame", decoded.err());
         }
     }

@@ -1,5 +1,6 @@
 //! A blocking client of the agent's HTTP API.
 
+use std::io::{BufRead, BufReader};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -290,6 +291,42 @@ impl Client {
         self.read(request.send(body.to_string()))
     }
 
+    /// Sends a POST, and passes each line of JSON to `on_line` as it arrives. The agent may take
+    /// `wait` to finish.
+    ///
+    /// # Errors
+    /// The agent is unreachable or returned an error, or `on_line` failed.
+    pub(super) fn post_lines(
+        &self,
+        path: &str,
+        body: &Value,
+        wait: Duration,
+        mut on_line: impl FnMut(Value) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let timeout = Some(wait + RESPONSE_TIMEOUT);
+        let request = self
+            .authorized(self.agent.post(self.url(path)))
+            .content_type("application/json")
+            .header("Accept", "application/x-ndjson");
+        let request = request
+            .config()
+            .timeout_recv_response(timeout)
+            .timeout_recv_body(timeout)
+            .build();
+        let response = match request.send(body.to_string()) {
+            Ok(response) if response.status().is_success() => response,
+            refused => return self.read(refused)?.done().map(drop),
+        };
+        for line in BufReader::new(response.into_body().into_reader()).lines() {
+            let line = line.map_err(|error| self.unreachable(&error.into()))?;
+            if !line.is_empty() {
+                let value = serde_json::from_str(&line);
+                on_line(value.map_err(|error| self.unexpected(&error.to_string()))?)?;
+            }
+        }
+        Ok(())
+    }
+
     fn read(&self, result: Result<Response<Body>, ureq::Error>) -> Result<Answer, Failure> {
         let mut response = result.map_err(|error| self.unreachable(&error))?;
         let status = response.status().as_u16();
@@ -414,7 +451,7 @@ mod tests {
 
     /// Serves `body` to one request, and returns the server's URL.
     fn serve_once(body: &'static str) -> String {
-        use std::io::{BufRead, BufReader, Write};
+        use std::io::Write;
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
         std::thread::spawn(move || {

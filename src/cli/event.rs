@@ -74,8 +74,13 @@ fn body(arguments: &Arguments) -> Result<Value, Failure> {
         Delivery::AtMostOnce => "at-most-once",
         Delivery::AtLeastOnce => "at-least-once",
     };
-    let mut body = json!({ "name": arguments.name, "delivery": delivery });
-    let payload = match arguments.payload.as_deref() {
+    let body = json!({ "name": arguments.name, "delivery": delivery });
+    with_payload(body, arguments.payload.as_deref())
+}
+
+/// Adds a payload argument to a request body. `-` stands for stdin.
+pub(super) fn with_payload(mut body: Value, argument: Option<&str>) -> Result<Value, Failure> {
+    let payload = match argument {
         Some("-") => from_stdin()?,
         Some(text) => text.as_bytes().to_vec(),
         None => Vec::new(),

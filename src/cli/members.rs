@@ -13,6 +13,7 @@ use super::api::{self, blocking};
 use super::client::{Client, Target};
 use super::output::{ListFormat, refresh};
 use super::reconnect::Reconnect;
+use super::rtt::Locations;
 use super::{Failure, colours, input, print, table};
 
 /// Wait time of each blocking query with `--watch`.
@@ -46,6 +47,9 @@ pub(super) struct Arguments {
     /// Filter by service
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
+    /// Sort by estimated round-trip time from a member, by default the agent, and show it as RTT
+    #[arg(long, value_name = "NAME")]
+    near: Option<Option<String>>,
     /// Print the list again on every change (one line per change with JSON)
     #[arg(long)]
     watch: bool,
@@ -69,10 +73,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let filter = arguments.filter()?;
     let patterns = Patterns::new(arguments.name.as_deref(), &arguments.tag)?;
-    let read = |after| read(&client, &filter, after).map(|table| patterns.apply(table));
+    let read = |after| arguments.locate(&client, patterns.apply(read(&client, &filter, after)?));
     if !arguments.watch {
         let body = read(0)?;
-        return print(&render(&body, arguments.format)?);
+        return print(&render(&body, arguments)?);
     }
     let (mut shown, mut reconnect) = (0, Reconnect::default());
     loop {
@@ -81,7 +85,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         };
         let index = body.get("index").and_then(Value::as_u64).unwrap_or(0);
         if index != shown {
-            redraw(&body, arguments.format)?;
+            redraw(&body, arguments)?;
         }
         // The index can decrease if the agent restarts without its data.
         shown = index;
@@ -89,6 +93,24 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Arguments {
+    /// Adds network coordinates if the output needs them, and applies `--near`.
+    fn locate(&self, client: &Client, mut table: Value) -> Result<Value, Failure> {
+        let Some(Value::Array(members)) = table.get_mut("members") else {
+            return Ok(table);
+        };
+        if let Some(near) = &self.near {
+            let locations = Locations::fetch(client, near.as_deref())?;
+            locations.sort(members)?;
+            locations.annotate(members);
+        } else if self.format == ListFormat::Json && !self.watch {
+            // Older agents do not have the route.
+            if let Ok(locations) = Locations::fetch(client, None) {
+                locations.annotate(members);
+            }
+        }
+        Ok(table)
+    }
+
     fn filter(&self) -> Result<Vec<(&'static str, String)>, Failure> {
         let mut filter = Vec::new();
         for status in self.status.iter().filter_map(ValueEnum::to_possible_value) {
@@ -121,19 +143,26 @@ fn read(client: &Client, filter: &[(&str, String)], after: u64) -> Result<Value,
 }
 
 /// Prints an updated table.
-fn redraw(body: &Value, format: ListFormat) -> Result<(), Failure> {
-    match format {
+fn redraw(body: &Value, arguments: &Arguments) -> Result<(), Failure> {
+    match arguments.format {
         ListFormat::Json => print(&format!("{body}\n")),
-        ListFormat::Table => refresh(&render(body, format)?),
+        ListFormat::Table => refresh(&render(body, arguments)?),
     }
 }
 
-fn render(body: &Value, format: ListFormat) -> Result<String, Failure> {
-    match format {
+fn render(body: &Value, arguments: &Arguments) -> Result<String, Failure> {
+    match arguments.format {
         ListFormat::Json => Ok(format!("{body:#}\n")),
         ListFormat::Table => {
-            let table = api::read(body)?;
-            Ok(table::members(&table, colours::enabled(&io::stdout())))
+            let mut table: api::Table = api::read(body)?;
+            let coloured = colours::enabled(&io::stdout());
+            if arguments.near.is_none() {
+                return Ok(table::members(&table, coloured));
+            }
+            for (index, member) in table.members.iter_mut().enumerate() {
+                member.rtt_ms = body["members"][index]["estimated_rtt_ms"].as_f64();
+            }
+            Ok(table::members_in_order(&table.members, coloured))
         }
     }
 }

@@ -34,8 +34,18 @@ pub(super) fn align<const N: usize>(rows: &[[String; N]]) -> String {
     text
 }
 
-/// Formats the member table. Scripts rely on the column order, so add new columns at the end.
+/// Formats the member table, sorted by name.
 pub(super) fn members(table: &Table, coloured: bool) -> String {
+    let mut members: Vec<&Member> = table.members.iter().collect();
+    members.sort_by(|a, b| natural_order(a.display_name(), b.display_name()));
+    members_in_order(members, coloured)
+}
+
+/// Formats the member table. Scripts rely on the column order, so add new columns at the end.
+pub(super) fn members_in_order<'a>(
+    members: impl IntoIterator<Item = &'a Member>,
+    coloured: bool,
+) -> String {
     let heading = [
         "NAME",
         "ADDRESS",
@@ -49,8 +59,7 @@ pub(super) fn members(table: &Table, coloured: bool) -> String {
         "",
     ];
     let mut rows = vec![heading.map(str::to_owned)];
-    rows.extend(table.members.iter().map(row));
-    rows[1..].sort_by(|a, b| natural_order(&a[0], &b[0]));
+    rows.extend(members.into_iter().map(row));
     maintenance_column(&mut rows);
     let text = align(&rows);
     match coloured {

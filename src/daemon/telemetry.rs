@@ -25,7 +25,7 @@ pub(in crate::daemon) use self::refusals::Refusal;
 
 use self::journal::Journal;
 use crate::node::Observer;
-use crate::protocol::Event;
+use crate::protocol::{Event, Notification};
 
 /// How often histogram samples are aggregated, which bounds their memory between scrapes.
 const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
@@ -61,6 +61,10 @@ impl Observer for Telemetry {
     fn event(&self, event: &Event) {
         self.metrics.observe(event);
         self.journal.note(event);
+    }
+
+    fn notification(&self, notification: &Notification) {
+        self.metrics.observe_notification(notification);
     }
 }
 

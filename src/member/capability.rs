@@ -12,6 +12,10 @@ use super::WireRange;
 pub enum Capability {
     /// The peer verifies a checksum on unencrypted frames.
     Checksum,
+    /// The peer maintains a network coordinate.
+    Coordinates,
+    /// The peer replies to queries.
+    Queries,
     /// The peer orders events across their origin's generations and exchanges gap reports.
     EventGaps,
 }
@@ -21,7 +25,10 @@ impl Capability {
     #[must_use]
     pub const fn since(self) -> u8 {
         match self {
-            Capability::Checksum | Capability::EventGaps => 2,
+            Capability::Coordinates
+            | Capability::Queries
+            | Capability::Checksum
+            | Capability::EventGaps => 2,
         }
     }
 }

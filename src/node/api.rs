@@ -1,11 +1,13 @@
 //! The embedding API: starting a node and using it through its handle.
 
 pub(super) mod builder;
+mod coordinates;
 pub(super) mod embedding;
 #[cfg(feature = "tower")]
 pub(super) mod endpoints;
 pub(super) mod handle;
 pub(super) mod keys;
+mod queries;
 mod samples;
 pub(super) mod start;
 pub(super) mod subscription;

@@ -3,13 +3,16 @@
 mod address;
 pub(super) mod clock;
 pub(super) mod command;
+mod coordinates;
 mod encryption;
 mod events;
+mod input;
 mod metadata;
 mod output;
 mod paths;
 mod peers;
 pub(super) mod publisher;
+pub(super) mod queries;
 pub(super) mod traffic;
 mod watches;
 
@@ -40,12 +43,16 @@ use crate::node::net::sockets::Sockets;
 use crate::node::net::stream::{Reply, StreamInput};
 use crate::node::net::udp::Udp;
 use crate::node::options::{Observer, Options};
-use crate::protocol::{Event, Input, KeyringReport, Node, Outbox, PathsReport, StreamId};
+use crate::node::queries::responder::{Answer, Responders};
+use crate::protocol::{
+    Coordinates, Event, Input, KeyringReport, Node, Outbox, PathsReport, StreamId,
+};
 use crate::time::Instant;
 use crate::wire::ClusterTag;
 use clock::{Clock, WallClock};
 use command::{Command, LeaveReport};
 use publisher::Publisher;
+use queries::QueryRouter;
 use traffic::Traffic;
 
 /// Maximum datagrams per wake-up. A flood cannot starve the timers, yet after a stall the queued
@@ -70,6 +77,7 @@ enum Wake {
     Lookup(Lookup),
     Durable(Durable),
     EventsRead(events::EventsRead),
+    QueryAnswer(Answer),
     Traffic,
     Timer,
 }
@@ -82,6 +90,8 @@ pub(super) struct Parts {
     pub(super) advertised: Advertised,
     pub(super) publisher: Publisher,
     pub(super) changed: watch::Sender<u64>,
+    pub(super) coordinates: watch::Sender<Coordinates>,
+    pub(super) responders: Arc<Responders>,
     pub(super) events: EventLog,
     pub(super) durable: mpsc::UnboundedReceiver<Durable>,
     pub(super) backlog: Backlog,
@@ -142,6 +152,10 @@ pub(super) struct Driver {
     key_waiters: Vec<oneshot::Sender<KeyringReport>>,
     /// Callers waiting for a path diagnosis.
     path_waiters: Vec<oneshot::Sender<PathsReport>>,
+    queries: QueryRouter,
+    coordinates: watch::Sender<Coordinates>,
+    /// Callers waiting for a coordinate refresh.
+    coordinate_waiters: Vec<oneshot::Sender<()>>,
     outbox: Outbox,
     buffer: Vec<u8>,
     stopped: bool,
@@ -156,6 +170,8 @@ impl Driver {
             advertised,
             publisher,
             changed,
+            coordinates,
+            responders,
             events,
             durable,
             backlog,
@@ -212,6 +228,9 @@ impl Driver {
             described: Vec::new(),
             key_waiters: Vec::new(),
             path_waiters: Vec::new(),
+            queries: QueryRouter::new(responders),
+            coordinates,
+            coordinate_waiters: Vec::new(),
             outbox,
             buffer: vec![0; RECEIVE_BYTES],
             stopped: false,
@@ -221,6 +240,7 @@ impl Driver {
     /// Runs until the node has left, or every handle is gone.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         self.attach_store();
+        self.execute(crate::protocol::Command::ServeQueries);
         loop {
             self.run_due();
             self.flush();
@@ -236,6 +256,7 @@ impl Driver {
             self.receive_batch();
             self.take_stream_batch();
             self.take_durable_batch();
+            self.take_query_answers();
             self.take_traffic();
         }
     }
@@ -272,9 +293,10 @@ impl Driver {
         }
         if now >= self.core.next_deadline() {
             let queued = self.outbox.transmits.len();
-            self.core.handle(now, Input::Deadline, &mut self.outbox);
+            self.handle(now, Input::Deadline);
             self.checksums
                 .note_probes(&self.outbox.transmits[queued..], now);
+            self.publish_coordinates();
         }
     }
 
@@ -282,8 +304,7 @@ impl Driver {
         if self.clock.check_wall_clock() == WallClock::Stepped {
             tracing::info!("the system clock was stepped");
             let since_epoch = self.clock.since_epoch();
-            self.core
-                .handle(now, Input::WallClock { since_epoch }, &mut self.outbox);
+            self.handle(now, Input::WallClock { since_epoch });
         }
         self.events.expire(SystemTime::now());
         self.marks_due = true;
@@ -310,6 +331,7 @@ impl Driver {
             Some(lookup) = self.lookups.recv() => Wake::Lookup(lookup),
             Some(durable) = self.durable.recv() => Wake::Durable(durable),
             Some(Ok(read)) = self.event_reads.join_next() => Wake::EventsRead(read),
+            Some(answer) = self.queries.answers.recv() => Wake::QueryAnswer(answer),
             () = self.traffic.has_failure() => Wake::Traffic,
             () = sleep => Wake::Timer,
             else => pending().await,
@@ -332,6 +354,7 @@ impl Driver {
             Wake::Lookup(lookup) => self.on_lookup(lookup),
             Wake::Durable(durable) => self.on_durable(durable),
             Wake::EventsRead(read) => self.on_events_read(read),
+            Wake::QueryAnswer(answer) => self.on_query_answer(answer),
             Wake::Readable | Wake::Traffic | Wake::Timer => {}
         }
     }
@@ -340,8 +363,7 @@ impl Driver {
         match command {
             Command::Join { addresses, reply } => {
                 // An explicit join revives a forgotten node.
-                self.core
-                    .handle(self.clock.now(), Input::Return, &mut self.outbox);
+                self.handle(self.clock.now(), Input::Return);
                 self.joins.look_up(addresses, reply);
             }
             Command::Forget { name, force, reply } => {
@@ -365,6 +387,12 @@ impl Driver {
                 // The caller may have stopped waiting.
                 let _ = reply.send(self.core.decision(&name));
             }
+            Command::Query {
+                query,
+                members,
+                caller,
+            } => self.start_query(&query, &members, caller),
+            Command::RefreshCoordinates { reply } => self.refresh_coordinates(reply),
             Command::PollKeyrings { reply } => self.poll_keyrings(reply),
             Command::Examine { reply } => self.examine(reply),
             Command::ChangeKeyring { change, reply } => {
@@ -375,7 +403,7 @@ impl Driver {
             Command::Stop => self.stopped = true,
             Command::AwaitAgreement { length, pause } => {
                 let input = Input::AwaitAgreement { length, pause };
-                self.core.handle(self.clock.now(), input, &mut self.outbox);
+                self.handle(self.clock.now(), input);
             }
             Command::SetJoin { addresses } => {
                 self.joins.set_list(addresses);
@@ -389,8 +417,7 @@ impl Driver {
             Command::Leave { reply } => {
                 self.leaving.push(reply);
                 let timeout = self.leave_timeout;
-                self.core
-                    .handle(self.clock.now(), Input::Leave { timeout }, &mut self.outbox);
+                self.handle(self.clock.now(), Input::Leave { timeout });
             }
             Command::Describe {
                 change,
@@ -416,7 +443,7 @@ impl Driver {
         let input = Input::Join {
             addresses: &addresses,
         };
-        self.core.handle(self.clock.now(), input, &mut self.outbox);
+        self.handle(self.clock.now(), input);
     }
 
     fn on_stream_input(&mut self, input: StreamInput) {
@@ -432,8 +459,7 @@ impl Driver {
             } => self.on_request(stream, from, frame),
             StreamInput::Closed { stream } => {
                 self.forget_stream(stream);
-                self.core
-                    .handle(now, Input::StreamClosed { stream }, &mut self.outbox);
+                self.handle(now, Input::StreamClosed { stream });
             }
             StreamInput::Reply {
                 exchange,
@@ -442,8 +468,7 @@ impl Driver {
             } => self.on_reply(exchange, from, frame),
             StreamInput::WatchEnded { exchange, end } => self.on_watch_ended(exchange, end),
             StreamInput::Ended { exchange } => {
-                self.core
-                    .handle(now, Input::ExchangeEnded { exchange }, &mut self.outbox);
+                self.handle(now, Input::ExchangeEnded { exchange });
             }
         }
     }
@@ -460,7 +485,9 @@ impl Driver {
             match self.udp.try_receive(&mut self.buffer, now) {
                 Ok(datagram) => {
                     if self.rate_limiter.admit(datagram.from, now) {
-                        self.on_datagram(datagram, now);
+                        let mut buffer = std::mem::take(&mut self.buffer);
+                        self.on_datagram(datagram, &mut buffer, now);
+                        self.buffer = buffer;
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
@@ -474,7 +501,7 @@ impl Driver {
     fn take_traffic(&mut self) {
         for (member, tally) in self.traffic.take() {
             let input = Input::Traffic { member, tally };
-            self.core.handle(self.clock.now(), input, &mut self.outbox);
+            self.handle(self.clock.now(), input);
         }
     }
 

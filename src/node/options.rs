@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::member::{Generation, Keyring, NodeId, NodeName, Service, Tags};
 use crate::node::events::memory_store::MemoryStore;
 use crate::node::events::store::Store;
-use crate::protocol::{Config, Event};
+use crate::protocol::{Config, Event, Notification};
 use crate::wire::SealingMode;
 
 /// The settings for [`start`](crate::node::start). [`Options::new`] supplies defaults. Most
@@ -75,6 +75,9 @@ impl Options {
 pub trait Observer: Send + Sync {
     /// Called on the protocol's task.
     fn event(&self, event: &Event);
+
+    /// Like [`event`](Self::event), for notifications. Does nothing by default.
+    fn notification(&self, _notification: &Notification) {}
 }
 
 impl Observer for () {

@@ -5,10 +5,14 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
 use super::{Input, MetadataOutcome, Outbox};
-use crate::member::{EventRange, MetadataError, NodeName, UserEvent};
+use crate::member::{
+    Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply, UserEvent,
+};
+use crate::wire::QueryHeader;
 
 /// An operation on a node.
 #[derive(Debug)]
@@ -32,6 +36,31 @@ pub enum Command<'a> {
         exchange: ExchangeId,
         /// The way in which it ended.
         end: WatchEnd,
+    },
+    /// Fetches missing and outdated [coordinates](super::Node::coordinates), then reports
+    /// [`Notification::CoordinatesRefreshed`].
+    RefreshCoordinates,
+    /// Sends a query. The result is reported at once as [`Notification::QueryStarted`]. Until the
+    /// query has finished, every input must be passed as a command.
+    Query {
+        /// The name by which members choose a handler.
+        name: &'a str,
+        /// The handlers' input.
+        payload: &'a [u8],
+        /// The recipients, which may include this node.
+        members: &'a [NodeName],
+        /// The maximum wait for responses.
+        timeout: Duration,
+    },
+    /// Declares that the caller handles [`Notification::QueryReceived`]. Until then the node tells
+    /// origins that it has no handler. From now on, every input must be passed as a command.
+    ServeQueries,
+    /// Answers a [`Notification::QueryReceived`]. Only the first answer counts.
+    AnswerQuery {
+        /// The token from the notification.
+        token: QueryToken,
+        /// The handler's result.
+        answer: QueryAnswer,
     },
     /// Declares that the caller stores events. The node then requests events that have left its
     /// cache with [`Notification::ReadEvents`], and pauses delivery while many events await
@@ -64,6 +93,26 @@ pub enum Notification {
     AddressSet(Result<MetadataOutcome, MetadataError>),
     /// A socket operation for exit detection. Occurs only after [`Command::EnableWatches`].
     Watch(WatchAction),
+    /// The local coordinate was updated from a probe.
+    CoordinateMoved(Coordinate),
+    /// All earlier [`Command::RefreshCoordinates`] have completed.
+    CoordinatesRefreshed,
+    /// The result of [`Command::Query`]: the query's id, or the reason it was refused.
+    QueryStarted(Result<u64, QueryError>),
+    /// The result of a local query for one of its recipients.
+    QueryReplied {
+        /// The query's id.
+        id: u64,
+        /// The recipient and its result.
+        reply: QueryReply,
+    },
+    /// All recipients of a local query have been reported.
+    QueryFinished {
+        /// The query's id.
+        id: u64,
+    },
+    /// A new query has arrived. Should be answered with [`Command::AnswerQuery`].
+    QueryReceived(ReceivedQuery),
     /// A peer needs events from the store. Must be answered with [`Command::EventsRead`].
     ReadEvents {
         /// The stream on which the peer is waiting.
@@ -71,6 +120,40 @@ pub enum Notification {
         /// The events to read.
         ranges: Vec<EventRange>,
     },
+}
+
+/// Identifies a [`ReceivedQuery`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QueryToken(pub(super) QueryHeader);
+
+/// A query for the local handler.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ReceivedQuery {
+    /// The token for [`Command::AnswerQuery`].
+    pub token: QueryToken,
+    /// The member that sent the query.
+    pub origin: NodeName,
+    /// The query's id on the origin.
+    pub id: u64,
+    /// The query's name.
+    pub name: String,
+    /// The handler's input.
+    pub payload: Vec<u8>,
+    /// The time until the origin stops waiting.
+    pub timeout: Duration,
+}
+
+/// A handler's result.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum QueryAnswer {
+    /// A response of at most [`QUERY_BYTES_MAX`](crate::member::QUERY_BYTES_MAX).
+    Response(Vec<u8>),
+    /// The reason why the handler failed.
+    Failed(String),
+    /// No handler accepts the query.
+    NoHandler,
 }
 
 /// The output of one or more commands. The caller drains the buffer and reuses it.

@@ -11,6 +11,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod version_2;
 mod watches;
 
 use std::net::SocketAddr;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use super::command::{Command, Notification};
 use super::context::{Context, Life};
+use super::coordinates::Locator;
 use super::gossip::Piggyback;
 use super::input::Input;
 use super::lifecycle::{self, Lifecycle};
@@ -25,6 +27,7 @@ use super::membership::Membership;
 use super::metadata::{self, MetadataServer};
 use super::outbox::Event;
 use super::probe::Prober;
+use super::queries::Queries;
 use super::sync::AntiEntropy;
 use super::watch::Watches;
 use crate::member::Generation;
@@ -33,6 +36,8 @@ use crate::time::Instant;
 /// All subsystems of a node.
 #[derive(Clone, Debug)]
 pub struct Subsystems {
+    pub locator: Locator,
+    pub queries: Queries,
     pub piggyback: Piggyback,
     pub metadata: MetadataServer,
     pub prober: Prober,
@@ -46,6 +51,8 @@ impl Subsystems {
     /// Creates every subsystem.
     pub fn new(cx: &mut Context) -> Self {
         Subsystems {
+            locator: Locator::new(cx),
+            queries: Queries::new(cx),
             piggyback: Piggyback::new(cx),
             metadata: MetadataServer::new(cx),
             prober: Prober::new(cx),
@@ -62,6 +69,15 @@ impl Subsystems {
         let is_deadline = matches!(command, Command::Input(Input::Deadline));
         match command {
             Command::Input(input) => self.on_input(cx, input),
+            Command::RefreshCoordinates => self.locator.start_refresh(cx),
+            Command::Query {
+                name,
+                payload,
+                members,
+                timeout,
+            } => self.queries.start(cx, name, payload, members, timeout),
+            Command::ServeQueries => self.queries.responder.enable(),
+            Command::AnswerQuery { token, answer } => self.queries.answer(cx, token, answer),
             Command::AttachEventStore { gaps } => self.piggyback.events.attach_store(gaps),
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);
@@ -196,6 +212,8 @@ impl Subsystems {
         let known = lifecycle::sample_addresses(cx);
         cx.reset_timers();
         self.lifecycle.reset(cx);
+        self.locator.reset(cx);
+        self.queries.reset(cx);
         self.piggyback.keys.reset(cx);
         self.piggyback.events.reset(cx);
         self.piggyback.gossip.reset(cx);

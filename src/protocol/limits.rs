@@ -34,6 +34,10 @@
 //! | announced events to forward | 256 | not forwarded | `event-announced` |
 //! | origins waiting for an ack | 1,024 | one is dropped and retries | `event-questions` |
 //! | ack aggregations | 64 | the oldest is dropped | `event-collections` |
+//! | open queries | 32 | refused | |
+//! | query burst, then 20/s | 100 | refused | |
+//! | queries being handled | 64 | answered with a failure | |
+//! | cached query results | 256 | the oldest is dropped | |
 //! | evidence ledgers | 256 | the oldest is dropped | |
 //! | members with traffic reports | 256 | the oldest is dropped | |
 //! | early probes per period | 4 | left to the schedule | |
@@ -42,20 +46,20 @@
 //! | concurrent TCP call-backs | 16 | request dropped | `relays` |
 //!
 //! [`wire`](crate::wire) and [`member`](crate::member) bound the sizes of names, tags, services,
-//! events, records and messages. Contacts, leases, queued updates and probe schedules hold at most
-//! one entry per member.
+//! events, records and messages. Contacts, coordinates, leases, queued updates, probe schedules and
+//! query replay windows hold at most one entry per member.
 
 #[cfg(test)]
 mod tests {
     use super::super::{
-        MEMBERS_MAX, context, events, keyring, lifecycle, membership, probe, sync, watch,
+        MEMBERS_MAX, context, events, keyring, lifecycle, membership, probe, queries, sync, watch,
     };
     use crate::protocol::Queue;
 
     const TEXT: &str = include_str!("limits.rs");
 
     /// The constant for each row of the table, in order.
-    const LIMITS: [(&str, u64); 34] = [
+    const LIMITS: &[(&str, u64)] = &[
         ("members, including dead ones", MEMBERS_MAX as u64),
         ("cached peer addresses", lifecycle::ADDRESSES_MAX as u64),
         ("join addresses", lifecycle::JOIN_ADDRESSES_MAX as u64),
@@ -99,6 +103,10 @@ mod tests {
             events::ACK_REQUESTS_MAX as u64,
         ),
         ("ack aggregations", events::COLLECTIONS_MAX as u64),
+        ("open queries", queries::OPEN_MAX as u64),
+        ("query burst, then 20/s", queries::BURST as u64),
+        ("queries being handled", queries::RUNNING_MAX as u64),
+        ("cached query results", queries::CACHED_MAX as u64),
         ("evidence ledgers", membership::LEDGERS_MAX as u64),
         (
             "members with traffic reports",
@@ -121,7 +129,7 @@ mod tests {
             .skip(1);
         let rows: Vec<Vec<&str>> = rows.map(|row| row.split(" | ").collect()).collect();
         assert_eq!(rows.len(), LIMITS.len());
-        for (row, (what, value)) in rows.iter().zip(LIMITS) {
+        for (row, &(what, value)) in rows.iter().zip(LIMITS) {
             assert_eq!(row[1], what);
             assert_eq!(row[2].replace(',', ""), value.to_string(), "{what}");
         }

@@ -4,6 +4,7 @@
 
 mod interfaces;
 mod mixed_cluster;
+mod queries;
 mod rollback;
 mod stored_data;
 

@@ -6,6 +6,7 @@ mod examples;
 #[cfg(feature = "follower")]
 mod follower;
 mod nodes;
+mod queries;
 mod resources;
 mod slow_peers;
 mod startup;

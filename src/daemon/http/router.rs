@@ -18,8 +18,8 @@ use super::problem::Problem;
 use super::route::Route;
 use super::routes::events::publish;
 use super::routes::{
-    agreement, events, explain, forget, health, keys, lifecycle, local, maintenance, members,
-    metadata, outbox, paths, reachability, ring,
+    agreement, coordinates, events, explain, forget, health, keys, lifecycle, local, maintenance,
+    members, metadata, outbox, paths, queries, reachability, ring,
 };
 use super::state::App;
 
@@ -43,6 +43,8 @@ pub(super) fn routes() -> Vec<Route> {
             .body_limit(EVENT_BODY_BYTES_MAX)
             .transactional(),
         Route::get("/v1/events/{id}", events::one, events::one_doc),
+        Route::post("/v1/queries", queries::send, queries::send_doc)
+            .body_limit(EVENT_BODY_BYTES_MAX),
         Route::get("/v1/self", local::show, local::show_doc),
         Route::get(TAGS, metadata::tags, metadata::tags_doc),
         Route::put(TAGS, metadata::put_tags, metadata::put_tags_doc)
@@ -76,6 +78,7 @@ pub(super) fn routes() -> Vec<Route> {
             reachability::show,
             reachability::show_doc,
         ),
+        Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
         Route::get("/v1/paths", paths::show, paths::show_doc),
         Route::get("/v1/ring/{*key}", ring::show, ring::show_doc),
         Route::post("/v1/join", lifecycle::join, lifecycle::join_doc),

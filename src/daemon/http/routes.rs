@@ -1,6 +1,7 @@
 //! Handlers for rumord's own API, one module per resource.
 
 pub(super) mod agreement;
+pub(super) mod coordinates;
 pub(super) mod events;
 pub(super) mod explain;
 pub(super) mod forget;
@@ -13,5 +14,7 @@ pub(super) mod members;
 pub(super) mod metadata;
 pub(super) mod outbox;
 pub(super) mod paths;
+#[cfg(feature = "daemon")]
+pub(super) mod queries;
 pub(super) mod reachability;
 pub(super) mod ring;

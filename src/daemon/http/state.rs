@@ -15,8 +15,8 @@ use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::member::{EventRange, EventRef, KeyringChange, NodeName};
 use crate::node::{
-    Backlog, DescribeError, Described, EventLog, Expected, JoinResult, KeysError, LeaveReport,
-    Node, SampleGuard, Snapshot, Stopped,
+    Backlog, Coordinates, DescribeError, Described, EventLog, Expected, JoinResult, KeysError,
+    LeaveReport, Node, Query, QueryError, QueryReplies, SampleGuard, Snapshot, Stopped,
 };
 use crate::protocol::{
     Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport,
@@ -63,6 +63,14 @@ pub trait Membership: Send + Sync + 'static {
     /// Removes a member without probing it first. Defaults to [`forget`](Self::forget).
     fn force_forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>> {
         self.forget(name)
+    }
+    /// Sends a query. The default refuses it.
+    fn query(&self, _query: Query) -> Pending<Result<QueryReplies, QueryError>> {
+        Box::pin(async { Err(QueryError::NotReady) })
+    }
+    /// Returns the members' network coordinates. The default has none.
+    fn coordinates(&self) -> Pending<Coordinates> {
+        Box::pin(async { Coordinates::default() })
     }
     /// Asks all alive members which keys they hold.
     fn keys(&self) -> Pending<Result<KeyringReport, KeysError>>;
@@ -139,6 +147,16 @@ impl Membership for Node {
     fn force_forget(&self, name: NodeName) -> Pending<Result<Forgetting, Stopped>> {
         let node = self.clone();
         Box::pin(async move { node.force_forget(name).await })
+    }
+
+    fn query(&self, query: Query) -> Pending<Result<QueryReplies, QueryError>> {
+        let node = self.clone();
+        Box::pin(async move { node.query(query).await })
+    }
+
+    fn coordinates(&self) -> Pending<Coordinates> {
+        let node = self.clone();
+        Box::pin(async move { node.coordinates().await })
     }
 
     fn keys(&self) -> Pending<Result<KeyringReport, KeysError>> {

@@ -5,6 +5,7 @@
 //! of series does not depend on the cluster.
 
 mod describe;
+mod notifications;
 
 use std::time::{Duration, SystemTime};
 
@@ -18,8 +19,8 @@ use crate::daemon::json::{GAP_KIND, USER_KIND};
 use crate::member::Status;
 use crate::node::Snapshot;
 use crate::protocol::{
-    Direction, Event, EventCount, EventKind, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
-    SuspicionOutcome, Transport,
+    Direction, Event, EventCount, EventKind, Notification, ProbeKind, ProbeOutcome, Queue,
+    Rejection, Stats, SuspicionOutcome, Transport,
 };
 use crate::wire::MessageKind;
 
@@ -122,6 +123,7 @@ impl Metrics {
         let recorder = recorder();
         let handles = with_local_recorder(&recorder, || {
             describe::all();
+            notifications::register();
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             set_calls((0, 0));
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
@@ -201,6 +203,11 @@ impl Metrics {
             | Event::LeaveCompleted { .. }
             | Event::ClockSkew { .. } => {}
         }
+    }
+
+    /// Updates the metrics of queries and coordinates.
+    pub fn observe_notification(&self, notification: &Notification) {
+        with_local_recorder(&self.recorder, || notifications::record(notification));
     }
 
     /// Renders all metrics in the Prometheus text format, as of `snapshot`.

@@ -1,6 +1,6 @@
 //! The handle to a running node.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -17,8 +17,11 @@ use crate::node::events::backlog::Backlog;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
+use crate::node::queries::responder::Responders;
 use crate::node::snapshot::{Readiness, Snapshot};
-use crate::protocol::{Decision, DeliveryState, Forgetting, MetadataChange, PathsReport};
+use crate::protocol::{
+    Coordinates, Decision, DeliveryState, Forgetting, MetadataChange, PathsReport,
+};
 
 /// The reason an event was not published. The event was not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -61,6 +64,8 @@ pub struct Node {
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) converged: watch::Receiver<bool>,
+    pub(super) coordinates: watch::Receiver<Coordinates>,
+    pub(super) responders: Weak<Responders>,
     pub(super) commands: mpsc::Sender<Command>,
     pub(super) events: EventLog,
     pub(super) store: Arc<dyn Store>,

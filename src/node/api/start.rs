@@ -109,11 +109,15 @@ pub(crate) async fn start_at(
     let traffic = Traffic::default();
     let (commands, requests) = mpsc::channel(COMMANDS_MAX);
     let (changed, changes) = watch::channel(publisher.index());
+    let coordinates = watch::Sender::new(core.coordinates().clone());
+    let responders = Arc::default();
     let node = Node {
         snapshot: Arc::clone(publisher.slot()),
         sampling: publisher.sampling().clone(),
         changes,
         converged: publisher.converged(),
+        coordinates: coordinates.subscribe(),
+        responders: Arc::downgrade(&responders),
         commands,
         events: events.clone(),
         store: Arc::clone(&options.store),
@@ -128,6 +132,8 @@ pub(crate) async fn start_at(
         advertised,
         publisher,
         changed,
+        coordinates,
+        responders,
         events,
         durable: made_durable,
         backlog,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Driver;
-use crate::protocol::{Command, Effects, Notification};
+use crate::protocol::{Command, Notification};
 use crate::time::Instant;
 
 /// Minimum interval between periodic reviews. They need no timer of their own, because the driver
@@ -25,16 +25,15 @@ impl Driver {
         let Some((address, reason)) = self.advertised.review(members, self.probe_period) else {
             return;
         };
-        let mut effects = Effects::new();
-        self.core
-            .handle_command(now, Command::SetAddress(address), &mut effects);
-        self.outbox.events.append(&mut effects.outbox.events);
-        self.outbox.transmits.append(&mut effects.outbox.transmits);
-        match effects.notifications.pop() {
+        let mut notifications = self.call_core(now, Command::SetAddress(address));
+        match notifications.pop() {
             Some(Notification::AddressSet(Err(error))) => {
                 tracing::warn!(%address, %error, "cannot change the advertised address");
             }
             _ => self.advertised.adopt(address, reason),
+        }
+        for notification in notifications {
+            self.on_notification(notification);
         }
     }
 }

@@ -5,11 +5,13 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
+use super::queries::Caller;
 use crate::member::{
     EventRange, EventRef, Generation, KeyringChange, KeyringError, MetadataError, NodeName,
 };
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::Stopped;
+use crate::node::queries::query::Query;
 use crate::protocol::{
     Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, MetadataOutcome,
     PathsReport,
@@ -105,6 +107,14 @@ pub(in crate::node) enum Command {
     },
     ReportedGaps {
         reply: oneshot::Sender<Vec<(NodeName, EventRange)>>,
+    },
+    Query {
+        query: Query,
+        members: Vec<NodeName>,
+        caller: Caller,
+    },
+    RefreshCoordinates {
+        reply: oneshot::Sender<()>,
     },
     PollKeyrings {
         reply: oneshot::Sender<KeyringReport>,

@@ -13,10 +13,10 @@ use crate::time::Instant;
 use crate::wire;
 
 impl Driver {
-    /// Decrypts the datagram in the receive buffer and passes it to the core.
-    pub(super) fn on_datagram(&mut self, datagram: Received, now: Instant) {
+    /// Decrypts the datagram in `buffer` and passes it to the core.
+    pub(super) fn on_datagram(&mut self, datagram: Received, buffer: &mut [u8], now: Instant) {
         let Received { bytes, from, to } = datagram;
-        let payload = &mut self.buffer[..bytes];
+        let payload = &mut buffer[..bytes];
         if !self.checksums.admit(from, payload, now) {
             return;
         }
@@ -30,7 +30,7 @@ impl Driver {
             self.advertised.observe(from.ip(), to, expected, now);
         }
         let input = Input::Datagram { from, payload };
-        self.core.handle(now, input, &mut self.outbox);
+        self.handle(now, input);
     }
 
     /// Passes a request frame to the core. If decryption fails, the reply reveals the mismatch to
@@ -56,14 +56,14 @@ impl Driver {
         let now = self.clock.now();
         if let Some(frame) = self.encryption.decrypt_reply(from, &mut frame) {
             let input = Input::Reply { exchange, frame };
-            return self.core.handle(now, input, &mut self.outbox);
+            return self.handle(now, input);
         }
         let refusal = self.encryption.refusal();
         let input = Input::Reply {
             exchange,
             frame: &refusal,
         };
-        self.core.handle(now, input, &mut self.outbox);
+        self.handle(now, input);
         if let Some(mismatch_notice) = self.encryption.mismatch_notice(from) {
             self.udp.send(&mismatch_notice, from, now);
         }
@@ -82,7 +82,7 @@ impl Driver {
     /// Returns whether the keyring changed.
     pub(super) fn change_keyring(&mut self, change: &KeyringChange) -> Result<bool, KeyringError> {
         let input = Input::ChangeKeyring { change };
-        self.core.handle(self.clock.now(), input, &mut self.outbox);
+        self.handle(self.clock.now(), input);
         let set = self.latest(|event| match event {
             Event::KeyringSet(outcome) => Some(*outcome),
             _ => None,
@@ -95,8 +95,7 @@ impl Driver {
     pub(super) fn poll_keyrings(&mut self, reply: oneshot::Sender<KeyringReport>) {
         if self.encryption.has_keys() {
             self.key_waiters.push(reply);
-            self.core
-                .handle(self.clock.now(), Input::PollKeyrings, &mut self.outbox);
+            self.handle(self.clock.now(), Input::PollKeyrings);
         }
     }
 

@@ -9,7 +9,7 @@ use super::Driver;
 use crate::member::{EventRange, EventRef, UserEvent};
 use crate::node::events::log::Logged;
 use crate::node::events::store::{Arrival, Durable};
-use crate::protocol::{Command, Effects, Input, Notification, StreamId};
+use crate::protocol::{Command, Input, StreamId};
 
 /// The result of a store read for the peer on a stream; `None` if the read failed.
 pub(super) type EventsRead = (StreamId, Option<Vec<Arc<UserEvent>>>);
@@ -20,23 +20,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const DURABLE_BATCH_MAX: usize = 64;
 
 impl Driver {
-    /// Runs a command and starts the store reads that it requests.
-    pub(super) fn execute(&mut self, command: Command<'_>) {
-        let mut effects = Effects::new();
-        effects.outbox = std::mem::take(&mut self.outbox);
-        self.core
-            .handle_command(self.clock.now(), command, &mut effects);
-        self.outbox = effects.outbox;
-        for notification in effects.notifications {
-            if let Notification::ReadEvents { stream, ranges } = notification {
-                let (reply, events) = oneshot::channel();
-                self.store.read_events(ranges, reply);
-                self.event_reads.spawn(async move {
-                    let events = tokio::time::timeout(READ_TIMEOUT, events).await;
-                    (stream, events.ok().and_then(Result::ok))
-                });
-            }
-        }
+    /// Starts a store read for the peer on `stream`.
+    pub(super) fn read_events(&mut self, stream: StreamId, ranges: Vec<EventRange>) {
+        let (reply, events) = oneshot::channel();
+        self.store.read_events(ranges, reply);
+        self.event_reads.spawn(async move {
+            let events = tokio::time::timeout(READ_TIMEOUT, events).await;
+            (stream, events.ok().and_then(Result::ok))
+        });
     }
 
     pub(super) fn attach_store(&mut self) {
@@ -91,14 +82,14 @@ impl Driver {
             Durable::Own(events) => {
                 let (events, permits): (Vec<Arc<UserEvent>>, Vec<_>) = events.into_iter().unzip();
                 let input = Input::Publish { events: &events };
-                self.core.handle(now, input, &mut self.outbox);
+                self.handle(now, input);
                 // Count the events in the core before releasing their slots.
                 self.backlog.set_core(self.core.event_backlog());
                 drop(permits);
             }
             Durable::Received(events) => {
                 let input = Input::Stored { events: &events };
-                self.core.handle(now, input, &mut self.outbox);
+                self.handle(now, input);
             }
         }
     }

@@ -22,7 +22,7 @@ impl Driver {
     ) -> Result<Described, DescribeError> {
         self.check(change, expected)?;
         let input = Input::Describe { change };
-        self.core.handle(self.clock.now(), input, &mut self.outbox);
+        self.handle(self.clock.now(), input);
         let set = self.latest(|event| match event {
             Event::MetadataSet(outcome) => Some(outcome.clone()),
             _ => None,

@@ -9,8 +9,7 @@ impl Driver {
     /// Starts a diagnosis. The result arrives as an event.
     pub(super) fn examine(&mut self, reply: oneshot::Sender<PathsReport>) {
         self.path_waiters.push(reply);
-        self.core
-            .handle(self.clock.now(), Input::Examine, &mut self.outbox);
+        self.handle(self.clock.now(), Input::Examine);
     }
 
     /// Sends a finished diagnosis to all waiting callers.

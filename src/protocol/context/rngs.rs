@@ -16,6 +16,8 @@ pub struct Rngs {
     pub spread: Xoshiro256PlusPlus,
     /// Dead members to probe.
     pub contact: Xoshiro256PlusPlus,
+    /// Directions in which equal coordinates separate.
+    pub coordinates: Xoshiro256PlusPlus,
     /// Cached peers to probe.
     pub remembered: Xoshiro256PlusPlus,
     /// Join targets and retry jitter.
@@ -41,6 +43,7 @@ impl Rngs {
             watches: fork(12),
             spread: fork(3),
             contact: fork(4),
+            coordinates: fork(18),
             join: fork(5),
             exchange: fork(6),
             remembered: fork(7),

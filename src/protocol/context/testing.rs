@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::{Context, Timer};
 use crate::member::{Generation, NameHash, NodeId};
-use crate::protocol::{Bootstrap, Config, Event, Identity, Transmit};
+use crate::protocol::{Bootstrap, Config, Effects, Event, Identity, Transmit};
 use crate::time::Instant;
 use crate::wire::{self, Carrier, Message};
 
@@ -52,6 +52,11 @@ impl Context {
         frames
             .map(|frame| wire::decode(self.cluster, &frame, Carrier::Stream).unwrap())
             .collect()
+    }
+
+    /// Takes all output so far.
+    pub fn take_effects(&mut self) -> Effects {
+        std::mem::take(&mut self.effects)
     }
 
     /// Takes the events emitted so far.

@@ -25,6 +25,10 @@ pub enum Timer {
     Admission(StreamId),
     /// The next step of forgetting a member.
     Forget(NameHash),
+    /// The next retry or timeout of a query.
+    Queries,
+    /// The next batch of coordinate requests.
+    Coordinates,
     /// The next push of membership updates.
     Push,
     /// The next work on user events.
@@ -53,17 +57,17 @@ pub enum Timer {
     Period,
 }
 
-/// The number of timers without a key.
+/// The number of timers with a fixed slot.
 const SINGLES: usize = 13;
 
 /// The set of armed timers. Setting a timer replaces its deadline, so none is ever stale.
 #[derive(Clone, Default, Debug)]
 pub struct Timers {
-    /// The deadlines of the timers without a key, in variant order.
+    /// The deadlines of the timers with a fixed slot, in variant order.
     singles: [Instant; SINGLES],
     /// A bit for each armed timer in `singles`.
     set: u16,
-    /// The keyed timers, sorted. There are usually so few that a list is fastest.
+    /// The other timers, sorted. There are usually so few that a list is fastest.
     keyed: Vec<(Instant, Timer)>,
     /// The earliest timer, cached because it is read far more often than it changes.
     first: Option<(Instant, Timer)>,
@@ -86,7 +90,7 @@ impl Timer {
         Timer::Period,
     ];
 
-    /// The index of a timer without a key.
+    /// The index of a timer with a fixed slot.
     const fn single(self) -> Option<usize> {
         match self {
             Timer::Push => Some(0),

@@ -4,14 +4,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Context;
-use crate::member::NameHash;
+use crate::member::{Capability, NameHash};
 use crate::protocol::config::Spreading;
 use crate::protocol::outbox::{ExchangeId, StreamId, Transmit};
 use crate::protocol::stats::{Direction, Transport};
 use crate::time::Instant;
-use crate::wire::{
-    self, Busy, List, Message, MessageKind, RefusalCode, Refused, SEALING_BYTES, Sender,
-};
+use crate::wire::{self, Busy, List, Message, RefusalCode, Refused, SEALING_BYTES, Sender};
 
 /// The timeout of a stream that carries a table.
 pub const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,6 +41,8 @@ pub enum Exchange {
     EventHeads { member: NameHash },
     /// A fetch of user events from this member.
     EventPull { member: NameHash },
+    /// A query request to this member.
+    Query { id: u64, member: NameHash },
     /// A ping, tracked as a pending probe.
     Ping,
     /// A ping to the holder of a contested name.
@@ -63,6 +63,12 @@ impl Context {
             generation: heartbeat.generation,
             version: heartbeat.version,
         }
+    }
+
+    /// Whether `member` has `capability`. `None` until its metadata has arrived.
+    pub fn supports(&self, member: NameHash, capability: Capability) -> Option<bool> {
+        let metadata = self.table.get(member)?.record.current_metadata()?;
+        Some(metadata.wire.supports(capability))
     }
 
     /// The maximum datagram payload before encryption.
@@ -91,20 +97,25 @@ impl Context {
 
     /// Sends a datagram and returns its size.
     pub fn send_measured(&mut self, to: SocketAddr, message: &Message) -> usize {
-        let payload = wire::encode(self.cluster, message);
+        let payload = self.encode(message, Transport::Datagram);
+        let bytes = payload.len();
+        self.send_frame(to, payload);
+        bytes
+    }
+
+    /// Sends an encoded message as a datagram.
+    pub fn send_frame(&mut self, to: SocketAddr, payload: Vec<u8>) {
         debug_assert!(
             payload.len() <= self.datagram_budget(),
-            "a {} of {} bytes",
-            message.kind().as_str(),
+            "a {:?} of {} bytes",
+            wire::peek_kind(self.cluster, &payload),
             payload.len()
         );
-        let bytes = payload.len();
-        self.count_sent(message.kind(), Transport::Datagram, bytes);
+        self.count_sent(Transport::Datagram, payload.len());
         self.effects
             .outbox
             .transmits
             .push(Transmit::Datagram { to, payload });
-        bytes
     }
 
     /// Allocates the id for an outgoing stream.
@@ -122,8 +133,21 @@ impl Context {
         messages: &[Message],
         timeout: Duration,
     ) {
-        self.exchanges.insert(exchange, purpose);
         let frames = self.encode_stream(messages);
+        self.open_frames(exchange, purpose, to, frames, timeout);
+    }
+
+    /// Like [`Self::open_exchange`], for encoded messages.
+    pub fn open_frames(
+        &mut self,
+        exchange: ExchangeId,
+        purpose: Exchange,
+        to: SocketAddr,
+        frames: Vec<Vec<u8>>,
+        timeout: Duration,
+    ) {
+        self.exchanges.insert(exchange, purpose);
+        self.count_sent(Transport::Stream, frames.iter().map(Vec::len).sum());
         self.effects.outbox.transmits.push(Transmit::Open {
             exchange,
             to,
@@ -155,6 +179,12 @@ impl Context {
     /// Answers a request, which closes its stream.
     pub fn answer(&mut self, stream: StreamId, messages: &[Message]) {
         let frames = self.encode_stream(messages);
+        self.answer_frames(stream, frames);
+    }
+
+    /// Like [`Self::answer`], for encoded messages.
+    pub fn answer_frames(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) {
+        self.count_sent(Transport::Stream, frames.iter().map(Vec::len).sum());
         self.effects
             .outbox
             .transmits
@@ -180,21 +210,28 @@ impl Context {
     }
 
     fn encode_stream(&mut self, messages: &[Message]) -> Vec<Vec<u8>> {
-        messages.iter().map(|it| self.encode_frame(it)).collect()
+        messages
+            .iter()
+            .map(|message| self.encode(message, Transport::Stream))
+            .collect()
     }
 
     /// Encodes a message for a stream and counts it as sent.
     pub fn encode_frame(&mut self, message: &Message) -> Vec<u8> {
-        let frame = wire::encode(self.cluster, message);
-        self.count_sent(message.kind(), Transport::Stream, frame.len());
+        let frame = self.encode(message, Transport::Stream);
+        self.count_sent(Transport::Stream, frame.len());
         frame
     }
 
-    /// Counts a message that goes out.
-    fn count_sent(&mut self, kind: MessageKind, transport: Transport, bytes: usize) {
+    /// Encodes and counts an outgoing message.
+    fn encode(&mut self, message: &Message, transport: Transport) -> Vec<u8> {
         self.stats
             .messages
-            .add((Direction::Sent, kind, transport), 1);
+            .add((Direction::Sent, message.kind(), transport), 1);
+        wire::encode(self.cluster, message)
+    }
+
+    fn count_sent(&mut self, transport: Transport, bytes: usize) {
         self.stats
             .bytes
             .add((Direction::Sent, transport), bytes as u64);

@@ -26,6 +26,7 @@ impl Subsystems {
     /// Decodes and handles a datagram.
     pub(super) fn on_datagram(&mut self, cx: &mut Context, from: SocketAddr, payload: &[u8]) {
         match &wire::decode(cx.cluster, payload, Carrier::Datagram) {
+            Err(DecodeError::UnknownType) => self.on_v2_datagram(cx, from, payload),
             Err(error) => cx.reject((*error).into()),
             Ok(message) => {
                 cx.count_received(message, Transport::Datagram, payload.len());
@@ -39,7 +40,9 @@ impl Subsystems {
         match message {
             Message::Ping(ping) => {
                 let budget = cx.reply_budget(&ping.sender, from, bytes);
-                let answer = self.answer_ping(cx, ping, budget);
+                let mut answer = self.answer_ping(cx, ping, budget);
+                self.locator
+                    .attach(cx, ping.sender.member, &mut answer, budget);
                 cx.send(from, &answer);
                 self.lifecycle.join_through(cx, from, ping.target);
             }

@@ -83,6 +83,10 @@ impl Subsystems {
         }
         let quiet = cx.is_quiet();
         cx.observe_sender(&ack.sender);
+        // Other probes come in bursts while a member is slow, which would defeat the median filter.
+        if probe.purpose == Purpose::Scheduled {
+            self.locator.on_ack(cx, ack, cx.now.since(probe.sent_at));
+        }
         let under_way = cx.now.since(probe.sent_at) / 2;
         self.prober
             .record_phase(cx, ack.sender.member, ack.period, under_way);

@@ -16,6 +16,7 @@ impl Subsystems {
     pub(super) fn on_request(&mut self, cx: &mut Context, stream: StreamId, frame: &[u8]) {
         let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
             Ok(message) => message,
+            Err(DecodeError::UnknownType) => return self.on_v2_request(cx, stream, frame),
             Err(error) => {
                 cx.reject(error.into());
                 if error == DecodeError::Cluster {
@@ -74,6 +75,7 @@ impl Subsystems {
         };
         let message = match wire::decode(cx.cluster, frame, Carrier::Stream) {
             Ok(message) => message,
+            Err(DecodeError::UnknownType) => return self.on_v2_reply(cx, exchange, frame),
             Err(error) => {
                 cx.reject(error.into());
                 if let (Exchange::Join { address, .. }, DecodeError::Cluster) = (purpose, error) {
@@ -182,6 +184,9 @@ impl Subsystems {
         match cx.close_exchange(exchange) {
             Some(Exchange::Join { address, .. }) => self.lifecycle.on_join_failed(cx, address),
             Some(Exchange::Tables) => self.sync.on_stream_ended(cx, &mut self.prober, exchange),
+            Some(Exchange::Query { id, member }) => {
+                self.queries.origin.on_stream_ended(cx, id, member)
+            }
             Some(Exchange::Pull { member }) => metadata::on_fetch_ended(cx, exchange, member),
             Some(Exchange::EventPull { member }) => self
                 .piggyback

@@ -79,6 +79,8 @@ impl Subsystems {
             Timer::Forget(member) => {
                 lifecycle.on_forget_timer(cx, piggyback, prober, membership, member, punctuality)
             }
+            Timer::Queries => self.queries.origin.advance(cx),
+            Timer::Coordinates => self.locator.on_timer(cx),
             Timer::Push => piggyback.gossip.on_push(cx),
             Timer::Events => piggyback.events.on_events_due(cx),
             Timer::Convergence => piggyback.gossip.on_convergence_timer(cx),
@@ -116,6 +118,8 @@ impl Subsystems {
             piggyback.events.forget_events_of(cx, forgotten);
         }
         cx.end_leases();
+        self.locator.on_period(cx);
+        self.queries.responder.expire(cx);
         metadata::sweep_fetches(cx);
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);

@@ -96,6 +96,7 @@ impl Walk {
             "/v1/agreement",
             "/v1/reachability",
             "/v1/paths",
+            "/v1/coordinates",
             "/v1/sd/prometheus",
             "/v1/agent/self",
             "/v1/agent/members",
@@ -181,6 +182,8 @@ impl Walk {
     }
 
     fn control(&mut self, other: &str) {
+        let query = Request::new("POST", "/v1/queries").json(r#"{"name": "load"}"#);
+        self.expect(200, "/v1/queries", &query);
         let join = |address: &str| {
             let body = format!("{{\"addresses\": [\"{address}\"]}}");
             Request::new("POST", "/v1/join").json(&body)

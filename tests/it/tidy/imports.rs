@@ -13,12 +13,12 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::protocol",
-        "accrual table common context keyring events gossip metadata probe watch membership sync \
-         lifecycle dispatch view",
+        "accrual table common context coordinates queries keyring events gossip metadata probe \
+         watch membership sync lifecycle dispatch view",
     ),
     (
         "crate::node",
-        "error net crypto discovery snapshot events options driver api",
+        "error net crypto discovery snapshot events queries options driver api",
     ),
     ("crate::daemon::http", "state routes compat router server"),
 ];

@@ -115,9 +115,13 @@ async fn lease(app: App, keyed: Keyed, request: Request, next: Next) -> Response
 /// Stores a final response, or releases the key so that a retry runs again.
 async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Response {
     let (parts, body) = response.into_parts();
-    // Write routes never stream their responses.
+    // Only the streamed replies to a query can exceed the limit. A retry must not repeat the query.
     let Ok(bytes) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
-        return interrupted().into_response();
+        let detail = "the request was executed, but its response is too large for a request with \
+                      an idempotency key; omit the key";
+        let answer = Answer::problem(410, "Gone", detail);
+        app.store.complete(keyed, token, answer.clone()).await;
+        return to_response(answer, Attempt::First);
     };
     if is_final(parts.status) {
         app.metrics.keyed("executed");

@@ -29,12 +29,12 @@ pub(crate) const STREAMS_MAX: usize = 64;
 const PAGE: usize = 64;
 const PAGE_BYTES_MAX: usize = 64 * 1024;
 /// Interval between keep-alive comments on an idle stream.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The preamble, which sets the client's reconnection delay.
 const PREAMBLE: &str = ": rumord events\nretry: 2000\n\n";
 
 /// A response body fed by a channel.
-struct Chunks(mpsc::Receiver<String>);
+pub(crate) struct Chunks(pub(crate) mpsc::Receiver<String>);
 
 impl Stream for Chunks {
     type Item = Result<String, Infallible>;

@@ -1,0 +1,149 @@
+//! `rumord query`: runs a handler on many members and prints their responses.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::client::Target;
+use super::names::{self, FullNames};
+use super::output::{Format, count, escape, print_stderr};
+use super::{EXIT_FAILED, EXIT_USAGE, Failure, event, input, print};
+use crate::member::QUERY_TIMEOUT_MAX;
+
+/// The number of members that the summary names for each status.
+const NAMES_MAX: usize = 20;
+const AFTER_HELP: &str = "\
+Responses go to stdout as they arrive, and failures and a summary to stderr. The exit code is 0 if \
+at least one member responded and all others have no handler.
+
+Examples:
+  rumord agent --event-handler query:load=uptime
+  rumord query load
+  rumord query deploy v1.4.2 --tag 'role=web|api' --timeout 2m";
+
+/// Arguments of `rumord query`.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Query name, which selects the handler; 1-128 bytes
+    name: String,
+    /// Input for the handlers, up to 64 KiB; use - to read it from stdin
+    #[arg(allow_negative_numbers = true)]
+    payload: Option<String>,
+    /// Ask only these members; separate several with commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    node: Vec<String>,
+    /// Filter by tag. The expression must match the whole value. May be repeated
+    #[arg(long, value_name = "KEY[=REGEX]")]
+    tag: Vec<String>,
+    /// Filter by service
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Maximum wait for responses, up to 5m
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = input::duration)]
+    timeout: Duration,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// Sends the query. It is not retried, because that could run the handlers twice.
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let client = arguments.target.client()?;
+    let wait = arguments.timeout.min(QUERY_TIMEOUT_MAX);
+    let mut by_status = BTreeMap::<String, Vec<String>>::new();
+    let mut full_names = FullNames::default();
+    let mut replies = Vec::new();
+    client.post_lines("/v1/queries", &arguments.body()?, wait, |reply| {
+        let mut member = text(&reply, "member").to_owned();
+        if arguments.format == Format::Text {
+            full_names.expand(&client, &mut member);
+            print_reply(&escape(&member), &reply)?;
+        }
+        by_status
+            .entry(escape(text(&reply, "status")))
+            .or_default()
+            .push(member);
+        if arguments.format == Format::Json {
+            replies.push(reply);
+        }
+        Ok(())
+    })?;
+    if arguments.format == Format::Json {
+        replies.sort_by(|a, b| names::natural_order(text(a, "member"), text(b, "member")));
+        print(&format!("{:#}\n", json!({"replies": replies})))?;
+    }
+    let summary = summarize(by_status).map_err(|message| Failure::new(EXIT_FAILED, message))?;
+    if arguments.format == Format::Text {
+        print_stderr(&summary);
+    }
+    Ok(())
+}
+
+impl Arguments {
+    fn body(&self) -> Result<Value, Failure> {
+        let mut tags = BTreeMap::new();
+        for tag in &self.tag {
+            // `~` is how `rumord members` introduces a pattern.
+            let (key, pattern) = tag.split_once(['=', '~']).unwrap_or((tag, ".*"));
+            if key.is_empty() || tags.insert(key, pattern).is_some() {
+                let message =
+                    format!("--tag {tag:?}: give each key once, as KEY, KEY=VALUE or 'KEY=A|B'");
+                return Err(Failure::new(EXIT_USAGE, message));
+            }
+        }
+        let body = json!({
+            "name": self.name,
+            "nodes": self.node,
+            "tags": tags,
+            "service": self.service,
+            "timeout": humantime::format_duration(self.timeout).to_string(),
+        });
+        event::with_payload(body, self.payload.as_deref())
+    }
+}
+
+fn text<'a>(reply: &'a Value, field: &str) -> &'a str {
+    reply[field].as_str().unwrap_or_default()
+}
+
+/// Prints each line of a response after the member's name.
+fn print_reply(member: &str, reply: &Value) -> Result<(), Failure> {
+    if let Some(error) = reply["error"].as_str() {
+        print_stderr(&format!("{member} failed: {}", escape(error.trim_end())));
+    } else if let Some(base64) = reply["payload_base64"].as_str() {
+        print(&format!("{member} (base64): {}\n", escape(base64)))?;
+    } else if let Some(payload) = reply["payload"].as_str() {
+        for line in payload.lines().chain(payload.is_empty().then_some("")) {
+            let cells: Vec<_> = line.split('\t').map(escape).collect();
+            print(&format!("{member}: {}\n", cells.join("\t")))?;
+        }
+    }
+    Ok(())
+}
+
+/// `2 of 4 members responded; no-handler: n1; timed-out: n4`, as an error if the query failed.
+fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, String> {
+    let selected = by_status.values().map(Vec::len).sum();
+    if selected == 0 {
+        return Err("no member matches the filters; `rumord members` lists the tags".into());
+    }
+    let responded = by_status
+        .remove("responded")
+        .map_or(0, |members| members.len());
+    let mut summary = format!("{responded} of {} responded", count(selected, "member"));
+    for (status, members) in &by_status {
+        summary += &format!("; {status}: {}", names::list(members, NAMES_MAX));
+    }
+    if by_status.keys().any(|status| status != "no-handler") {
+        Err(summary)
+    } else if responded == 0 {
+        Err(summary + "; start agents with --event-handler query:NAME=COMMAND")
+    } else {
+        Ok(summary)
+    }
+}

@@ -1,0 +1,133 @@
+//! `rumord rtt`, and the coordinates that `rumord members` shows.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::api::Member;
+use super::client::{Client, Target, member_path};
+use super::output::{Format, escape, print_stderr, show};
+use super::{EXIT_FAILED, Failure};
+
+/// A coordinate with a larger relative error has not settled.
+const SETTLED_ERROR_MAX: f64 = 0.5;
+
+/// Arguments of `rumord rtt`.
+#[derive(Args, Debug)]
+#[command(after_help = "Example: rumord rtt web-1 db-2")]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// A member's name
+    member: String,
+    /// A second member [default: the agent]
+    other: Option<String>,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// The response of `/v1/coordinates`.
+#[derive(Deserialize)]
+pub(super) struct Locations {
+    near: String,
+    members: Vec<Location>,
+}
+
+#[derive(Deserialize)]
+struct Location {
+    name: String,
+    estimated_rtt_ms: Option<f64>,
+    coordinate: Value,
+}
+
+/// Prints the predicted round-trip time.
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let client = arguments.target.client()?;
+    let member: Member = client.get(&member_path(&arguments.member)?)?;
+    let locations = Locations::fetch(&client, arguments.other.as_deref())?;
+    let ends = [
+        locations.get(&member.name)?,
+        locations.get(&locations.near)?,
+    ];
+    let rtt = ends[0].estimated_rtt_ms.unwrap_or_default();
+    if rtt > 0.0
+        && ends
+            .iter()
+            .any(|end| end.coordinate["error"].as_f64() > Some(SETTLED_ERROR_MAX))
+    {
+        print_stderr("this estimate is rough, because the coordinates have not settled");
+    }
+    let body = json!({"from": member.name, "to": locations.near, "estimated_rtt_ms": rtt});
+    show(arguments.format, &body, |_| {
+        let other = arguments.other.as_ref().unwrap_or(&locations.near);
+        format!(
+            "{} <-> {}: {rtt:.3} ms (estimated)\n",
+            escape(member.display_name()),
+            escape(other)
+        )
+    })
+}
+
+impl Locations {
+    /// Reads the coordinates, with round trips from the member `near` or else from the agent.
+    pub(super) fn fetch(client: &Client, near: Option<&str>) -> Result<Self, Failure> {
+        let mut query = Vec::new();
+        if let Some(name) = near {
+            query.push(("near", client.get::<Member>(&member_path(name)?)?.name));
+        }
+        client.get_blocking("/v1/coordinates", &query, Duration::from_secs(5))
+    }
+
+    fn get(&self, name: &str) -> Result<&Location, Failure> {
+        let location = self
+            .members
+            .iter()
+            .find(|it| it.name == name && !it.coordinate.is_null());
+        location.ok_or_else(|| {
+            let message = format!(
+                "{name:?} has no network coordinate; check that it is reachable and up to date"
+            );
+            Failure::new(EXIT_FAILED, message)
+        })
+    }
+
+    /// Adds `coordinate` and `estimated_rtt_ms` to the `members` that have a coordinate.
+    pub(super) fn annotate(&self, members: &mut [Value]) {
+        let rank = self.ranks();
+        for member in members {
+            if let Some(location) = self.members.get(rank(member))
+                && !location.coordinate.is_null()
+            {
+                member["coordinate"] = location.coordinate.clone();
+                member["estimated_rtt_ms"] = location.estimated_rtt_ms.into();
+            }
+        }
+    }
+
+    /// Sorts `members` nearest first.
+    pub(super) fn sort(&self, members: &mut [Value]) -> Result<(), Failure> {
+        self.get(&self.near)?;
+        members.sort_by_cached_key(self.ranks());
+        Ok(())
+    }
+
+    /// Maps a member's JSON to its index here, or to `usize::MAX`.
+    fn ranks(&self) -> impl Fn(&Value) -> usize {
+        let ranks: BTreeMap<&str, usize> = self
+            .members
+            .iter()
+            .map(|it| it.name.as_str())
+            .zip(0..)
+            .collect();
+        move |member| {
+            let rank = member["name"]
+                .as_str()
+                .and_then(|name| ranks.get(name).copied());
+            rank.unwrap_or(usize::MAX)
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! `POST /v1/queries`: sends a query and streams the replies.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD as BASE64;
+use regex::{Regex, RegexBuilder};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use utoipa::ToSchema;
+
+use super::events::accepts;
+use super::events::publish::payload;
+use super::events::stream::{Chunks, KEEP_ALIVE};
+use crate::daemon::http::extract::body::RequiredBody;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values;
+use crate::daemon::http::middleware::idempotency::key_of;
+use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::json::thousandths;
+use crate::member::Tags;
+use crate::node::{Query, QueryError, QueryOutcome, QueryReplies, QueryReply, Selection};
+
+/// Limits on tag filters: their number, and the size of each as text and when compiled.
+const PATTERNS_MAX: usize = 16;
+const PATTERN_BYTES_MAX: usize = 1024;
+const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// The maximum timeout with an idempotency key. The claim on a key lapses after a minute, and a
+/// retry would then repeat the query.
+const KEYED_TIMEOUT_MAX: Duration = Duration::from_secs(50);
+
+/// The text around the replies in one response format.
+struct Framing {
+    media_type: &'static str,
+    start: &'static str,
+    separator: &'static str,
+    end: &'static str,
+}
+
+const DOCUMENT: Framing = Framing {
+    media_type: "application/json",
+    start: "{\"replies\":[\n",
+    separator: ",",
+    end: "]}\n",
+};
+const LINES: Framing = Framing {
+    media_type: "application/x-ndjson",
+    start: "",
+    separator: "",
+    end: "",
+};
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct QueryBody {
+    /// Selects the handler. At most 128 bytes, without control characters.
+    #[schema(min_length = 1, max_length = 128)]
+    name: String,
+    /// A string, or any other JSON value, which is delivered as its source text. At most 65536
+    /// bytes.
+    #[serde(default, deserialize_with = "values::optional_text")]
+    #[schema(value_type = Option<Value>)]
+    payload: Option<String>,
+    /// A binary payload, in place of `payload`.
+    #[schema(content_encoding = "base64")]
+    payload_base64: Option<String>,
+    /// The members to ask. By default, all that are alive or suspect.
+    #[serde(default, deserialize_with = "values::list")]
+    nodes: Vec<String>,
+    /// Up to 16 tag keys, each with a regular expression that must match the whole value.
+    #[serde(default, deserialize_with = "values::tags")]
+    #[schema(value_type = std::collections::BTreeMap<String, String>)]
+    tags: Tags,
+    /// A service that the members must offer.
+    service: Option<String>,
+    /// The maximum wait, up to 5m, or 50s with an idempotency key.
+    #[serde(default, deserialize_with = "values::optional_text")]
+    #[schema(default = "10s")]
+    timeout: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = QueryReplies)]
+struct RepliesJson {
+    /// One reply for each selected member, in order of arrival.
+    replies: Vec<ReplyJson>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = QueryReply)]
+struct ReplyJson {
+    member: String,
+    /// One of responded, failed, no-handler, unsupported, timed-out and unreachable.
+    status: &'static str,
+    /// The time since the query started.
+    elapsed_ms: f64,
+    /// The response, if it is UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<String>,
+    /// The response, if it is not UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(content_encoding = "base64")]
+    payload_base64: Option<String>,
+    /// The reason for the status failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+pub(crate) async fn send(
+    State(app): State<App>,
+    parameters: Parameters,
+    headers: HeaderMap,
+    RequiredBody(body): RequiredBody<QueryBody>,
+) -> Result<Response, Problem> {
+    parameters.allow(&[])?;
+    let query = body.into_query(key_of(&headers)?.is_some())?;
+    let permit = app.blocked.clone().try_acquire_owned().map_err(|_| {
+        Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many requests are waiting; retry later",
+        )
+    })?;
+    let replies = app.node.query(query).await.map_err(refusal)?;
+    let framing = if accepts(&headers, LINES.media_type) {
+        &LINES
+    } else {
+        &DOCUMENT
+    };
+    let (chunks, body) = mpsc::channel(1);
+    // The replies end when the node stops, so this does not delay a shutdown.
+    tokio::spawn(async move {
+        // An error means that the client has gone.
+        let _ = write(replies, framing, chunks).await;
+        drop(permit);
+    });
+    let head = [
+        (header::CONTENT_TYPE, framing.media_type),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    Ok((head, Body::from_stream(Chunks(body))).into_response())
+}
+
+pub(crate) fn send_doc() -> Operation {
+    Operation::new("sendQuery", "Send a query and collect the responses")
+        .description(
+            "The response is streamed, and ends as soon as every selected member is accounted \
+             for. With Accept: application/x-ndjson, each reply is a line of its own; empty lines \
+             keep the connection open. With an Idempotency-Key, the response is buffered instead.",
+        )
+        .body::<QueryBody>()
+        .json::<RepliesJson>(200, "The query was sent.")
+        .content(200, LINES.media_type, string())
+        .error(429, "There are too many queries. Nothing was sent.")
+        .error(503, "This node is not ready. Nothing was sent.")
+}
+
+async fn write(
+    mut replies: QueryReplies,
+    framing: &Framing,
+    chunks: mpsc::Sender<String>,
+) -> Result<(), mpsc::error::SendError<String>> {
+    chunks.send(framing.start.into()).await?;
+    let mut separator = "";
+    loop {
+        match timeout(KEEP_ALIVE, replies.next()).await {
+            Ok(Some(reply)) => {
+                // Plain fields always serialize, on one line.
+                let json = serde_json::to_string(&ReplyJson::from(reply)).unwrap_or_default();
+                chunks.send(format!("{separator}{json}\n")).await?;
+                separator = framing.separator;
+            }
+            Ok(None) => return chunks.send(framing.end.into()).await,
+            Err(_) => chunks.send("\n".into()).await?,
+        }
+    }
+}
+
+impl QueryBody {
+    fn into_query(self, is_keyed: bool) -> Result<Query, Problem> {
+        let query = Query::new(self.name).with_payload(payload(self.payload, self.payload_base64)?);
+        let mut query = self.nodes.into_iter().fold(query, Query::with_node);
+        if let Some(text) = self.timeout {
+            query = query.with_timeout(parse_timeout(&text, is_keyed)?);
+        }
+        if let Some(service) = self.service {
+            query = query.with_selection(Selection::all().with_service(service));
+        }
+        if self.tags.len() > PATTERNS_MAX {
+            return Err(invalid(format!(
+                "a query may filter by at most {PATTERNS_MAX} tags"
+            )));
+        }
+        for (key, pattern) in self.tags {
+            let pattern = compile(&pattern).map_err(|reason| {
+                invalid(format!(
+                    "invalid regular expression for tag {key:?}: {reason}"
+                ))
+            })?;
+            query = query.with_filter(move |member| {
+                member
+                    .tag(&key)
+                    .is_some_and(|value| pattern.is_match(value))
+            });
+        }
+        Ok(query)
+    }
+}
+
+fn parse_timeout(text: &str, is_keyed: bool) -> Result<Duration, Problem> {
+    match humantime::parse_duration(text) {
+        Ok(timeout) if is_keyed && timeout > KEYED_TIMEOUT_MAX => Err(invalid(format!(
+            "with an idempotency key, the timeout may be at most {KEYED_TIMEOUT_MAX:?}"
+        ))),
+        Ok(timeout) => Ok(timeout),
+        Err(_) => Err(invalid(format!(
+            "invalid timeout {text:?}: expected a duration with a unit, such as 5s"
+        ))),
+    }
+}
+
+/// Compiles a pattern that must match a whole value.
+fn compile(pattern: &str) -> Result<Regex, String> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(format!("the limit is {PATTERN_BYTES_MAX} bytes"));
+    }
+    let build = |text: &str| {
+        RegexBuilder::new(text)
+            .size_limit(COMPILED_BYTES_MAX)
+            .build()
+    };
+    // The first pass rejects unbalanced parentheses, which could escape the anchors.
+    build(pattern)
+        .and_then(|_| build(&format!("^(?s:{pattern})$")))
+        .map_err(|error| {
+            let text = error.to_string();
+            text.rsplit("error: ").next().unwrap_or_default().to_owned()
+        })
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, detail)
+}
+
+fn refusal(error: QueryError) -> Problem {
+    let problem = |status| Problem::new(status, error.to_string());
+    match error {
+        QueryError::InvalidName | QueryError::InvalidTimeout | QueryError::UnknownMember(_) => {
+            problem(StatusCode::BAD_REQUEST)
+        }
+        QueryError::PayloadTooLarge(_) => problem(StatusCode::PAYLOAD_TOO_LARGE),
+        QueryError::RateLimited => problem(StatusCode::TOO_MANY_REQUESTS).with_retry_after(1),
+        QueryError::NotReady | QueryError::Stopped => problem(StatusCode::SERVICE_UNAVAILABLE),
+    }
+}
+
+impl From<QueryReply> for ReplyJson {
+    fn from(reply: QueryReply) -> Self {
+        let mut json = ReplyJson {
+            member: reply.member.to_string(),
+            status: reply.outcome.as_str(),
+            elapsed_ms: thousandths(reply.elapsed.as_secs_f64() * 1000.0),
+            payload: None,
+            payload_base64: None,
+            error: None,
+        };
+        match reply.outcome {
+            QueryOutcome::Response(bytes) => match String::from_utf8(bytes) {
+                Ok(text) => json.payload = Some(text),
+                Err(error) => json.payload_base64 = Some(BASE64.encode(error.as_bytes())),
+            },
+            QueryOutcome::Failed(reason) => json.error = Some(reason),
+            _ => {}
+        }
+        json
+    }
+}

@@ -1,0 +1,58 @@
+//! Metrics of queries and network coordinates, derived from the core's notifications.
+
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+
+use crate::member::{Coordinate, QueryError, QueryOutcome};
+use crate::protocol::Notification;
+
+const QUERIES: &str = "rumord_queries_total";
+const RATE_LIMITED: &str = "rumord_queries_rate_limited_total";
+const REPLIES: &str = "rumord_query_replies_total";
+const COORDINATE_ERROR: &str = "rumord_coordinate_error_ratio";
+
+/// Registers every series in the current recorder.
+pub(super) fn register() {
+    describe_counter!(QUERIES, "Queries sent and received, without retries.");
+    describe_counter!(RATE_LIMITED, "Local queries refused by the rate limit.");
+    describe_counter!(
+        REPLIES,
+        "Per-member results of this node's queries, by status."
+    );
+    describe_gauge!(
+        COORDINATE_ERROR,
+        "Moving average of the relative error of predicted round-trip times."
+    );
+    for direction in ["sent", "received"] {
+        counter!(QUERIES, "direction" => direction).absolute(0);
+    }
+    counter!(RATE_LIMITED).absolute(0);
+    for outcome in [
+        QueryOutcome::Response(Vec::new()),
+        QueryOutcome::Failed(String::new()),
+        QueryOutcome::NoHandler,
+        QueryOutcome::Unsupported,
+        QueryOutcome::TimedOut,
+        QueryOutcome::Unreachable,
+    ] {
+        counter!(REPLIES, "status" => outcome.as_str()).absolute(0);
+    }
+    gauge!(COORDINATE_ERROR).set(Coordinate::INITIAL.error());
+}
+
+/// Updates the current recorder.
+pub(super) fn record(notification: &Notification) {
+    match notification {
+        Notification::QueryStarted(Ok(_)) => counter!(QUERIES, "direction" => "sent").increment(1),
+        Notification::QueryStarted(Err(QueryError::RateLimited)) => {
+            counter!(RATE_LIMITED).increment(1)
+        }
+        Notification::QueryReceived(_) => counter!(QUERIES, "direction" => "received").increment(1),
+        Notification::QueryReplied { reply, .. } => {
+            counter!(REPLIES, "status" => reply.outcome.as_str()).increment(1)
+        }
+        Notification::CoordinateMoved(coordinate) => {
+            gauge!(COORDINATE_ERROR).set(coordinate.error())
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,192 @@
+//! Network coordinates, which predict the round-trip time between any two members.
+//!
+//! Every ack over UDP carries its sender's coordinate if there is room, and the prober moves its
+//! own coordinate by the [`vivaldi`] rule. That needs no additional messages. A node probes only a
+//! few members regularly, so it [fetches](refresh) the other coordinates when a caller wants them.
+//!
+//! Coordinates are not part of the member table and influence no protocol decision.
+
+mod map;
+mod refresh;
+#[cfg(test)]
+mod tests;
+mod vivaldi;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::command::Notification;
+use super::context::Context;
+use super::stats::Rejection;
+use crate::member::{Capability, Coordinate, NameHash};
+use crate::sorted::SortedMap;
+use crate::time::Instant;
+use crate::wire::{
+    self, Ack, CoordinateExchange, Extension, List, Message, MessageV2, PackedCoordinate,
+};
+use refresh::Refresh;
+use vivaldi::MedianFilter;
+
+pub use map::Coordinates;
+
+/// The number of probe periods between scans for members that have left the table.
+const SWEEP_PERIODS: u64 = 64;
+
+#[derive(Clone, Default)]
+struct Peer {
+    samples: MedianFilter,
+    /// The time at which the coordinate last arrived, or a refresh gave up on it.
+    checked_at: Instant,
+}
+
+/// Maintains the local coordinate and caches those of other members.
+#[derive(Clone)]
+pub struct Locator {
+    known: Coordinates,
+    peers: SortedMap<NameHash, Peer>,
+    refresh: Option<Refresh>,
+}
+
+/// Omits the coordinates, which must not affect the state hash.
+impl fmt::Debug for Locator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Locator")
+            .field("refresh", &self.refresh)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Locator {
+    pub fn new(cx: &Context) -> Self {
+        let mut known = Coordinates::default();
+        known
+            .entries_mut()
+            .insert(cx.local.hash, Coordinate::INITIAL);
+        Locator {
+            known,
+            peers: SortedMap::new(),
+            refresh: None,
+        }
+    }
+
+    pub fn coordinates(&self) -> &Coordinates {
+        &self.known
+    }
+
+    fn local(&self, cx: &Context) -> Coordinate {
+        self.known
+            .by_hash(cx.local.hash)
+            .unwrap_or(Coordinate::INITIAL)
+    }
+
+    /// Adds the local coordinate to a finished ack, so that it never displaces gossip.
+    pub fn attach(&self, cx: &Context, peer: NameHash, reply: &mut Message, budget: usize) {
+        if cx.supports(peer, Capability::Coordinates) != Some(true) {
+            return;
+        }
+        let extension = Extension::coordinate(PackedCoordinate::new(&self.local(cx)));
+        if wire::encode(cx.cluster, reply).len() + extension.encoded_bytes() <= budget
+            && let Message::Ack(ack) = reply
+            && ack.gossip.extensions.len() < List::<Extension, 16>::MAX
+        {
+            ack.gossip.extensions.push(extension);
+        }
+    }
+
+    /// Updates the local coordinate from an ack that arrived after `rtt`.
+    pub fn on_ack(&mut self, cx: &mut Context, ack: &Ack, rtt: Duration) {
+        // A rival for this node's name has a coordinate of its own.
+        if ack.sender.member == cx.local.hash {
+            return;
+        }
+        let packed = ack
+            .gossip
+            .extensions
+            .iter()
+            .find_map(Extension::as_coordinate);
+        let Some(remote) = packed.and_then(|packed| self.store(cx, ack.sender.member, packed))
+        else {
+            return;
+        };
+        // A longer round trip measures a paused process rather than the network.
+        if rtt.is_zero() || rtt > cx.config.probe_period {
+            return;
+        }
+        let local = self.local(cx);
+        let rtt = self
+            .peer(ack.sender.member)
+            .samples
+            .add(rtt, local.rtt(&remote));
+        if let Some(moved) = vivaldi::update(&local, &remote, rtt, &mut cx.rngs.coordinates) {
+            self.known.entries_mut().insert(cx.local.hash, moved);
+            cx.notify(Notification::CoordinateMoved(moved));
+        }
+    }
+
+    /// Handles a request for the local coordinate, or the reply to such a request.
+    pub fn on_exchange(
+        &mut self,
+        cx: &mut Context,
+        from: SocketAddr,
+        message: &CoordinateExchange,
+    ) {
+        if message.is_request && cx.table.is_active(message.sender) {
+            self.send(cx, from, false);
+        } else if self.awaits(message.sender) {
+            self.store(cx, message.sender, message.coordinate);
+        }
+    }
+
+    fn send(&self, cx: &mut Context, to: SocketAddr, is_request: bool) {
+        let message = MessageV2::Coordinate(CoordinateExchange {
+            sender: cx.local.hash,
+            coordinate: PackedCoordinate::new(&self.local(cx)),
+            is_request,
+        });
+        cx.send_frame(to, message.encode(cx.cluster));
+    }
+
+    /// Validates and caches the coordinate of another member.
+    fn store(
+        &mut self,
+        cx: &mut Context,
+        member: NameHash,
+        packed: PackedCoordinate,
+    ) -> Option<Coordinate> {
+        let Some(coordinate) = packed.unpack() else {
+            cx.reject(Rejection::Malformed);
+            return None;
+        };
+        self.known.entries_mut().insert(member, coordinate);
+        self.peer(member).checked_at = cx.now;
+        self.on_received(cx, member);
+        Some(coordinate)
+    }
+
+    fn peer(&mut self, member: NameHash) -> &mut Peer {
+        self.peers.get_or_insert_with(member, Peer::default)
+    }
+
+    /// Occasionally drops the members that are no longer listed.
+    pub fn on_period(&mut self, cx: &Context) {
+        if cx.local.periods.is_multiple_of(SWEEP_PERIODS) {
+            self.retain(cx, |member| {
+                cx.table.get(member).is_some_and(|entry| entry.is_shown())
+            });
+        }
+    }
+
+    /// Ends a running refresh and keeps only the local coordinate.
+    pub fn reset(&mut self, cx: &mut Context) {
+        self.end_refresh(cx);
+        self.retain(cx, |_| false);
+    }
+
+    fn retain(&mut self, cx: &Context, keep: impl Fn(NameHash) -> bool) {
+        self.peers.retain(|&member, _| keep(member));
+        self.known
+            .entries_mut()
+            .retain(|&member, _| member == cx.local.hash || keep(member));
+    }
+}

@@ -1,0 +1,65 @@
+//! Routes the message types of wire version 2, over either transport.
+
+use std::net::SocketAddr;
+
+use super::Subsystems;
+use crate::protocol::context::{Context, RequestSource};
+use crate::protocol::outbox::{ExchangeId, StreamId};
+use crate::protocol::stats::{Direction, Rejection, Transport};
+use crate::wire::{Carrier, MessageV2};
+
+impl Subsystems {
+    pub(super) fn on_v2_datagram(&mut self, cx: &mut Context, from: SocketAddr, frame: &[u8]) {
+        match decode(cx, frame, Transport::Datagram) {
+            Some(MessageV2::QueryRequest(request)) => {
+                let bytes = frame.len();
+                self.queries
+                    .on_request(cx, RequestSource::Datagram { from, bytes }, request);
+            }
+            Some(MessageV2::QueryStatus(status)) => self.queries.origin.on_status(cx, status),
+            Some(MessageV2::Coordinate(message)) => self.locator.on_exchange(cx, from, &message),
+            None => {}
+        }
+    }
+
+    pub(super) fn on_v2_request(&mut self, cx: &mut Context, stream: StreamId, frame: &[u8]) {
+        match decode(cx, frame, Transport::Stream) {
+            Some(MessageV2::QueryRequest(request)) => {
+                return self
+                    .queries
+                    .on_request(cx, RequestSource::Stream(stream), request);
+            }
+            Some(_) => cx.reject(Rejection::WrongTransport),
+            None => {}
+        }
+        cx.answer(stream, &[]);
+    }
+
+    pub(super) fn on_v2_reply(&mut self, cx: &mut Context, exchange: ExchangeId, frame: &[u8]) {
+        match decode(cx, frame, Transport::Stream) {
+            Some(MessageV2::QueryStatus(status)) => {
+                self.prober.on_stream_reply(cx, exchange);
+                self.queries.origin.on_status(cx, status);
+            }
+            Some(_) => cx.reject(Rejection::Unsolicited),
+            None => {}
+        }
+    }
+}
+
+/// Decodes a frame and counts it as received or rejected.
+fn decode(cx: &mut Context, frame: &[u8], transport: Transport) -> Option<MessageV2> {
+    let carrier = match transport {
+        Transport::Datagram => Carrier::Datagram,
+        Transport::Stream => Carrier::Stream,
+    };
+    let decoded = MessageV2::decode(cx.cluster, frame, carrier);
+    match decoded {
+        Ok(_) => cx
+            .stats
+            .bytes
+            .add((Direction::Received, transport), frame.len() as u64),
+        Err(error) => cx.reject(error.into()),
+    }
+    decoded.ok()
+}

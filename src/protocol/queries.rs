@@ -1,0 +1,120 @@
+//! Queries: requests to a set of members, each of which replies once.
+//!
+//! The [`origin`] knows every member, so it sends the query directly instead of gossiping it. It
+//! retries until it has each member's result, and so knows when the query is complete and who is
+//! missing. The [`responder`] hands each query to the application at most once and caches the
+//! result for retries. Nothing is stored durably.
+
+mod origin;
+mod replay;
+mod responder;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use super::command::{Notification, QueryAnswer, QueryToken};
+use super::context::{Context, RequestSource};
+use crate::member::{EventName, NodeName, QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError};
+use crate::wire::{MessageV2, QueryBody, QueryRequest, QueryState, QueryStatus};
+use origin::Origin;
+use responder::Responder;
+
+// For the test of the table in `limits`.
+#[cfg(test)]
+pub use {
+    origin::{BURST, OPEN_MAX},
+    responder::{CACHED_MAX, RUNNING_MAX},
+};
+
+/// Both sides of the query protocol.
+#[derive(Clone, Debug)]
+pub struct Queries {
+    pub origin: Origin,
+    pub responder: Responder,
+}
+
+impl Queries {
+    pub fn new(cx: &Context) -> Self {
+        Queries {
+            origin: Origin::new(cx),
+            responder: Responder::default(),
+        }
+    }
+
+    /// Starts a query, or reports why it is refused.
+    pub fn start(
+        &mut self,
+        cx: &mut Context,
+        name: &str,
+        payload: &[u8],
+        members: &[NodeName],
+        timeout: Duration,
+    ) {
+        let opened = validate(name, payload, timeout)
+            .and_then(|body| self.origin.open(cx, body, members, timeout));
+        cx.notify(Notification::QueryStarted(opened.clone()));
+        if let Some(request) = opened.ok().and_then(|id| self.origin.local_request(cx, id))
+            && let Some(status) = self.responder.on_request(cx, request)
+        {
+            self.origin.on_status(cx, status);
+        }
+        self.origin.advance(cx);
+    }
+
+    /// Replies to a request from another member.
+    pub fn on_request(&mut self, cx: &mut Context, source: RequestSource, request: QueryRequest) {
+        let status = self.responder.on_request(cx, request);
+        match (source, status) {
+            (RequestSource::Stream(stream), status) => {
+                let frame = status.map(|status| MessageV2::QueryStatus(status).encode(cx.cluster));
+                cx.answer_frames(stream, frame.into_iter().collect());
+            }
+            (RequestSource::Datagram { .. }, Some(status)) => self.send_status(cx, status),
+            (RequestSource::Datagram { .. }, None) => {}
+        }
+    }
+
+    /// Records the application's answer, and pushes it if the origin allows that.
+    pub fn answer(&mut self, cx: &mut Context, token: QueryToken, answer: QueryAnswer) {
+        if let Some(status) = self.responder.answer(token, answer) {
+            self.send_status(cx, status);
+        }
+    }
+
+    /// Sends `status` to the origin's advertised address, because a source address can be forged.
+    fn send_status(&mut self, cx: &mut Context, status: QueryStatus) {
+        let header = status.header;
+        if header.origin.member == cx.local.hash {
+            return self.origin.on_status(cx, status);
+        }
+        let Some(address) = cx.address_of(header.origin.member) else {
+            return;
+        };
+        let mut frame = MessageV2::QueryStatus(status).encode(cx.cluster);
+        if frame.len() > cx.datagram_budget() || !self.responder.admit_udp(header) {
+            let state = QueryState::Truncated;
+            frame = MessageV2::QueryStatus(QueryStatus { header, state }).encode(cx.cluster);
+        }
+        cx.send_frame(address, frame);
+    }
+
+    /// Ends the local queries. The responder keeps its state, so that no handler runs twice.
+    pub fn reset(&mut self, cx: &mut Context) {
+        self.origin.expire_all(cx);
+    }
+}
+
+fn validate(name: &str, payload: &[u8], timeout: Duration) -> Result<QueryBody, QueryError> {
+    let name = EventName::new(name).map_err(|_| QueryError::InvalidName)?;
+    if payload.len() > QUERY_BYTES_MAX {
+        return Err(QueryError::PayloadTooLarge(payload.len()));
+    }
+    if timeout.is_zero() || timeout > QUERY_TIMEOUT_MAX {
+        return Err(QueryError::InvalidTimeout);
+    }
+    Ok(QueryBody {
+        name,
+        payload: payload.to_vec().into(),
+    })
+}

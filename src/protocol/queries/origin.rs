@@ -1,0 +1,411 @@
+//! Sends queries, retries them and collects the results.
+//!
+//! The origin controls how much can arrive at once, whatever the size of the cluster. At most
+//! [`WINDOW`] UDP requests await a reply, and at most [`PUSH_CREDITS`] members may send their result
+//! unprompted. The other members are polled. Messages that exceed a datagram use at most
+//! [`STREAMS_MAX`] TCP connections. All open queries share these limits and take turns.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::member::{
+    Capability, Generation, NameHash, NodeName, QueryError, QueryOutcome, QueryReply,
+};
+use crate::protocol::command::Notification;
+use crate::protocol::common::TokenBucket;
+use crate::protocol::context::{Context, Exchange, Life, Timer};
+use crate::sorted::{SortedMap, SortedSet};
+use crate::time::Instant;
+use crate::wire::{
+    MessageV2, QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus, Target,
+};
+
+/// The maximum number of open queries.
+pub const OPEN_MAX: usize = 32;
+/// The number of queries that may start without a pause.
+pub const BURST: u32 = 100;
+const QUERIES_PER_SECOND: u32 = 20;
+pub const WINDOW: usize = 128;
+pub const PUSH_CREDITS: usize = 128;
+const STREAMS_MAX: usize = 16;
+const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
+/// The bounds of the retry interval, which is a quarter of the query's age.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+/// After this many unanswered requests, the next is also sent over TCP in case UDP is blocked.
+const UDP_ATTEMPTS: u32 = 4;
+/// The maximum size of a request without its name and payload.
+const REQUEST_OVERHEAD: usize = 64;
+
+/// A query id and a recipient.
+type Key = (u64, NameHash);
+
+/// A member whose result is outstanding.
+#[derive(Clone, Debug)]
+struct Recipient {
+    name: NodeName,
+    generation: Generation,
+    has_acked: bool,
+    is_truncated: bool,
+    /// The number of UDP requests since the last reply or TCP attempt.
+    unanswered: u32,
+    /// The time of the entry in [`Origin::retries`], if there is one.
+    retry_at: Option<Instant>,
+}
+
+#[derive(Clone, Debug)]
+struct OpenQuery {
+    origin: Target,
+    body: QueryBody,
+    started: Instant,
+    deadline: Instant,
+    recipients: BTreeMap<NameHash, Recipient>,
+    /// Recipients that wait for room in the window.
+    udp_queue: VecDeque<NameHash>,
+    /// Recipients that wait for a connection.
+    tcp_queue: VecDeque<NameHash>,
+}
+
+/// The sending side of queries.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    last_id: u64,
+    rate: TokenBucket,
+    open: SortedMap<u64, OpenQuery>,
+    /// The ids of the queries that last took a recipient from their UDP and TCP queues.
+    udp_turn: u64,
+    tcp_turn: u64,
+    retries: BTreeSet<(Instant, Key)>,
+    window: SortedSet<Key>,
+    push_credits: SortedSet<Key>,
+    streams: SortedSet<Key>,
+}
+
+impl Origin {
+    pub(super) fn new(cx: &Context) -> Self {
+        Origin {
+            last_id: 0,
+            // The bucket allows one overdraft.
+            rate: TokenBucket::new(QUERIES_PER_SECOND, BURST - 1, cx.now),
+            open: SortedMap::new(),
+            udp_turn: 0,
+            tcp_turn: 0,
+            retries: BTreeSet::new(),
+            window: SortedSet::new(),
+            push_credits: SortedSet::new(),
+            streams: SortedSet::new(),
+        }
+    }
+
+    /// Registers a query and returns its id. [`Self::advance`] sends it.
+    pub(super) fn open(
+        &mut self,
+        cx: &Context,
+        body: QueryBody,
+        members: &[NodeName],
+        timeout: Duration,
+    ) -> Result<u64, QueryError> {
+        let origin = cx
+            .target(cx.local.hash)
+            .filter(|_| cx.life == Life::Ready)
+            .ok_or(QueryError::NotReady)?;
+        if self.open.len() >= OPEN_MAX || !self.rate.wait(cx.now).is_zero() {
+            return Err(QueryError::RateLimited);
+        }
+        self.rate.take(cx.now, 1);
+        let recipient = |name: &NodeName| Recipient {
+            name: name.clone(),
+            generation: cx
+                .target(name.hash())
+                .map_or(Generation(0), |target| target.generation),
+            has_acked: false,
+            is_truncated: false,
+            unanswered: 0,
+            retry_at: None,
+        };
+        let recipients: BTreeMap<_, _> = members
+            .iter()
+            .map(|name| (name.hash(), recipient(name)))
+            .collect();
+        let query = OpenQuery {
+            origin,
+            body,
+            started: cx.now,
+            deadline: cx.now + timeout,
+            udp_queue: recipients
+                .keys()
+                .copied()
+                .filter(|&member| member != origin.member)
+                .collect(),
+            tcp_queue: VecDeque::new(),
+            recipients,
+        };
+        self.last_id += 1;
+        self.open.insert(self.last_id, query);
+        Ok(self.last_id)
+    }
+
+    /// The request for this node itself, if it is a recipient.
+    pub(super) fn local_request(&self, cx: &Context, id: u64) -> Option<QueryRequest> {
+        self.request(cx, (id, cx.local.hash), true)
+    }
+
+    /// Handles a recipient's ack or result. Duplicates are ignored.
+    pub fn on_status(&mut self, cx: &mut Context, status: QueryStatus) {
+        let key = (status.header.id, status.header.recipient.member);
+        if self.header(key) != Some(status.header) {
+            return;
+        }
+        match status.state {
+            QueryState::Running => self.on_ack(cx, key, false),
+            QueryState::Truncated => self.on_ack(cx, key, true),
+            QueryState::NoHandler => self.finish(cx, key, QueryOutcome::NoHandler),
+            QueryState::Evicted => {
+                let reason = "newer queries displaced this one; send fewer at once";
+                self.finish(cx, key, QueryOutcome::Failed(reason.into()));
+            }
+            QueryState::Failed(reason) => {
+                let reason = String::from_utf8_lossy(&reason).into_owned();
+                self.finish(cx, key, QueryOutcome::Failed(reason));
+            }
+            QueryState::Response(bytes) => {
+                self.finish(cx, key, QueryOutcome::Response(bytes.into_vec()))
+            }
+        }
+        self.advance(cx);
+    }
+
+    /// Frees the window slot. The scheduled retry remains and becomes a poll.
+    fn on_ack(&mut self, cx: &Context, key: Key, is_truncated: bool) {
+        self.window.remove(&key);
+        let Some(recipient) = self.recipient(key) else {
+            return;
+        };
+        recipient.has_acked = true;
+        recipient.unanswered = 0;
+        recipient.is_truncated |= is_truncated;
+        if is_truncated && let Some(at) = &mut recipient.retry_at {
+            let scheduled = std::mem::replace(at, cx.now);
+            self.retries.remove(&(scheduled, key));
+            self.retries.insert((cx.now, key));
+        }
+    }
+
+    /// Handles the end of the connection to `member`.
+    pub fn on_stream_ended(&mut self, cx: &mut Context, id: u64, member: NameHash) {
+        self.streams.remove(&(id, member));
+        self.advance(cx);
+    }
+
+    /// Times out all open queries and forgets their connections.
+    pub(super) fn expire_all(&mut self, cx: &mut Context) {
+        self.open
+            .values_mut()
+            .for_each(|query| query.deadline = cx.now);
+        self.streams = SortedSet::new();
+        self.advance(cx);
+    }
+
+    /// Applies timeouts, sends what the limits allow, ends complete queries and sets the timer.
+    pub fn advance(&mut self, cx: &mut Context) {
+        self.expire(cx);
+        self.queue_retries(cx);
+        while self.window.len() < WINDOW
+            && let Some(key) = take_turn(&mut self.open, &mut self.udp_turn, |it| &mut it.udp_queue)
+        {
+            self.contact(cx, key);
+        }
+        while self.streams.len() < STREAMS_MAX
+            && let Some(key) = take_turn(&mut self.open, &mut self.tcp_turn, |it| &mut it.tcp_queue)
+        {
+            self.send_tcp(cx, key);
+            self.schedule_retry(cx, key);
+        }
+        self.open.retain(|&id, query| {
+            if query.recipients.is_empty() {
+                cx.notify(Notification::QueryFinished { id });
+            }
+            !query.recipients.is_empty()
+        });
+        let deadlines = self.open.values().map(|query| query.deadline);
+        match deadlines
+            .chain(self.retries.first().map(|&(at, _)| at))
+            .min()
+        {
+            Some(at) => cx.timers.set(Timer::Queries, cx.now, at.since(cx.now)),
+            None => cx.timers.cancel(Timer::Queries),
+        }
+    }
+
+    fn expire(&mut self, cx: &mut Context) {
+        let mut expired = Vec::new();
+        for (&id, query) in self
+            .open
+            .iter()
+            .filter(|(_, query)| query.deadline <= cx.now)
+        {
+            expired.extend(
+                query
+                    .recipients
+                    .iter()
+                    .map(|(&member, it)| ((id, member), it.has_acked)),
+            );
+        }
+        for (key, has_acked) in expired {
+            let outcome = if has_acked {
+                QueryOutcome::TimedOut
+            } else {
+                QueryOutcome::Unreachable
+            };
+            self.finish(cx, key, outcome);
+        }
+    }
+
+    fn queue_retries(&mut self, cx: &Context) {
+        while let Some(&(at, key @ (id, member))) = self.retries.first()
+            && at <= cx.now
+        {
+            self.retries.pop_first();
+            self.window.remove(&key);
+            if let Some(query) = self.open.get_mut(&id)
+                && let Some(recipient) = query.recipients.get_mut(&member)
+            {
+                recipient.retry_at = None;
+                query.udp_queue.push_back(member);
+            }
+        }
+    }
+
+    /// Sends the next request to a recipient, unless the table shows that it cannot reply.
+    fn contact(&mut self, cx: &mut Context, key @ (_, member): Key) {
+        let Some(header) = self.header(key) else {
+            return;
+        };
+        if !cx.table.is_active(member) || cx.target(member) != Some(header.recipient) {
+            return self.finish(cx, key, QueryOutcome::Unreachable);
+        }
+        match cx.supports(member, Capability::Queries) {
+            Some(true) => self.send(cx, key),
+            Some(false) => self.finish(cx, key, QueryOutcome::Unsupported),
+            None => self.schedule_retry(cx, key),
+        }
+    }
+
+    fn send(&mut self, cx: &mut Context, key @ (id, member): Key) {
+        let Some(query) = self.open.get_mut(&id) else {
+            return;
+        };
+        let Some(recipient) = query.recipients.get_mut(&member) else {
+            return;
+        };
+        let bytes = REQUEST_OVERHEAD + query.body.name.as_str().len() + query.body.payload.len();
+        if recipient.is_truncated || (!recipient.has_acked && bytes > cx.datagram_budget()) {
+            return query.tcp_queue.push_back(member);
+        }
+        recipient.unanswered += 1;
+        // Crashed members must not occupy all connections.
+        if recipient.unanswered > UDP_ATTEMPTS && self.streams.len() < STREAMS_MAX / 2 {
+            recipient.unanswered = 0;
+            self.send_tcp(cx, key);
+        }
+        if let (Some(address), Some(frame)) = (cx.address_of(member), self.frame(cx, key)) {
+            cx.send_frame(address, frame);
+            self.window.insert(key);
+        }
+        self.schedule_retry(cx, key);
+    }
+
+    fn send_tcp(&mut self, cx: &mut Context, key @ (id, member): Key) {
+        if !self.streams.contains(&key)
+            && let (Some(address), Some(frame)) = (cx.address_of(member), self.frame(cx, key))
+        {
+            self.streams.insert(key);
+            let (exchange, purpose) = (cx.new_exchange_id(), Exchange::Query { id, member });
+            cx.open_frames(exchange, purpose, address, vec![frame], STREAM_TIMEOUT);
+        }
+    }
+
+    fn schedule_retry(&mut self, cx: &Context, key @ (id, member): Key) {
+        if let Some(query) = self.open.get_mut(&id)
+            && let Some(recipient) = query.recipients.get_mut(&member)
+        {
+            let at = cx.now + (cx.now.since(query.started) / 4).clamp(RETRY_MIN, RETRY_MAX);
+            recipient.retry_at = Some(at);
+            self.retries.insert((at, key));
+        }
+    }
+
+    /// Reports a recipient's outcome and frees its share of the limits.
+    fn finish(&mut self, cx: &mut Context, key @ (id, member): Key, outcome: QueryOutcome) {
+        if let Some(query) = self.open.get_mut(&id)
+            && let Some(recipient) = query.recipients.remove(&member)
+        {
+            self.window.remove(&key);
+            self.push_credits.remove(&key);
+            if let Some(at) = recipient.retry_at {
+                self.retries.remove(&(at, key));
+            }
+            let reply = QueryReply {
+                member: recipient.name,
+                outcome,
+                elapsed: cx.now.since(query.started),
+            };
+            cx.notify(Notification::QueryReplied { id, reply });
+        }
+    }
+
+    /// Encodes the next request, with a push credit if one is available.
+    fn frame(&mut self, cx: &Context, key: Key) -> Option<Vec<u8>> {
+        let may_push = self.push_credits.len() < PUSH_CREDITS || self.push_credits.contains(&key);
+        let request = self.request(cx, key, may_push)?;
+        if may_push {
+            self.push_credits.insert(key);
+        }
+        Some(MessageV2::QueryRequest(request).encode(cx.cluster))
+    }
+
+    fn request(
+        &self,
+        cx: &Context,
+        key @ (id, member): Key,
+        may_push: bool,
+    ) -> Option<QueryRequest> {
+        let query = self.open.get(&id)?;
+        Some(QueryRequest {
+            header: self.header(key)?,
+            remaining_ms: query.deadline.since(cx.now).as_micros().div_ceil(1000) as u32,
+            may_push,
+            body: (!query.recipients.get(&member)?.has_acked).then(|| query.body.clone()),
+        })
+    }
+
+    /// The header of the messages for `key`, while its result is outstanding.
+    fn header(&self, (id, member): Key) -> Option<QueryHeader> {
+        let query = self.open.get(&id)?;
+        let generation = query.recipients.get(&member)?.generation;
+        Some(QueryHeader {
+            origin: query.origin,
+            id,
+            recipient: Target { member, generation },
+        })
+    }
+
+    fn recipient(&mut self, (id, member): Key) -> Option<&mut Recipient> {
+        self.open.get_mut(&id)?.recipients.get_mut(&member)
+    }
+}
+
+/// Takes a recipient from the first non-empty queue after that of the query `turn`, cyclically.
+fn take_turn(
+    open: &mut SortedMap<u64, OpenQuery>,
+    turn: &mut u64,
+    queue: fn(&mut OpenQuery) -> &mut VecDeque<NameHash>,
+) -> Option<Key> {
+    let (id, queue) = open
+        .iter_mut()
+        .map(|(&id, query)| (id, queue(query)))
+        .filter(|(_, queue)| !queue.is_empty())
+        .min_by_key(|&(id, _)| (id <= *turn, id))?;
+    *turn = id;
+    Some((id, queue.pop_front()?))
+}
