@@ -113,7 +113,7 @@ enum Command {
     /// Set or remove the agent's tags
     #[command(subcommand, alias = "tag")]
     Tags(tags::Command),
-    /// Register or deregister a service
+    /// List, register or deregister service instances
     #[command(subcommand, alias = "services")]
     Service(service::Command),
     /// Turn maintenance mode on or off

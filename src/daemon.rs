@@ -10,6 +10,8 @@
 mod agent;
 #[cfg(feature = "status")]
 mod catalog;
+#[cfg(feature = "daemon")]
+mod checks;
 #[cfg(feature = "store")]
 pub mod credentials;
 #[cfg(feature = "store")]
@@ -25,6 +27,8 @@ mod json;
 pub mod keyring;
 #[cfg(feature = "daemon")]
 mod process;
+#[cfg(feature = "status")]
+mod services;
 #[cfg(feature = "daemon")]
 pub mod settings;
 #[cfg(feature = "store")]

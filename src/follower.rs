@@ -191,7 +191,7 @@ impl Follower {
         make: M,
     ) -> crate::node::Endpoints<M> {
         let shared = Arc::clone(&self.0.shared);
-        let shown = move || shared.view.load().endpoints(&selection);
+        let shown = move || crate::node::Endpoint::keyed(&shared.view.load().instances(&selection));
         crate::node::Endpoints::new(Box::new(shown), self.changes(), make)
     }
 }

@@ -85,7 +85,7 @@
 //! | `status` | `store`, and the web page and read-only API as an axum router |
 //! | `daemon` (default) | `status`, and settings, DNS, handlers, TLS and the `rumord` binary |
 //!
-//! Features are additive. CI limits the dependency tree to 35 crates without features and 53 with
+//! Features are additive. CI limits the dependency tree to 35 crates without features and 55 with
 //! `runtime`.
 //!
 //! # Versions

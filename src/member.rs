@@ -7,6 +7,8 @@ mod attribute;
 mod capability;
 mod coordinate;
 mod event_range;
+mod health;
+mod instance;
 mod keyring;
 mod metadata;
 mod name;
@@ -14,13 +16,17 @@ mod query;
 mod record;
 mod remembered;
 pub mod ring;
+mod services;
 mod standing;
+pub(crate) mod tags;
 mod user_event;
 
 pub use attribute::Attribute;
 pub use capability::Capability;
 pub use coordinate::Coordinate;
 pub use event_range::EventRange;
+pub use health::{Availability, Health, ParseHealthError};
+pub use instance::{CHECKS_MAX, Check, INSTANCES_MAX, ServiceError, ServiceInstance};
 pub use keyring::{
     KEY_BYTES, KEYRING_ENTRIES_MAX, KEYS_MAX, Key, KeyId, Keyring, KeyringChange, KeyringEntry,
     KeyringError, MalformedKeyring, Stamp,
@@ -34,6 +40,9 @@ pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
 pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;
+#[cfg(feature = "runtime")]
+pub(crate) use services::initial_metadata;
+pub use services::{ServiceChange, ServiceSet};
 pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};
 pub use user_event::{
     Delivery, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EventError, EventKey, EventName,

@@ -37,11 +37,14 @@ pub use crypto::key_text;
 pub use crypto::rejected_sources::{Strangeness, Stranger};
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;
-pub use driver::command::{DescribeError, Described, Expected, LeaveReport, MetadataVersion};
+pub use driver::command::{
+    DescribeError, Described, Expected, LeaveReport, MetadataVersion, RegisterError,
+};
 pub use driver::publisher::sampling::SampleGuard;
 pub use error::{AddressError, Fault, StartError, Stopped};
 pub use events::backlog::{BACKLOG_BYTES_MAX, BACKLOG_EVENTS_MAX, Backlog, Place};
 pub use events::first_second::FirstSecond;
+pub use events::health::HealthEvent;
 pub use events::log::{
     EVENT_AGE_MAX, EVENT_BYTES_MAX, EVENTS_MAX, EventLog, IDS_PER_GENERATION, KeyConflict,
     LogEntry, Logged, Lookup, Page, Reservation, Reset,
@@ -58,6 +61,9 @@ pub use options::{Observer, Options};
 pub use queries::query::Query;
 pub use queries::replies::QueryReplies;
 pub use queries::responder::{IncomingQuery, Responder};
+pub use snapshot::instances::DiscoveredInstance;
+#[cfg(feature = "follower")]
+pub(crate) use snapshot::instances::Provider;
 pub use snapshot::quality::{Mistake, Quality};
 pub use snapshot::selection::Selection;
 pub use snapshot::{

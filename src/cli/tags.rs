@@ -20,7 +20,7 @@ type Tags = BTreeMap<String, String>;
 
 /// Subcommands of `rumord tags`.
 #[derive(Subcommand, Debug)]
-#[command(after_help = "Changes last until the agent restarts with its configured tags.")]
+#[command(after_help = "Without --persist, changes last until the agent restarts.")]
 pub(super) enum Command {
     /// Add or update tags, keeping the others
     #[command(alias = "add")]
@@ -39,6 +39,9 @@ pub(super) struct SetArguments {
     /// Tags to set. A bare key has an empty value
     #[arg(required = true, value_name = "KEY[=VALUE]")]
     tags: Vec<String>,
+    /// Save the resulting tags in the agent's data directory
+    #[arg(long)]
+    persist: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -52,6 +55,9 @@ pub(super) struct UnsetArguments {
     /// Keys of the tags to remove
     #[arg(required = true, value_name = "KEY", value_delimiter = ',')]
     keys: Vec<String>,
+    /// Save the resulting tags in the agent's data directory
+    #[arg(long)]
+    persist: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -75,7 +81,10 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
                 tags.extend(given.clone());
                 Ok(())
             };
-            (change(&arguments.target.client()?, add)?, arguments.format)
+            (
+                change(&arguments.target.client()?, arguments.persist, add)?,
+                arguments.format,
+            )
         }
         Command::Unset(arguments) => {
             for tag in arguments.keys.iter().filter(|key| key.contains('=')) {
@@ -86,7 +95,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
                 Ok(())
             };
             (
-                change(&arguments.target.client()?, remove)?,
+                change(&arguments.target.client()?, arguments.persist, remove)?,
                 arguments.format,
             )
         }
@@ -108,6 +117,7 @@ fn check_bare_keys(arguments: &[String], current: &Tags) -> Result<(), Failure> 
 /// Applies `edit` with compare-and-swap, retrying on conflict. Returns the resulting tags.
 fn change(
     client: &Client,
+    persist: bool,
     edit: impl Fn(&mut Tags) -> Result<(), Failure>,
 ) -> Result<Tags, Failure> {
     for _ in 0..TRIES_MAX {
@@ -115,11 +125,12 @@ fn change(
         let mut tags: Tags = super::api::read(&answer.body)?;
         let before = tags.clone();
         edit(&mut tags)?;
-        if tags == before {
+        if tags == before && !persist {
             return Ok(tags);
         }
         let body: Value = json!(tags);
-        let answer = client.put(PATH, &body, answer.etag.as_deref(), WAIT)?;
+        let path = format!("{PATH}{}", if persist { "?persist" } else { "" });
+        let answer = client.put(&path, &body, answer.etag.as_deref(), WAIT)?;
         if answer.status != 412 {
             return answer.done().map(|_| tags);
         }

@@ -122,6 +122,7 @@ fn show(
             }
         }
         feed.explain(model.wanted_explanation());
+        feed.show_services(model.open.services);
     }
 }
 

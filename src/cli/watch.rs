@@ -45,7 +45,7 @@ pub(super) struct Arguments {
 /// The event kinds. Aliases cover Serf's names and omitting the `member-` prefix.
 fn kinds() -> impl Iterator<Item = PossibleValue> {
     let names = EventKind::ALL.iter().map(|kind| kind.as_str());
-    names.chain(["user", "gap"]).map(|name| {
+    names.chain(["user", "gap", "service-health"]).map(|name| {
         let serf = match name {
             "member-up" => "member-join",
             "member-dead" => "member-failed",
@@ -174,6 +174,11 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
             false => format!(" {from} -> {to}"),
         };
         line.push_str(&escape(&change));
+    }
+    if let [Some(instance), Some(previous), Some(health), Some(reason)] =
+        ["instance", "previous", "health", "reason"].map(text)
+    {
+        line.push_str(escape(&format!(" {instance} {previous} -> {health} {reason}")).trim_end());
     }
     line.push_str(&user_details(event));
     if let ("gap", Some(origin)) = (kind, text("origin")) {

@@ -14,17 +14,18 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::credentials::{CredentialError, Credentials};
 use super::dns;
 use super::handlers::Callers;
-use super::http::{self, State, Writes};
+use super::http::{self, Membership, State, Writes};
 use super::keyring::{self, KeyringError, RingFile};
 use super::process::reload::{Reloader, Reread};
 use super::process::shutdown::Serving;
 use super::process::signals::{Hangups, Requests, StdinRole};
 use super::process::supervisor::{self, Supervisor};
 use super::ready::Ready;
+use super::services::{self, Registry, Restored, Views};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::{self, LoggingError, Metrics, Telemetry};
-use crate::member::{Generation, Keyring, NodeId};
+use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::{self, Fault, Node, Options, StartError, Store};
 
 /// The reason why an agent failed to start or to shut down gracefully.
@@ -139,9 +140,10 @@ pub(crate) async fn run_configured(
     let writes = decide_writes(&settings)?;
     let credentials = Arc::new(Credentials::load(&settings.http_security)?);
     let store = open_store(&settings)?;
+    let (restored, metadata) = restore_services(&settings)?;
     let options = Options {
         keyring: load_keys(&settings, &store)?,
-        ..options(&settings, &store)
+        ..options(&settings, &store, metadata)
     };
     let listener = bind_http(settings.http).await?;
     let names = bind_dns(settings.dns).await?;
@@ -168,13 +170,20 @@ pub(crate) async fn run_configured(
         credentials: Arc::clone(&credentials),
         dns: names.as_ref().map(|sockets| sockets.address),
     };
+    let registry = registry(restored, node.clone());
+    let services = (
+        registry.clone(),
+        Arc::new(Views::new(settings.keep_suspects)),
+    );
     let dns = state.dns;
     let names = names.map(|sockets| serve_dns(sockets, &state, &settings.dns_zone));
-    let server = listener.map(|(listener, address)| Server::start(listener, address, state));
+    let server =
+        listener.map(|(listener, address)| Server::start(listener, address, state, services));
     announce(&node, server.as_ref().map(|server| server.address), dns);
     supervisor.ready();
     let _background = Background {
         node: &node,
+        registry: registry.clone(),
         metrics,
         supervisor: &supervisor,
     }
@@ -182,6 +191,7 @@ pub(crate) async fn run_configured(
     let leave_timeout = settings.leave_timeout;
     let reloader = Reloader {
         reread,
+        registry,
         node: node.clone(),
         log: log.level(),
         store: Arc::clone(&store),
@@ -201,9 +211,10 @@ pub(crate) async fn run_configured(
     serving.until_shutdown(&node, &mut requests).await
 }
 
-/// Background tasks for metrics and the service manager.
+/// Background tasks for health checks, metrics and the service manager.
 struct Background<'a> {
     node: &'a Node,
+    registry: Registry,
     metrics: Arc<Metrics>,
     supervisor: &'a Arc<Supervisor>,
 }
@@ -213,6 +224,7 @@ impl Background<'_> {
     fn start(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         let (node, supervisor) = (self.node, self.supervisor);
+        tasks.spawn(self.registry.run_checks());
         tasks.spawn(telemetry::upkeep(Arc::clone(&self.metrics)));
         tasks.spawn(telemetry::measure_convergence(
             node.converged(),
@@ -232,7 +244,12 @@ pub(super) struct Server {
 }
 
 impl Server {
-    fn start(listener: TcpListener, address: SocketAddr, state: State) -> Self {
+    fn start(
+        listener: TcpListener,
+        address: SocketAddr,
+        state: State,
+        services: (Registry, Arc<Views>),
+    ) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
             let _ = stopped.await;
@@ -240,7 +257,7 @@ impl Server {
         Server {
             address,
             stop,
-            task: tokio::spawn(http::serve(listener, state, shutdown)),
+            task: tokio::spawn(http::serve_agent(listener, state, services, shutdown)),
         }
     }
 
@@ -321,20 +338,45 @@ fn serve_dns(sockets: dns::Sockets, state: &State, zone: &dns::Zone) -> JoinSet<
 }
 
 /// Builds the node's options, except for the keyring and the observer.
-fn options(settings: &Settings, store: &Arc<SqliteStore>) -> Options {
+fn options(settings: &Settings, store: &Arc<SqliteStore>, metadata: Metadata) -> Options {
     Options {
         cluster: settings.cluster.clone(),
         bind: settings.bind,
         advertise: settings.advertise,
         join: settings.join.clone(),
-        tags: settings.tags.clone(),
-        services: settings.services.clone(),
+        tags: metadata.tags,
+        services: metadata.services,
         config: settings.protocol.clone(),
         sealing: settings.sealing.mode(),
         leave_timeout: settings.leave_timeout,
         store: Arc::clone(store) as Arc<dyn Store>,
         ..Options::new(settings.name.clone(), store.generation(), store.node_id())
     }
+}
+
+/// Combines the configured and the saved tags and services.
+fn restore_services(settings: &AgentConfig) -> Result<(Restored, Metadata), RunError> {
+    let data_dir = settings.data_dir.as_deref();
+    let definitions = settings.all_definitions().map_err(StartError::Instances)?;
+    definitions
+        .validate(&settings.tags)
+        .map_err(|error| StartError::Instances(error.to_string()))?;
+    Restored::load(&settings.tags, &definitions, data_dir).map_err(|error| {
+        RunError::Store(StoreError::File {
+            path: settings
+                .data_dir
+                .clone()
+                .unwrap_or_default()
+                .join(services::FILE_NAME),
+            reason: error.to_string(),
+        })
+    })
+}
+
+fn registry(restored: Restored, node: Node) -> Registry {
+    Registry::new(restored, move |changes, expected| {
+        Membership::change_services(&node, changes, expected)
+    })
 }
 
 /// Loads the gossip keys and has the store save later changes to them.

@@ -8,7 +8,9 @@ pub(super) mod schema;
 
 #[cfg(test)]
 pub(super) use self::event::tests;
-pub(super) use self::event::{EventJson, GAP_KIND, GapJson, USER_KIND, delivery, kind};
+pub(super) use self::event::{
+    EventJson, GAP_KIND, GapJson, HEALTH_KIND, USER_KIND, delivery, kind,
+};
 pub(super) use self::evidence::{
     EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, probes, text,
 };

@@ -17,6 +17,7 @@ mod metadata;
 mod render;
 mod security;
 pub(crate) mod serf;
+mod services;
 mod sources;
 mod suggest;
 mod targets;
@@ -37,13 +38,15 @@ use crate::protocol::Config;
 
 use super::dns::Zone;
 use super::handlers::{Signing, Target};
+use super::services::Definitions;
 
+pub(crate) use crate::member::tags::split_tag;
 pub(crate) use addresses::{DEFAULT_HTTP_PORT, http_listen_address, join_addresses};
 pub use choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
 pub use error::SettingsError;
 pub use flags::Flags;
 pub use keys::{Key, Kind, all as keys};
-pub(crate) use metadata::{add_tag, split_tag, tag_list_warning};
+pub(crate) use metadata::{add_tag, tag_list_warning};
 pub use render::default_file;
 pub use security::HttpSecurity;
 pub(crate) use values::{Text, parse_member_name};
@@ -173,6 +176,10 @@ pub(crate) struct AgentConfig {
     pub(crate) settings: Settings,
     /// `bind` and `advertise` as written. The node resolves them when it starts.
     pub(crate) gossip: GossipAddresses,
+    /// The services and checks defined in tables or files of their own.
+    pub(crate) definitions: Definitions,
+    /// Whether discovery treats suspect members as alive.
+    pub(crate) keep_suspects: bool,
     /// The size limit of the stored event log. The default depends on the data directory.
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
@@ -196,6 +203,8 @@ impl From<Settings> for AgentConfig {
         AgentConfig {
             gossip: GossipAddresses::literal(settings.bind, settings.advertise),
             settings,
+            definitions: Definitions::default(),
+            keep_suspects: false,
             event_retention_size: None,
             warnings: Vec::new(),
             signing: Signing::new(),

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use serde::Deserialize;
 
 use crate::member::ring::Ring;
-use crate::member::{Generation, NodeName, Service, Status, Tags};
-use crate::node::Selection;
+use crate::member::{Generation, NodeName, Service, ServiceSet, Status, Tags};
+use crate::node::{DiscoveredInstance, Provider, Selection};
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -37,9 +37,9 @@ pub struct FollowedMember {
     pub status: Status,
     /// The member's generation, which increases with each restart.
     pub generation: Generation,
-    /// The member's tags.
+    /// The member's tags, and the [attributes](crate::member::Attribute) that encode its instances.
     pub tags: Tags,
-    /// Services, sorted by name.
+    /// At most one usable instance per service, sorted by name.
     pub services: Vec<Service>,
     /// Whether the member is in maintenance.
     pub in_maintenance: bool,
@@ -48,12 +48,16 @@ pub struct FollowedMember {
 }
 
 impl FollowedMember {
-    /// The address of the service `name`: the member's IP address with the service's port.
+    /// The address of the member's first instance of the service `name` that has no critical check.
     #[must_use]
     pub fn service_address(&self, name: &str) -> Option<SocketAddr> {
-        let called = |it: &&Service| it.name.as_str().eq_ignore_ascii_case(name);
-        let port = self.services.iter().find(called)?.port;
-        Some((self.address?.ip(), port).into())
+        self.service_set().address(name, self.address?.ip())
+    }
+
+    /// Decodes all of the member's service instances and checks.
+    #[must_use]
+    pub fn service_set(&self) -> ServiceSet {
+        ServiceSet::decode(&self.tags, &self.services)
     }
 }
 
@@ -70,7 +74,8 @@ impl View {
         &'a self,
         selection: &'a Selection,
     ) -> impl Iterator<Item = &'a FollowedMember> {
-        self.of(Status::Alive, selection)
+        let members = self.members.iter();
+        members.filter(|it| it.status == Status::Alive && selection.fits(&it.tags, &it.services))
     }
 
     /// The hash ring of the selected members. All nodes with the same fingerprint compute the same
@@ -83,41 +88,25 @@ impl View {
         Ring::new(selected.map(|it| selection.place(&it.name, &it.tags, &it.services)))
     }
 
-    fn of<'a>(
-        &'a self,
-        status: Status,
-        selection: &'a Selection,
-    ) -> impl Iterator<Item = &'a FollowedMember> {
-        let members = self.members.iter();
-        members.filter(move |it| it.status == status && selection.fits(&it.tags, &it.services))
-    }
-
     pub(super) fn is_of_an_isolated_agent(&self) -> bool {
         self.members.iter().any(|it| it.isolated_verdict)
     }
 
-    /// The selected service's endpoints on alive members, or on suspect ones if there are none.
-    #[cfg(feature = "tower")]
-    pub(super) fn endpoints(
-        &self,
-        selection: &Selection,
-    ) -> BTreeMap<NodeName, crate::node::Endpoint> {
-        let endpoint = |it: &FollowedMember| {
-            let address = it.service_address(selection.service()?)?;
-            let member = it.name.clone();
-            let endpoint = crate::node::Endpoint {
-                member: member.clone(),
-                address,
-                generation: it.generation,
-            };
-            (!it.in_maintenance).then_some((member, endpoint))
-        };
-        let of = |status| self.of(status, selection).filter_map(endpoint);
-        let alive: BTreeMap<_, _> = of(Status::Alive).collect();
-        match alive.is_empty() {
-            true => of(Status::Suspect).collect(),
-            false => alive,
-        }
+    /// The instances of the selected service that should receive traffic. See
+    /// [`Snapshot::instances`](crate::node::Snapshot::instances).
+    #[must_use]
+    pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        selection.discover(self.members.iter().filter_map(|member| {
+            Some(Provider {
+                name: &member.name,
+                ip: member.address?.ip(),
+                generation: member.generation,
+                status: member.status,
+                in_maintenance: member.in_maintenance,
+                tags: &member.tags,
+                services: &member.services,
+            })
+        }))
     }
 }
 
@@ -138,6 +127,8 @@ struct MemberJson {
     status: String,
     generation: u64,
     tags: BTreeMap<String, String>,
+    #[serde(default)]
+    attributes: Tags,
     services: Vec<ServiceJson>,
     maintenance: Option<serde::de::IgnoredAny>,
     #[serde(default)]
@@ -187,7 +178,11 @@ fn member(received: MemberJson) -> Result<FollowedMember, String> {
         address: received.address,
         status: status.ok_or_else(|| format!("status {:?} is unknown", received.status))?,
         generation: Generation(received.generation),
-        tags: received.tags,
+        tags: received
+            .tags
+            .into_iter()
+            .chain(received.attributes)
+            .collect(),
         services: services.collect::<Result<_, String>>()?,
         in_maintenance: received.maintenance.is_some(),
         isolated_verdict: received.isolated_verdict,

@@ -12,16 +12,22 @@ use super::{Metadata, Tags};
 pub enum Attribute {
     /// The original name of a member whose name was [shortened](super::NodeName::shorten).
     FullName,
+    /// The definitions of the member's instances and checks; see [`Metadata::service_set`].
+    Services,
+    /// The states of those checks.
+    Health,
 }
 
 impl Attribute {
-    const ALL: [Attribute; 1] = [Attribute::FullName];
+    const ALL: [Attribute; 3] = [Attribute::FullName, Attribute::Services, Attribute::Health];
 
     /// The tag key that carries the attribute.
     #[must_use]
     pub const fn key(self) -> &'static str {
         match self {
             Attribute::FullName => "_rumord.name",
+            Attribute::Services => "_rumord.services",
+            Attribute::Health => "_rumord.health",
         }
     }
 
@@ -42,7 +48,7 @@ impl Metadata {
     /// Replaces all tags except attributes. Returns whether anything changed.
     pub(crate) fn replace_tags(&mut self, tags: &Tags) -> bool {
         let reserved = |(key, _): &(&String, &String)| Attribute::is_reserved(key);
-        let replacement: Tags = tags
+        let replacement: Tags = super::tags::escape(tags)
             .iter()
             .filter(|tag| !reserved(tag))
             .chain(self.tags.iter().filter(reserved))
@@ -50,6 +56,9 @@ impl Metadata {
             .collect();
         let changed = replacement != self.tags;
         self.tags = replacement;
+        if changed {
+            self.refit_services();
+        }
         changed
     }
 }

@@ -18,7 +18,7 @@ pub const METADATA_ENTRIES_MAX: usize = 256;
 /// Maximum total of a member's tags, services and service tags. It keeps the encoding overhead
 /// within one frame.
 pub const METADATA_ENTRIES_TOTAL_MAX: usize = 4096;
-/// Longest tag key, in bytes.
+/// Longest tag key on the wire, in bytes. Longer keys are escaped.
 pub const TAG_KEY_BYTES_MAX: usize = 64;
 /// Maximum duration of a maintenance window.
 pub const LEASE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -74,9 +74,10 @@ pub struct Metadata {
     pub version: u32,
     /// The gossip address (UDP and TCP).
     pub address: SocketAddr,
-    /// The member's tags.
+    /// The member's tags in their wire form; see [`user_tags`](Self::user_tags).
     pub tags: Tags,
-    /// Offered services, sorted by name.
+    /// At most one instance per service, sorted by name, and none with a critical check.
+    /// [`service_set`](Self::service_set) has all instances.
     pub services: Vec<Service>,
     /// Wire versions it understands.
     pub wire: WireRange,
@@ -88,7 +89,7 @@ pub struct Metadata {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MetadataError {
     /// A tag key is invalid.
-    #[error("tag key {0:?} must be 1-64 characters of A-Z a-z 0-9 _ . -; rename it")]
+    #[error("tag key {0:?} must be 1-512 bytes without spaces, control characters or =; rename it")]
     TagKey(String),
     /// More tags or services than [`METADATA_ENTRIES_MAX`], or than [`METADATA_ENTRIES_TOTAL_MAX`]
     /// together.
@@ -179,22 +180,19 @@ impl Metadata {
         self.content_bytes() > METADATA_INLINE_BYTES_MAX
     }
 
-    fn content_bytes(&self) -> usize {
-        let tags_bytes = |tags: &Tags| -> usize {
-            tags.iter()
-                .map(|(key, value)| key.len() + value.len())
-                .sum()
-        };
-        let services: usize = self
-            .services
-            .iter()
-            .map(|service| service.name.as_str().len() + tags_bytes(&service.tags))
-            .sum();
+    pub(super) fn content_bytes(&self) -> usize {
+        let services: usize = self.services.iter().map(Service::content_bytes).sum();
         let reason = self
             .maintenance
             .as_ref()
             .map_or(0, |lease| lease.reason.len());
         tags_bytes(&self.tags) + services + reason
+    }
+}
+
+impl Service {
+    pub(super) fn content_bytes(&self) -> usize {
+        self.name.as_str().len() + tags_bytes(&self.tags)
     }
 }
 
@@ -215,13 +213,22 @@ fn check_tags(tags: &Tags) -> Result<(), MetadataError> {
     if tags.len() > METADATA_ENTRIES_MAX {
         return Err(MetadataError::TooMany(tags.len()));
     }
-    for key in tags.keys() {
-        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
-        if key.is_empty() || key.len() > TAG_KEY_BYTES_MAX || !key.bytes().all(allowed) {
-            return Err(MetadataError::TagKey(key.clone()));
-        }
+    match tags.keys().find(|key| !is_wire_key(key)) {
+        Some(key) => Err(MetadataError::TagKey(key.clone())),
+        None => Ok(()),
     }
-    Ok(())
+}
+
+/// Whether wire version 1 allows `key` in a tag.
+pub(crate) fn is_wire_key(key: &str) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
+    (1..=TAG_KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(allowed)
+}
+
+fn tags_bytes(tags: &Tags) -> usize {
+    tags.iter()
+        .map(|(key, value)| key.len() + value.len())
+        .sum()
 }
 
 /// Whether others can send to `address`: a port other than 0 and neither a wildcard, a multicast

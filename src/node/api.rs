@@ -9,5 +9,6 @@ pub(super) mod handle;
 pub(super) mod keys;
 mod queries;
 mod samples;
+mod services;
 pub(super) mod start;
 pub(super) mod subscription;

@@ -32,6 +32,7 @@ use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::joins::{Joined, Joins, Lookup};
 use crate::node::discovery::resolve::Family;
 use crate::node::events::backlog::Backlog;
+use crate::node::events::health::HealthTracker;
 use crate::node::events::log::EventLog;
 use crate::node::events::marks::Marks;
 use crate::node::events::store::{Arrival, Durable, Store};
@@ -148,6 +149,7 @@ pub(super) struct Driver {
     leaving: Vec<oneshot::Sender<LeaveReport>>,
     /// Metadata results to send once the snapshot is published.
     described: Vec<metadata::Waiting>,
+    health: HealthTracker,
     /// Callers waiting for a key listing.
     key_waiters: Vec<oneshot::Sender<KeyringReport>>,
     /// Callers waiting for a path diagnosis.
@@ -226,6 +228,7 @@ impl Driver {
             leave_timeout: options.leave_timeout,
             leaving: Vec::new(),
             described: Vec::new(),
+            health: HealthTracker::default(),
             key_waiters: Vec::new(),
             path_waiters: Vec::new(),
             queries: QueryRouter::new(responders),
@@ -425,7 +428,15 @@ impl Driver {
                 reply,
             } => {
                 let outcome = self.describe(&change, &expected);
-                self.described.push((reply, outcome));
+                self.reply_after_flush(reply, outcome);
+            }
+            Command::ChangeServices {
+                changes,
+                expected,
+                reply,
+            } => {
+                let outcome = self.change_services(&changes, &expected);
+                self.reply_after_flush(reply, outcome);
             }
         }
     }

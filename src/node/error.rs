@@ -87,6 +87,9 @@ pub enum StartError {
         /// The cause.
         source: AddressError,
     },
+    /// The service instances are invalid or exceed a limit.
+    #[error("{0}")]
+    Instances(String),
 }
 
 impl StartError {
@@ -107,6 +110,7 @@ impl StartError {
             | StartError::Keys { .. }
             | StartError::Service(_)
             | StartError::NoRuntime
+            | StartError::Instances(_)
             | StartError::Config(_)
             | StartError::Metadata(_) => Fault::Caller,
         }

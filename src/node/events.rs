@@ -11,6 +11,7 @@
 pub(super) mod backlog;
 pub(super) mod cursor;
 pub(super) mod first_second;
+pub(super) mod health;
 pub(super) mod log;
 pub(super) mod marks;
 pub(super) mod memory_store;

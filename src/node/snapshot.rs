@@ -1,5 +1,6 @@
 //! Immutable snapshots of the node's state.
 
+pub(super) mod instances;
 pub(super) mod quality;
 pub(super) mod selection;
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
 use super::{Input, MetadataOutcome, Outbox};
 use crate::member::{
-    Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply, UserEvent,
+    Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply, ServiceChange,
+    ServiceError, UserEvent,
 };
 use crate::wire::QueryHeader;
 
@@ -24,6 +25,9 @@ pub enum Command<'a> {
     /// cluster. The node must already receive at the new address. The result is reported as
     /// [`Notification::AddressSet`].
     SetAddress(SocketAddr),
+    /// Changes the local service instances atomically. The result is reported as
+    /// [`Notification::ServicesChanged`].
+    ChangeServices(&'a [ServiceChange]),
     /// Like [`Input::Forget`], but without probing the member first, so it also works on an
     /// isolated node. A member that is still running falls silent until it restarts or rejoins.
     ForceForget(&'a NodeName),
@@ -113,6 +117,8 @@ pub enum Notification {
     },
     /// A new query has arrived. Should be answered with [`Command::AnswerQuery`].
     QueryReceived(ReceivedQuery),
+    /// The result of [`Command::ChangeServices`]. After an error nothing has changed.
+    ServicesChanged(Result<MetadataOutcome, ServiceError>),
     /// A peer needs events from the store. Must be answered with [`Command::EventsRead`].
     ReadEvents {
         /// The stream on which the peer is waiting.

@@ -93,6 +93,10 @@ impl Subsystems {
                 }
                 self.on_input(cx, Input::Forget { name });
             }
+            Command::ChangeServices(changes) => {
+                let outcome = metadata::change_services(cx, &mut self.piggyback.gossip, changes);
+                cx.notify(Notification::ServicesChanged(outcome));
+            }
             Command::SetAddress(address) => {
                 let outcome = self
                     .lifecycle

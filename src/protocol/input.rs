@@ -36,16 +36,17 @@ pub struct Identity {
 impl Identity {
     /// Validates the identity and builds the initial record.
     pub(super) fn record(&self) -> Result<RecordUpdate, NodeError> {
-        let metadata = Metadata {
+        let mut metadata = Metadata {
             generation: self.generation,
             node_id: self.node_id,
             version: 0,
             address: self.address,
-            tags: self.tags.clone(),
+            tags: crate::member::tags::escape(&self.tags),
             services: self.services.clone(),
             wire: WireRange::CURRENT,
             maintenance: None,
         };
+        metadata.refit_services();
         metadata.check()?;
         let record = Record {
             name: self.name.clone(),

@@ -15,3 +15,4 @@ mod keyboard;
 mod large;
 mod mock;
 mod names;
+mod services;

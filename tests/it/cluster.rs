@@ -14,4 +14,5 @@ mod logging;
 mod membership;
 mod metadata;
 mod reload;
+mod services;
 mod store;

@@ -6,6 +6,7 @@ mod interfaces;
 mod mixed_cluster;
 mod queries;
 mod rollback;
+mod services;
 mod stored_data;
 
 use serde_json::Value;

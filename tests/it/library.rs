@@ -8,5 +8,7 @@ mod follower;
 mod nodes;
 mod queries;
 mod resources;
+#[cfg(feature = "follower")]
+mod services;
 mod slow_peers;
 mod startup;

@@ -19,6 +19,8 @@ pub(super) enum Action {
     Explain,
     /// Scroll the explanation by this many lines.
     Scroll(i16),
+    /// Switch between members and services.
+    Services,
     /// Show or hide the help.
     Help,
     /// Begin to type a filter.
@@ -50,7 +52,7 @@ const PAGE: i32 = 10;
 const LINES: i16 = 5;
 
 /// The key bindings shown in the help.
-pub(super) const HELP: [(&str, &str); 9] = [
+pub(super) const HELP: [(&str, &str); 10] = [
     ("q, Ctrl-C", "quit"),
     ("Esc", "close help, explanation or filter; then quit"),
     ("up, down, k, j", "select a member"),
@@ -59,6 +61,7 @@ pub(super) const HELP: [(&str, &str); 9] = [
         "move by a page, or to the first or last member",
     ),
     ("Enter, e", "explain the selected member's status"),
+    ("v", "switch between members and services"),
     ("[ and ]", "scroll the explanation"),
     ("s n p t c", "sort by status, name, phi, RTT, last change"),
     ("", "press again to reverse the order"),
@@ -109,6 +112,7 @@ fn while_browsing(code: KeyCode) -> Option<Action> {
         KeyCode::Char('p') => Action::Sort(Order::Phi),
         KeyCode::Char('t') => Action::Sort(Order::Rtt),
         KeyCode::Char('c') => Action::Sort(Order::Change),
+        KeyCode::Char('v') => Action::Services,
         KeyCode::Char('/') => Action::BeginFilter,
         KeyCode::Char('?' | 'h') | KeyCode::F(1) => Action::Help,
         _ => return None,

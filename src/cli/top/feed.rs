@@ -1,7 +1,7 @@
 //! Background threads that poll the agent.
 
 use std::cell::RefCell;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::cli::api::AgentInfo;
 use crate::cli::client::Client;
 use crate::cli::names::FullNames;
 use crate::cli::output::escape;
+use crate::cli::service::list;
 use crate::cli::{EXIT_FAILED, Failure, explain, watch};
 
 /// The agent refreshes phi and RTT at this interval. Table changes arrive immediately.
@@ -28,8 +29,14 @@ const PAGE: u64 = 200;
 
 /// Handle to the polling threads.
 pub(super) struct Feed {
-    wanted: Sender<Option<String>>,
-    current: RefCell<Option<String>>,
+    explanation: Demand<String>,
+    services: Demand<()>,
+}
+
+/// Tells a thread what to poll, if anything.
+struct Demand<T> {
+    wanted: Sender<Option<T>>,
+    current: RefCell<Option<T>>,
 }
 
 /// Reports a thread's exit, even after a panic.
@@ -48,26 +55,76 @@ impl Feed {
     /// # Errors
     /// A thread cannot be spawned.
     pub(super) fn start(client: &Client, sender: &Sender<Message>) -> Result<Self, Failure> {
-        let (wanted, selections) = channel();
-        let (one, two, three) = (client.clone(), client.clone(), client.clone());
+        let (one, two) = (client.clone(), client.clone());
         spawn("members", sender, move |sender| follow_table(&one, sender))?;
         spawn("events", sender, move |sender| follow_events(&two, sender))?;
-        spawn("explanations", sender, move |sender| {
-            follow_explanation(&three, &selections, sender);
+        let explanation =
+            Demand::start("explanations", client, sender, |client, member: String| {
+                let text = explain::fetch_text(client, &member)
+                    .unwrap_or_else(|failure| escape(&failure.message));
+                Update::Explained { member, text }
+            })?;
+        let services = Demand::start("services", client, sender, |client, ()| {
+            let read = client.get::<list::Instances>(list::PATH);
+            Update::Services(
+                read.map(|list| list.instances)
+                    .map_err(|failure| failure.message),
+            )
         })?;
         Ok(Feed {
-            wanted,
-            current: RefCell::default(),
+            explanation,
+            services,
         })
     }
 
     /// Selects the member whose explanation is polled.
     pub(super) fn explain(&self, member: Option<&str>) {
-        let mut current = self.current.borrow_mut();
-        if current.as_deref() != member {
-            *current = member.map(str::to_owned);
+        self.explanation.set(member.map(str::to_owned));
+    }
+
+    /// Starts or stops polling the services.
+    pub(super) fn show_services(&self, shown: bool) {
+        self.services.set(shown.then_some(()));
+    }
+}
+
+impl<T: Clone + PartialEq + Send + 'static> Demand<T> {
+    /// Starts a thread that calls `fetch` once a second while something is wanted.
+    fn start(
+        name: &'static str,
+        client: &Client,
+        sender: &Sender<Message>,
+        fetch: fn(&Client, T) -> Update,
+    ) -> Result<Self, Failure> {
+        let (wanted, selections) = channel::<Option<T>>();
+        let client = client.clone();
+        spawn(name, sender, move |sender| {
+            let mut wanted = None;
+            loop {
+                match selections.recv_timeout(SAMPLE_PERIOD) {
+                    Ok(selection) => wanted = selections.try_iter().last().unwrap_or(selection),
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+                if let Some(wanted) = wanted.clone()
+                    && sender
+                        .send(Message::Update(fetch(&client, wanted)))
+                        .is_err()
+                {
+                    return;
+                }
+            }
+        })?;
+        Ok(Demand {
+            wanted,
+            current: RefCell::default(),
+        })
+    }
+
+    fn set(&self, wanted: Option<T>) {
+        if self.current.replace(wanted.clone()) != wanted {
             // If the thread has exited, its guard reports that.
-            let _ = self.wanted.send(current.clone());
+            let _ = self.wanted.send(wanted);
         }
     }
 }
@@ -144,29 +201,4 @@ fn last_events(client: &Client) -> Result<watch::Page, Failure> {
     let head = watch::read(client, &[], 0, 0, Duration::ZERO)?.head;
     let after = head.saturating_sub(EVENTS_AT_START);
     watch::read(client, &[], after, PAGE, Duration::ZERO)
-}
-
-/// Sends the selected member's explanation once a second.
-fn follow_explanation(
-    client: &Client,
-    selections: &Receiver<Option<String>>,
-    sender: &Sender<Message>,
-) {
-    let mut wanted = None;
-    loop {
-        match selections.recv_timeout(SAMPLE_PERIOD) {
-            Ok(selection) => wanted = selections.try_iter().last().unwrap_or(selection),
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return,
-        }
-        let Some(member) = wanted.clone() else {
-            continue;
-        };
-        let read = explain::fetch_text(client, &member);
-        let text = read.unwrap_or_else(|failure| escape(&failure.message));
-        let update = Update::Explained { member, text };
-        if sender.send(Message::Update(update)).is_err() {
-            return;
-        }
-    }
 }

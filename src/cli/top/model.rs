@@ -9,6 +9,7 @@ use super::actions::{self, Action, Move};
 use super::history::Histories;
 use super::rows::{self, Order};
 use crate::cli::api::{AgentInfo, Member, Table};
+use crate::cli::service::list::Instance;
 
 /// Events kept.
 const EVENTS_MAX: usize = 200;
@@ -22,6 +23,8 @@ pub(super) enum Update {
     Table(Table),
     /// The agent's own state.
     AgentInfo(Box<AgentInfo>),
+    /// The service instances, or an error message.
+    Services(Result<Vec<Instance>, String>),
     /// Events, a line each.
     Events(Vec<String>),
     /// The explanation of a member's status.
@@ -61,6 +64,8 @@ pub(super) struct Open {
     pub(super) help: bool,
     /// The explanation of the selected member.
     pub(super) explanation: bool,
+    /// The services, in place of the members.
+    pub(super) services: bool,
     /// The line in which a filter is typed.
     pub(super) filter: bool,
 }
@@ -81,6 +86,10 @@ pub(super) struct Model {
     pub(super) table: Option<Table>,
     /// The agent's own node.
     pub(super) own: Option<AgentInfo>,
+    /// The service instances, or an error message.
+    pub(super) services: Option<Result<Vec<Instance>, String>>,
+    /// The first row of the services that is shown.
+    pub(super) first_service: usize,
     /// Set while the agent is unreachable and the data is stale.
     pub(super) lost: Option<Lost>,
     /// Recent phi and RTT samples.
@@ -108,6 +117,8 @@ impl Model {
             url,
             table: None,
             own: None,
+            services: None,
+            first_service: 0,
             lost: None,
             histories: Histories::default(),
             events: VecDeque::new(),
@@ -135,6 +146,7 @@ impl Model {
                 self.keep_selection();
             }
             Update::AgentInfo(own) => self.own = Some(*own),
+            Update::Services(services) => self.services = Some(services),
             Update::Events(lines) => {
                 self.events.extend(lines);
                 let surplus = self.events.len().saturating_sub(EVENTS_MAX);
@@ -159,6 +171,10 @@ impl Model {
         match action {
             Action::Quit => return Step::Quit,
             Action::Close => return self.close(),
+            Action::Services => self.open.services = !self.open.services,
+            Action::Select(to) if self.open.services => {
+                self.first_service = moved(self.first_service, to, self.service_rows().len());
+            }
             Action::Select(to) => self.select(to),
             Action::Sort(order) => {
                 let same = self.order.0 == order;
@@ -197,6 +213,8 @@ impl Model {
             self.open.explanation = false;
         } else if !self.filter.is_empty() {
             self.filter.clear();
+        } else if self.open.services {
+            self.open.services = false;
         } else {
             return Step::Quit;
         }
@@ -209,6 +227,17 @@ impl Model {
         rows::shown(members, &self.filter, self.order)
     }
 
+    /// The service instances that match the filter, failing ones first.
+    pub(super) fn service_rows(&self) -> Vec<&Instance> {
+        let filter = self.filter.to_lowercase();
+        let mut rows: Vec<_> = self.services.iter().flatten().flatten().collect();
+        rows.retain(|row| {
+            filter.is_empty() || row.cells().join(" ").to_lowercase().contains(&filter)
+        });
+        rows.sort_by_key(|row| std::cmp::Reverse(row.health));
+        rows
+    }
+
     /// The index of the selected member in `rows`.
     pub(super) fn position(&self, rows: &[&Member]) -> Option<usize> {
         let name = self.selected.as_deref()?;
@@ -218,13 +247,7 @@ impl Model {
     fn select(&mut self, to: Move) {
         let rows = self.rows();
         let position = self.position(&rows).unwrap_or(0);
-        let last = rows.len().saturating_sub(1);
-        let step = |by: i32| position.saturating_add_signed(by as isize).min(last);
-        let chosen = match to {
-            Move::By(by) => step(by),
-            Move::First => 0,
-            Move::Last => last,
-        };
+        let chosen = moved(position, to, rows.len());
         self.selected = rows.get(chosen).map(|row| row.name.clone());
         self.scroll = 0;
     }
@@ -251,6 +274,16 @@ impl Model {
     pub(super) fn explanation(&self) -> Option<&str> {
         let (member, text) = self.explanation.as_ref()?;
         (Some(member.as_str()) == self.selected()).then_some(text)
+    }
+}
+
+/// The position after a move in a list of `count` rows.
+fn moved(position: usize, to: Move, count: usize) -> usize {
+    let last = count.saturating_sub(1);
+    match to {
+        Move::By(by) => position.saturating_add_signed(by as isize).min(last),
+        Move::First => 0,
+        Move::Last => last,
     }
 }
 

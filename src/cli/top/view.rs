@@ -1,6 +1,7 @@
 //! Rendering. A frame is a pure function of the model and the terminal size.
 
 mod header;
+mod services;
 
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Rect};
@@ -16,8 +17,8 @@ use crate::cli::api::Member;
 use crate::cli::names::abbreviate;
 use crate::cli::output::{count, escape};
 
-const KEYS: &str =
-    "q quit  ? help  / filter  Enter explain  sort: s status  n name  p phi  t RTT  c change";
+const KEYS: &str = "q quit  ? help  / filter  Enter explain  v services  sort: s status  n name  \
+     p phi  t RTT  c change";
 
 /// Draws one frame.
 pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
@@ -27,7 +28,11 @@ pub(super) fn draw(frame: &mut Frame<'_>, model: &Model, palette: Palette) {
     };
     frame.render_widget(header::of(model, palette, panels.header), panels.header);
     if let Some(area) = panels.members {
-        draw_members(frame, area, model, palette);
+        if model.open.services {
+            services::draw(frame, area, model, palette);
+        } else {
+            draw_members(frame, area, model, palette);
+        }
     }
     if let Some(area) = panels.events {
         draw_events(frame, area, model, palette);

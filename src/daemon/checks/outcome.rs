@@ -1,20 +1,9 @@
 //! The result of a health check.
 
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+pub(crate) use crate::member::Health as Status;
 
 /// Maximum length of a check's output. The rest is dropped.
 pub(super) const OUTPUT_BYTES_MAX: usize = 4096;
-
-/// The state of a health check, from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(as = CheckStatus)]
-pub(crate) enum Status {
-    Passing,
-    Warning,
-    Critical,
-}
 
 /// A status and the text that explains it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{self, Metadata, OpenOptions, Permissions};
-use std::io::Read;
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
@@ -60,7 +60,7 @@ pub(crate) fn read(
     access: Access,
     bytes_max: usize,
 ) -> Result<Zeroizing<Vec<u8>>, CredentialError> {
-    let unread = |error: std::io::Error| {
+    let unread = |error: io::Error| {
         let problem = format!("cannot be read ({error}); check the path and its permissions");
         CredentialError::new(path, problem)
     };
@@ -105,6 +105,27 @@ pub(crate) fn restrict_permissions(path: &Path) {
             tracing::warn!(%path, %found_mode, %error, "cannot restrict a data file to its owner");
         }
     }
+}
+
+/// Replaces a file atomically and durably, by way of `PATH.new`. Only its owner can read it.
+pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut new_path = path.as_os_str().to_owned();
+    new_path.push(".new");
+    // Do not reuse a leftover file, whose permissions are unknown.
+    match fs::remove_file(&new_path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&new_path)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&new_path, path)?;
+    path.parent()
+        .map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
 }
 
 fn own_user() -> u32 {

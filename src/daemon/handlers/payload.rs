@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Call;
 use crate::daemon::digest;
 use crate::daemon::json::EventJson;
-use crate::member::{Attribute, NodeId, Tags};
+use crate::member::tags::unescape;
+use crate::member::{NodeId, Tags};
 use crate::node::{LogEntry, Logged, Snapshot};
 
 /// An event as the API serves it, plus the context that a receiver cannot look up.
@@ -19,9 +20,9 @@ pub(in crate::daemon) struct Payload<'a> {
     reporter: &'a str,
     #[serde(skip)]
     node_id: NodeId,
-    /// For a member event, that member's tags if they are known.
+    /// For a member or health event, that member's tags if they are known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    tags: Option<BTreeMap<&'a String, &'a String>>,
+    tags: Option<BTreeMap<&'a str, &'a str>>,
 }
 
 /// The key is stored in the body, so it survives restarts and a change of the node's name.
@@ -38,16 +39,12 @@ impl<'a> Payload<'a> {
         snapshot: &'a Snapshot,
         tags: Option<&'a Tags>,
     ) -> Self {
-        let tags = tags.filter(|_| matches!(entry.what, Logged::Member(_)));
+        let tags = tags.filter(|_| matches!(entry.what, Logged::Member(_) | Logged::Health(_)));
         Payload {
             event: EventJson::new(entry),
             reporter: snapshot.local.as_str(),
             node_id: snapshot.node.node_id,
-            tags: tags.map(|tags| {
-                tags.iter()
-                    .filter(|(key, _)| !Attribute::is_reserved(key))
-                    .collect()
-            }),
+            tags: tags.map(|tags| unescape(tags).collect()),
         }
     }
 

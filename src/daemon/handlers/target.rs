@@ -117,8 +117,10 @@ impl Filter {
         };
         let tagged = || {
             self.tags.iter().all(|(key, value)| {
-                let held = subject.tags.and_then(|tags| tags.get(key));
-                held == Some(value)
+                let held = subject
+                    .tags
+                    .and_then(|tags| crate::member::tags::get(tags, key));
+                held == Some(value.as_str())
             })
         };
         self.takes_kind(subject) && among(&self.names, subject.name) && tagged()

@@ -16,7 +16,8 @@ use super::routes::events::last_event_id;
 use super::routes::events::publish::{EventBody, payload};
 use super::routes::lifecycle::{self, JoinBody};
 use super::routes::maintenance::{self, MaintenanceBody};
-use super::routes::metadata::{ServiceBody, TagsBody, expected};
+use super::routes::metadata::{TagsBody, expected};
+use super::routes::registration::ServiceBody;
 use super::table::filter::Filter;
 
 /// Runs every parser and returns the status of each rejection. The input has the request target on

@@ -69,6 +69,7 @@ pub(super) const ASSETS: &[Asset] = assets! {
     "panel.js": SCRIPT,
     "picture.js": SCRIPT,
     "ring.js": SCRIPT,
+    "services.js": SCRIPT,
     "style.css": CSS,
     "theme.js": SCRIPT,
     "views.css": CSS,

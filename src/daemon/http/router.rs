@@ -19,13 +19,44 @@ use super::route::Route;
 use super::routes::events::publish;
 use super::routes::{
     agreement, coordinates, events, explain, forget, health, keys, lifecycle, local, maintenance,
-    members, metadata, outbox, paths, queries, reachability, ring,
+    members, metadata, outbox, paths, queries, reachability, registration, ring, services,
 };
 use super::state::App;
 
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
+const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
+
+fn service_routes() -> Vec<Route> {
+    vec![
+        Route::get(SERVICE, registration::show, registration::show_doc),
+        Route::put(SERVICE, registration::put, registration::put_doc)
+            .body_limit(METADATA_BODY_BYTES_MAX),
+        Route::delete(SERVICE, registration::remove, registration::remove_doc),
+        Route::post(
+            SERVICE_MAINTENANCE,
+            registration::disable,
+            registration::disable_doc,
+        ),
+        Route::delete(
+            SERVICE_MAINTENANCE,
+            registration::enable,
+            registration::enable_doc,
+        ),
+        Route::get(
+            "/v1/self/checks",
+            registration::checks,
+            registration::checks_doc,
+        ),
+        Route::put(
+            "/v1/self/checks/{id}",
+            registration::report,
+            registration::report_doc,
+        ),
+        Route::get("/v1/services", services::list, services::list_doc),
+    ]
+}
 
 /// Every route that is served and documented.
 pub(super) fn routes() -> Vec<Route> {
@@ -49,14 +80,6 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get(TAGS, metadata::tags, metadata::tags_doc),
         Route::put(TAGS, metadata::put_tags, metadata::put_tags_doc)
             .body_limit(METADATA_BODY_BYTES_MAX),
-        Route::get(SERVICE, metadata::service, metadata::service_doc),
-        Route::put(SERVICE, metadata::put_service, metadata::put_service_doc)
-            .body_limit(METADATA_BODY_BYTES_MAX),
-        Route::delete(
-            SERVICE,
-            metadata::remove_service,
-            metadata::remove_service_doc,
-        ),
         Route::post(
             "/v1/maintenance",
             maintenance::begin,
@@ -95,7 +118,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/", page::index, page::index_doc),
         Route::get("/page/{file}", page::file, page::file_doc),
     ];
-    own.into_iter().chain(consul::routes()).collect()
+    own.into_iter()
+        .chain(service_routes())
+        .chain(consul::routes())
+        .collect()
 }
 
 pub(super) fn router(app: App) -> Router {

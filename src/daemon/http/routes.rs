@@ -17,4 +17,7 @@ pub(super) mod paths;
 #[cfg(feature = "daemon")]
 pub(super) mod queries;
 pub(super) mod reachability;
+#[cfg(feature = "daemon")]
+pub(super) mod registration;
 pub(super) mod ring;
+pub(super) mod services;

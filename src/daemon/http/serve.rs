@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 
 use super::access::Hosts;
 use super::router::router;
@@ -12,6 +13,7 @@ use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{CONNECTIONS_MAX, Listener};
 use super::state::{App, State};
+use crate::daemon::services::{Registry, Restored, Views};
 
 /// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,9 +28,40 @@ pub async fn serve(
     serve_on(Listener::new(listener, CONNECTIONS_MAX), state, shutdown).await;
 }
 
+/// Like [`serve`], with the agent's registry and catalog.
+pub(crate) async fn serve_agent(
+    listener: TcpListener,
+    state: State,
+    services: (Registry, Arc<Views>),
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) {
+    run(
+        Listener::new(listener, CONNECTIONS_MAX),
+        state,
+        services,
+        shutdown,
+    )
+    .await;
+}
+
 pub(super) async fn serve_on(
     listener: Listener,
     state: State,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) {
+    let node = Arc::clone(&state.node);
+    let registry = Registry::new(Restored::default(), move |changes, expected| {
+        node.change_services(changes, expected)
+    });
+    let mut checks = JoinSet::new();
+    checks.spawn(registry.clone().run_checks());
+    run(listener, state, (registry, Arc::default()), shutdown).await;
+}
+
+async fn run(
+    listener: Listener,
+    state: State,
+    (registry, views): (Registry, Arc<Views>),
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     let (stopper, stop) = watch::channel(());
@@ -43,6 +76,8 @@ pub(super) async fn serve_on(
             .socket
             .local_addr()
             .map_or(Hosts::Loopback, Hosts::of),
+        registry,
+        views,
         tables: Arc::default(),
         blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),

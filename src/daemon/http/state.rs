@@ -11,12 +11,16 @@ use super::access::{Hosts, Writes};
 use super::table::cache::TableCache;
 #[cfg(feature = "daemon")]
 use crate::daemon::credentials::Credentials;
+#[cfg(feature = "daemon")]
+use crate::daemon::services::Registry;
+use crate::daemon::services::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
-use crate::member::{EventRange, EventRef, KeyringChange, NodeName};
+use crate::member::{EventRange, EventRef, KeyringChange, NodeName, ServiceChange, ServiceError};
 use crate::node::{
     Backlog, Coordinates, DescribeError, Described, EventLog, Expected, JoinResult, KeysError,
-    LeaveReport, Node, Query, QueryError, QueryReplies, SampleGuard, Snapshot, Stopped,
+    LeaveReport, Node, Query, QueryError, QueryReplies, RegisterError, SampleGuard, Snapshot,
+    Stopped,
 };
 use crate::protocol::{
     Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, PathsReport,
@@ -86,6 +90,25 @@ pub trait Membership: Send + Sync + 'static {
         change: MetadataChange,
         expected: Expected,
     ) -> Pending<Result<Described, DescribeError>>;
+    /// Changes the node's service instances. The default supports only the single changes that
+    /// [`describe`](Self::describe) can express.
+    fn change_services(
+        &self,
+        changes: Vec<ServiceChange>,
+        expected: Expected,
+    ) -> Pending<Result<Described, RegisterError>> {
+        let change = match &changes[..] {
+            [ServiceChange::Put(instance)] => instance.as_plain().map(MetadataChange::PutService),
+            [ServiceChange::Remove(id)] => id.parse().ok().map(MetadataChange::RemoveService),
+            _ => None,
+        };
+        let described = change.map(|change| self.describe(change, expected));
+        let unsupported = ServiceError::Invalid {
+            field: "service",
+            expected: "only a simple name, a port and key-value tags on this node",
+        };
+        Box::pin(async move { Ok(described.ok_or(unsupported)?.await?) })
+    }
 }
 
 impl Membership for Node {
@@ -187,6 +210,15 @@ impl Membership for Node {
         let node = self.clone();
         Box::pin(async move { node.describe(change, expected).await })
     }
+
+    fn change_services(
+        &self,
+        changes: Vec<ServiceChange>,
+        expected: Expected,
+    ) -> Pending<Result<Described, RegisterError>> {
+        let node = self.clone();
+        Box::pin(async move { node.change_services(changes, expected).await })
+    }
 }
 
 /// The dependencies of the HTTP server.
@@ -218,6 +250,9 @@ pub(crate) struct App {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) hosts: Hosts,
+    #[cfg(feature = "daemon")]
+    pub(crate) registry: Registry,
+    pub(crate) views: Arc<Views>,
     pub(crate) tables: Arc<TableCache>,
     /// Permits for blocking queries.
     pub(crate) blocked: Arc<Semaphore>,
@@ -230,6 +265,11 @@ pub(crate) struct App {
 }
 
 impl App {
+    /// The latest snapshot with its decoded services.
+    pub(crate) fn view(&self) -> View {
+        self.views.of(self.node.snapshot())
+    }
+
     /// Waits until the server stops.
     pub(crate) async fn stopping(&self) {
         let mut stop = self.stop.clone();

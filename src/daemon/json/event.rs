@@ -14,9 +14,9 @@ use super::evidence::EvidenceJson;
 use super::format::timestamp;
 use super::schema;
 use crate::member::{
-    Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status, UserEvent,
+    Delivery, EventKey, EventName, EventRange, Generation, Health, Incarnation, Status, UserEvent,
 };
-use crate::node::{KeyConflict, LogEntry, Logged};
+use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged};
 use crate::protocol::{EventKind, MemberEvent};
 
 /// An entry in the event log. Fields that do not apply to its kind are absent. A `conflict` with
@@ -43,6 +43,21 @@ enum WhatJson {
     Member(Box<MemberJson>),
     User(Box<UserJson>),
     Gap(GapJson),
+    Health(Box<HealthJson>),
+}
+
+/// A change in the combined state of a service instance's checks.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
+#[schema(as = HealthEvent)]
+struct HealthJson {
+    member: String,
+    service: String,
+    /// The instance's ID.
+    instance: String,
+    previous: Health,
+    health: Health,
+    /// The failing check and its output.
+    reason: String,
 }
 
 /// A range of at-least-once events that a node could not obtain.
@@ -140,6 +155,8 @@ pub(in crate::daemon) const USER_KIND: &str = "user";
 pub(in crate::daemon) const CONFLICT_KIND: &str = "conflict";
 /// The kind of an entry that reports lost events.
 pub(in crate::daemon) const GAP_KIND: &str = "gap";
+/// The kind of a change of a service instance's health.
+pub(in crate::daemon) const HEALTH_KIND: &str = "service-health";
 
 /// The kind of an entry.
 pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
@@ -148,6 +165,7 @@ pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
         Logged::User(_) => USER_KIND,
         Logged::Conflict(_) => CONFLICT_KIND,
         Logged::Gap(_) => GAP_KIND,
+        Logged::Health(_) => HEALTH_KIND,
     }
 }
 
@@ -164,6 +182,14 @@ impl EventJson {
                 Logged::User(event) => WhatJson::User(UserJson::new(event).into()),
                 Logged::Conflict(conflict) => WhatJson::User(UserJson::overruling(conflict).into()),
                 Logged::Gap(gap) => WhatJson::Gap(gap.into()),
+                Logged::Health(event) => WhatJson::Health(Box::new(HealthJson {
+                    member: event.member.to_string(),
+                    service: event.service.clone(),
+                    instance: event.instance.clone(),
+                    previous: event.previous,
+                    health: event.health,
+                    reason: event.reason.clone(),
+                })),
             },
         }
     }
@@ -179,6 +205,14 @@ impl EventJson {
         let what = match self.what {
             WhatJson::Member(member) => Logged::Member(member.into_event(&self.kind, time)?),
             WhatJson::User(user) => user.into_logged()?,
+            WhatJson::Health(event) => Logged::Health(HealthEvent {
+                member: event.member.parse().ok()?,
+                service: event.service,
+                instance: event.instance,
+                previous: event.previous,
+                health: event.health,
+                reason: event.reason,
+            }),
             WhatJson::Gap(gap) => Logged::Gap(EventRange::new(
                 gap.origin.parse().ok()?,
                 Generation(gap.origin_generation),

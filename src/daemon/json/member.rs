@@ -1,12 +1,13 @@
 //! The JSON representation of members.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
 use super::{schema, thousandths, timestamp};
-use crate::member::{Attribute, NodeName, Service, Tags};
+use crate::member::{Attribute, NodeName, Service, Tags, tags};
 use crate::node::MemberView;
 
 /// A cluster member.
@@ -42,7 +43,13 @@ pub(crate) struct MemberJson<'a> {
     since: String,
     #[schema(value_type = schema::Tags)]
     tags: UserTags<'a>,
+    /// At most one instance per service, and none with a critical check. `GET /v1/services` lists
+    /// all instances.
     services: Vec<ServiceJson<'a>>,
+    /// The encoded instances and checks, for followers. Present if `services` is only a summary.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = schema::Tags)]
+    attributes: BTreeMap<&'static str, &'a str>,
     #[schema(required)]
     maintenance: Option<MaintenanceJson<'a>>,
     /// The newest wire protocol version that the member supports.
@@ -84,8 +91,7 @@ pub(crate) struct UserTags<'a>(pub(crate) Option<&'a Tags>);
 
 impl Serialize for UserTags<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let tags = self.0.into_iter().flatten();
-        serializer.collect_map(tags.filter(|(key, _)| !Attribute::is_reserved(key)))
+        serializer.collect_map(self.0.into_iter().flat_map(tags::unescape))
     }
 }
 
@@ -111,6 +117,10 @@ impl<'a> MemberJson<'a> {
             services: metadata
                 .map(|metadata| metadata.services.iter().map(ServiceJson::new).collect())
                 .unwrap_or_default(),
+            attributes: [Attribute::Services, Attribute::Health]
+                .into_iter()
+                .filter_map(|attribute| Some((attribute.key(), metadata?.attribute(attribute)?)))
+                .collect(),
             maintenance: MaintenanceJson::new(member),
             wire_version: metadata.map(|metadata| metadata.wire.max),
             isolated_verdict: member.isolated_verdict,

@@ -5,7 +5,7 @@
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::event::{GAP_KIND, USER_KIND};
+use super::event::{GAP_KIND, HEALTH_KIND, USER_KIND};
 use crate::{member, protocol};
 
 /// Declares a marker type for each schema.
@@ -54,7 +54,7 @@ schemas! {
     TcpReach = one_of(["reachable", "unreachable", "unknown"]);
     ReachCause = one_of(labels!(protocol::ReachCause));
 
-    EventKind = one_of(labels!(protocol::EventKind).chain([USER_KIND, GAP_KIND]));
+    EventKind = one_of(labels!(protocol::EventKind).chain([USER_KIND, GAP_KIND, HEALTH_KIND]));
     Delivery = one_of(labels!(member::Delivery));
     CursorReset = one_of(["gap", "ahead"]);
     CallState = one_of(["waiting", "parked"]);

@@ -1,9 +1,7 @@
 //! The saved keyring in the data directory. It is written whenever the cluster's keys change.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -11,19 +9,16 @@ use zeroize::Zeroizing;
 
 use super::key_file::with_text;
 use super::{KeyringError, key_text, read_key};
-use crate::daemon::credentials::secret::restrict_permissions;
+use crate::daemon::credentials::secret::{restrict_permissions, write_atomically};
 use crate::member::{KeyId, Keyring, KeyringEntry, NameHash, Stamp};
 
 /// File name in the data directory.
 const FILE: &str = "keyring.json";
-/// Temporary name used while writing.
-const NEW_FILE: &str = "keyring.json.new";
 
 /// The location of a saved keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RingFile {
     path: PathBuf,
-    new_path: PathBuf,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,7 +55,6 @@ impl RingFile {
     pub fn of(dir: &Path) -> Self {
         RingFile {
             path: dir.join(FILE),
-            new_path: dir.join(NEW_FILE),
         }
     }
 
@@ -102,24 +96,7 @@ impl RingFile {
     /// Returns any I/O error. The file is never left partly written.
     pub fn write(&self, ring: &Keyring) -> io::Result<()> {
         let text = Zeroizing::new(serde_json::to_vec_pretty(&json(ring))?);
-        // Do not reuse a leftover file, whose permissions are unknown.
-        match fs::remove_file(&self.new_path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&self.new_path)?;
-        file.write_all(&text)?;
-        file.sync_all()?;
-        fs::rename(&self.new_path, &self.path)?;
-        match self.path.parent() {
-            Some(dir) => File::open(dir)?.sync_all(),
-            None => Ok(()),
-        }
+        write_atomically(&self.path, &text)
     }
 }
 

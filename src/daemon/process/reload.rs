@@ -14,6 +14,7 @@ use self::keys::KeyFile;
 use super::supervisor::Supervisor;
 use crate::daemon::credentials::Credentials;
 use crate::daemon::handlers::Callers;
+use crate::daemon::services::Registry;
 use crate::daemon::settings::{AgentConfig, Loader, Settings, SettingsError};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::LogLevel;
@@ -36,6 +37,7 @@ const RELOADABLE: [&str; 6] = [
 pub(in crate::daemon) struct Reloader {
     pub(in crate::daemon) reread: Loader,
     pub(in crate::daemon) node: Node,
+    pub(in crate::daemon) registry: Registry,
     pub(in crate::daemon) log: LogLevel,
     pub(in crate::daemon) store: Arc<SqliteStore>,
     pub(in crate::daemon) credentials: Arc<Credentials>,
@@ -97,8 +99,8 @@ impl Reloader {
                 // Applied above, with the other handlers.
                 "event_handler" => Ok(()),
                 "join" => self.apply_join(settings, &read).await,
-                "tag" => metadata::apply_tags(&self.node, settings, &read).await,
-                "service" => metadata::apply_services(&self.node, settings, &read).await,
+                "tag" => metadata::apply_tags(&self.node, &self.registry, settings, &read).await,
+                "service" => metadata::apply_services(&self.registry, settings, &read).await,
                 "sealing" => self.apply_sealing(settings, &read).await,
                 _ => self.apply_log_level(settings, &read),
             };

@@ -36,7 +36,7 @@ fn is_same(key: &Key, one: &AgentConfig, other: &AgentConfig) -> bool {
         "event_handler" => serf_handlers(one).eq(serf_handlers(other)),
         "join" => one.join == other.join,
         "tag" => one.tags == other.tags,
-        "service" => one.services == other.services,
+        "service" => one.services == other.services && one.definitions == other.definitions,
         "key_file" => one.key_file == other.key_file,
         "http_token_file" => security.tokens == others.tokens,
         "tls_cert" => security.certificate == others.certificate,

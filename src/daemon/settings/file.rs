@@ -11,7 +11,7 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, suggest, targets};
+use super::{Phase, Profile, services, suggest, targets};
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
@@ -145,6 +145,10 @@ impl File<'_> {
                     place: |span| self.place(span),
                 };
                 source.read(value, &mut raw.targets)?;
+                continue;
+            }
+            if services::describes(name.get_ref(), value) {
+                services::read(name.get_ref(), value, |span| self.place(span), raw)?;
                 continue;
             }
             let key = find(name.get_ref())

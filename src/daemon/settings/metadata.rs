@@ -1,12 +1,8 @@
 //! Parsing of tags and services.
 
 use super::values::{Text, invalid};
-use crate::member::{Attribute, Generation, Metadata, NodeId, NodeName, Service, Tags, WireRange};
-
-/// Splits `KEY=VALUE`. A bare `KEY` has an empty value.
-pub(crate) fn split_tag(text: &str) -> (&str, &str) {
-    text.split_once('=').unwrap_or((text, ""))
-}
+use crate::member::tags::{is_tag_key, split_tag};
+use crate::member::{Attribute, NodeName, Service, Tags};
 
 /// Warns of a tag such as `zone=a,rack=7`, which looks like two tags but is one.
 pub(crate) fn tag_list_warning(text: &str) -> Option<String> {
@@ -20,8 +16,9 @@ pub(crate) fn tag_list_warning(text: &str) -> Option<String> {
 /// Adds `KEY[=VALUE]` to `tags`.
 pub(crate) fn add_tag(tags: &mut Tags, text: &str) -> Result<(), String> {
     let (key, value) = split_tag(text);
-    if check(Tags::from([(key.into(), String::new())]), Vec::new()).is_err() {
-        let expected = "KEY or KEY=VALUE, with a key of 1-64 characters from A-Z a-z 0-9 . _ -";
+    // `zone:a` is more likely a mistake for `zone=a` than a key without a value.
+    if !is_tag_key(key) || (key == text && key.contains([':', ','])) {
+        let expected = "KEY or KEY=VALUE, with a key of 1-512 bytes without spaces";
         return Err(invalid("tag", text, expected));
     }
     if Attribute::is_reserved(key) {
@@ -37,15 +34,11 @@ pub(crate) fn add_tag(tags: &mut Tags, text: &str) -> Result<(), String> {
 pub(super) fn add_services(services: &mut Vec<Service>, text: &str) -> Result<(), String> {
     for item in text.split(',') {
         let service = service(item)?;
-        match services.binary_search_by(|other| other.name.cmp(&service.name)) {
-            Ok(_) => {
-                return Err(format!(
-                    "duplicate service \"{}\"; set it only once",
-                    service.name
-                ));
-            }
-            Err(position) => services.insert(position, service),
+        if services.contains(&service) {
+            return Err(format!("duplicate service {item:?}; set it only once"));
         }
+        let position = services.partition_point(|other| other.name <= service.name);
+        services.insert(position, service);
     }
     Ok(())
 }
@@ -65,19 +58,4 @@ fn service(text: &str) -> Result<Service, String> {
         port: port.ok_or_else(error)?,
         tags: Tags::new(),
     })
-}
-
-/// Checks tags and services against the limits of member metadata.
-pub(super) fn check(tags: Tags, services: Vec<Service>) -> Result<(), String> {
-    let metadata = Metadata {
-        generation: Generation(1),
-        node_id: NodeId(1),
-        version: 0,
-        address: ([127, 0, 0, 1], 1).into(),
-        tags,
-        services,
-        wire: WireRange { min: 1, max: 1 },
-        maintenance: None,
-    };
-    metadata.check().map_err(|error| error.to_string())
 }

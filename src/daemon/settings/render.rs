@@ -3,7 +3,7 @@
 use super::Profile;
 use super::file::sample;
 use super::keys::{self, Key, Kind};
-use super::targets;
+use super::{services, targets};
 
 const HEAD: &str = "\
 # Configuration of the rumord agent.
@@ -30,7 +30,7 @@ pub fn default_file() -> String {
         }
         text += &entry(key);
     }
-    text + targets::EXAMPLE
+    text + services::EXAMPLE + targets::EXAMPLE
 }
 
 fn entry(key: &Key) -> String {

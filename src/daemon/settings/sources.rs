@@ -6,6 +6,7 @@ use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::targets::Targets;
 use super::{AgentConfig, Profile};
+use crate::daemon::services::Definitions;
 
 /// One value as it was written.
 #[derive(Clone, Debug)]
@@ -27,6 +28,9 @@ pub(super) struct RawSettings {
     values: BTreeMap<&'static str, Vec<Value>>,
     /// The `[[handler]]` and `[[webhook]]` tables.
     pub(super) targets: Targets,
+    /// Service and check definitions, which only files can contain.
+    pub(super) definitions: Definitions,
+    pub(super) last_definition: Option<Place>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -93,6 +97,7 @@ impl RawSettings {
                     .map_err(|reason| SettingsError::value(place, key, &reason))?;
             }
         }
+        settings.definitions.clone_from(&self.definitions);
         Ok(settings)
     }
 }

@@ -13,7 +13,8 @@ use crate::daemon::handlers::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SIGNATURE_HEADERS, SerfFilter,
     Signing, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
 };
-use crate::member::{NodeName, TAG_KEY_BYTES_MAX, keyed_hash};
+use crate::member::tags::KEY_BYTES_MAX;
+use crate::member::{NodeName, keyed_hash};
 use crate::protocol::EventKind;
 
 /// Maximum number of handlers and webhooks.
@@ -318,9 +319,9 @@ fn pairs(prefix: &str, value: &DeValue<'_>) -> Result<BTreeMap<String, String>, 
     let mut all = BTreeMap::new();
     for (key, value) in fields {
         let (key, value) = (format!("{prefix}{}", key.get_ref()), value.get_ref());
-        if key.len() > TAG_KEY_BYTES_MAX {
+        if key.len() > KEY_BYTES_MAX {
             return Err(format!(
-                "a key is longer than {TAG_KEY_BYTES_MAX} bytes; shorten it"
+                "a key is longer than {KEY_BYTES_MAX} bytes; shorten it"
             ));
         }
         if matches!(value, DeValue::Table(_)) {
@@ -363,7 +364,7 @@ fn kinds(value: &DeValue<'_>, action: &Action) -> Result<Vec<String>, String> {
 /// The event kinds that a filter can name.
 fn event_kinds() -> impl Iterator<Item = &'static str> {
     let of_members = EventKind::ALL.iter().map(|kind| kind.as_str());
-    of_members.chain(["user", "gap", QUERY_KIND])
+    of_members.chain(["user", "gap", "service-health", QUERY_KIND])
 }
 
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {

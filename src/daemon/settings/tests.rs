@@ -112,7 +112,7 @@ fn services_are_sorted_and_duplicates_are_rejected() {
         error.to_string(),
         "--tag: duplicate tag \"a\"; set it only once"
     );
-    let error = load(&[], &[("RUMORD_SERVICE", "a=1,a=2")]).expect_err("twice");
+    let error = load(&[], &[("RUMORD_SERVICE", "a=1,a=1")]).expect_err("twice");
     assert_eq!(error.exit_code(), 78);
 }
 
@@ -159,8 +159,8 @@ fn errors_report_line_value_and_remedy() {
     );
     assert_eq!(
         file_problem("tags = [\n \"a=1\",\n \"b:1\",\n]"),
-        "x.toml:3: tags: invalid tag \"b:1\": expected KEY or KEY=VALUE, with a key of 1-64 \
-         characters from A-Z a-z 0-9 . _ -"
+        "x.toml:3: tags: invalid tag \"b:1\": expected KEY or KEY=VALUE, with a key of 1-512 \
+         bytes without spaces"
     );
     assert_eq!(
         file_problem("name = \"a\"\nname = \"b\"\n")

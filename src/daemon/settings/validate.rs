@@ -7,7 +7,7 @@ use crate::protocol::ConfigError;
 use super::error::{Place, SettingsError};
 use super::security::HTTPS;
 use super::sources::{RawSettings, Value};
-use super::{AgentConfig, HttpWrites, Settings, keys, metadata};
+use super::{AgentConfig, HttpWrites, Settings, keys};
 
 /// Validates the merged settings. An error points at the value that caused the conflict.
 pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
@@ -49,9 +49,15 @@ fn is_cause(name: &str, error: &ConfigError, raw: &RawSettings) -> bool {
             .is_ok_and(|without| without.protocol.check().as_ref() != Err(error))
 }
 
-fn metadata(settings: &Settings, raw: &RawSettings) -> Result<(), SettingsError> {
-    metadata::check(settings.tags.clone(), settings.services.clone())
-        .map_err(|problem| blame(raw, ["tag", "service"], problem))
+fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+    let checked = settings.all_definitions().and_then(|all| {
+        all.validate(&settings.tags)
+            .map_err(|error| error.to_string())
+    });
+    checked.map_err(|problem| match &raw.last_definition {
+        Some(place) => SettingsError::at(place, problem),
+        None => blame(raw, ["tag", "service"], problem),
+    })
 }
 
 /// Gossip, HTTP and DNS all listen on TCP, so they need different ports.

@@ -87,6 +87,16 @@ impl Text for PathBuf {
     }
 }
 
+impl Text for bool {
+    fn read(text: &str) -> Result<Self, String> {
+        match normalize_word(text).as_str() {
+            "on" => Ok(true),
+            "off" => Ok(false),
+            _ => Err(invalid("value", text, "one of on, off")),
+        }
+    }
+}
+
 impl Text for f64 {
     fn read(text: &str) -> Result<Self, String> {
         text.trim()

@@ -61,7 +61,7 @@ pub(super) fn log(transaction: &Transaction, entry: &LogEntry) -> rusqlite::Resu
             write_body(transaction, entry)?;
             write_key(transaction, &conflict.event, entry)
         }
-        Logged::Member(_) | Logged::Gap(_) => write_body(transaction, entry),
+        Logged::Member(_) | Logged::Gap(_) | Logged::Health(_) => write_body(transaction, entry),
     }
 }
 

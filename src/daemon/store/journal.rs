@@ -88,6 +88,7 @@ impl<'a> Journal<'a> {
             Logged::Member(event) => (event.member.as_str(), &event.member),
             Logged::User(event) => (event.name.as_str(), &event.origin),
             Logged::Conflict(conflict) => (conflict.event.name.as_str(), &conflict.event.origin),
+            Logged::Health(event) => (event.service.as_str(), &event.member),
             Logged::Gap(gap) => (gap.origin.as_str(), &gap.origin),
         };
         Subject {

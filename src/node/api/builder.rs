@@ -6,7 +6,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::handle::Node;
 use super::start::{EXIT_DETECTION_DEFAULT, GossipAddresses, random, start_at};
-use crate::member::{Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, Tags};
+use crate::member::tags::needs_escaping;
+use crate::member::{
+    Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, ServiceInstance, ServiceSet,
+    Tags, initial_metadata,
+};
 use crate::node::error::StartError;
 use crate::node::events::store::Store;
 use crate::node::net::address::AddressSpec;
@@ -24,6 +28,7 @@ use crate::wire::SealingMode;
 pub struct Builder {
     name: Option<String>,
     services: Vec<(String, u16, Tags)>,
+    instances: Vec<ServiceInstance>,
     keys: Vec<Key>,
     addresses: GossipAddresses,
     exit_detection: bool,
@@ -39,6 +44,7 @@ impl Builder {
         Builder {
             name: None,
             services: Vec::new(),
+            instances: Vec::new(),
             keys: Vec::new(),
             identity: None,
             exit_detection: EXIT_DETECTION_DEFAULT,
@@ -115,6 +121,12 @@ impl Builder {
     /// "2".into())])`.
     pub fn labelled_service(mut self, name: impl Into<String>, port: u16, tags: Tags) -> Self {
         self.services.push((name.into(), port, tags));
+        self
+    }
+
+    /// Registers a service instance. Instances of the same service need different IDs.
+    pub fn instance(mut self, instance: ServiceInstance) -> Self {
+        self.instances.push(instance);
         self
     }
 
@@ -217,6 +229,7 @@ impl Builder {
                 Ok(Service { name, port, tags })
             })
             .collect();
+        let services = encode_instances(&mut self.options.tags, services?, self.instances)?;
         let keyring = match self.keys.is_empty() {
             true => self.options.keyring,
             false => Some(ring(&self.keys)?),
@@ -227,13 +240,36 @@ impl Builder {
         };
         Ok(Options {
             name,
-            services: services?,
+            services,
             keyring,
             generation,
             node_id,
             ..self.options
         })
     }
+}
+
+/// Adds to `tags` what the plain list of services cannot represent, and returns that list.
+fn encode_instances(
+    tags: &mut Tags,
+    services: Vec<Service>,
+    mut instances: Vec<ServiceInstance>,
+) -> Result<Vec<Service>, StartError> {
+    let mut keys = services.iter().flat_map(|service| service.tags.keys());
+    if instances.is_empty() && !keys.any(|key| needs_escaping(key)) {
+        return Ok(services);
+    }
+    instances.extend(services.iter().map(ServiceInstance::from));
+    let given = instances.len();
+    let set = ServiceSet::new(instances, Vec::new());
+    if set.instances().len() < given {
+        let message = "two service instances have the same ID; give each its own with `with_id`";
+        return Err(StartError::Instances(message.into()));
+    }
+    let metadata =
+        initial_metadata(tags, &set).map_err(|error| StartError::Instances(error.to_string()))?;
+    *tags = metadata.tags;
+    Ok(metadata.services)
 }
 
 fn service_name(name: String) -> Result<NodeName, StartError> {

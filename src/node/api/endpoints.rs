@@ -12,22 +12,26 @@ use tokio::sync::watch;
 use tower::discover::Change;
 
 use super::handle::Node;
-use crate::member::{Generation, NodeName, Status};
+use crate::member::{Generation, NodeName, keyed_hash};
+use crate::node::snapshot::Snapshot;
+use crate::node::snapshot::instances::DiscoveredInstance;
 use crate::node::snapshot::selection::Selection;
-use crate::node::snapshot::{MemberView, Snapshot};
 
 /// One instance of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Endpoint {
     /// The member.
     pub member: NodeName,
-    /// The member's IP address with the service's port.
+    /// The instance's address and port.
     pub address: SocketAddr,
     /// The member's generation. Connections to an earlier generation are stale.
     pub generation: Generation,
 }
 
-/// The endpoints of a service, for a balancer: a `tower::discover::Discover`, keyed by member.
+/// The endpoints of a service, for a balancer: a `tower::discover::Discover`.
+///
+/// The key is the member's name, followed by a hash for an instance with an ID of its own.
+/// Instances with a critical check, a host name or no port are left out.
 ///
 /// An endpoint is removed when its member becomes suspect, dies, leaves, enters maintenance or
 /// deregisters the service. It is reinserted when its address or generation changes. If all
@@ -51,7 +55,7 @@ type Changed = Pin<Box<dyn Future<Output = Result<(), watch::error::RecvError>> 
 
 #[derive(Debug)]
 enum Difference {
-    Insert(Endpoint),
+    Insert(NodeName, Endpoint),
     Remove(NodeName),
 }
 
@@ -78,33 +82,35 @@ impl Node {
     }
 }
 
-/// The endpoints that `snapshot` shows: those of alive members, else those of suspects.
 fn shown(snapshot: &Snapshot, selection: &Selection) -> BTreeMap<NodeName, Endpoint> {
-    let of = |status: Status| {
-        let members = snapshot.members.iter();
-        let meant = members.filter(move |it| it.status == status && selection.matches(it));
-        meant.filter_map(|member| endpoint(member, selection))
-    };
-    let alive: BTreeMap<NodeName, Endpoint> = of(Status::Alive)
-        .map(|it| (it.member.clone(), it))
-        .collect();
-    match alive.is_empty() {
-        true => of(Status::Suspect)
-            .map(|it| (it.member.clone(), it))
-            .collect(),
-        false => alive,
+    Endpoint::keyed(&snapshot.instances(selection))
+}
+
+impl Endpoint {
+    /// The endpoints of the `instances` that have a socket address.
+    pub(crate) fn keyed(instances: &[DiscoveredInstance]) -> BTreeMap<NodeName, Endpoint> {
+        let entry = |found: &DiscoveredInstance| {
+            let endpoint = Endpoint {
+                member: found.member.clone(),
+                address: found.address()?,
+                generation: found.generation,
+            };
+            Some((key(found)?, endpoint))
+        };
+        instances.iter().filter_map(entry).collect()
     }
 }
 
-fn endpoint(member: &MemberView, selection: &Selection) -> Option<Endpoint> {
-    if member.maintenance_until.is_some() {
-        return None;
+fn key(
+    DiscoveredInstance {
+        member, instance, ..
+    }: &DiscoveredInstance,
+) -> Option<NodeName> {
+    if instance.is_named(&instance.id) {
+        return Some(member.clone());
     }
-    Some(Endpoint {
-        member: member.name.clone(),
-        address: member.service_address(selection.service()?)?,
-        generation: member.generation,
-    })
+    let hash = keyed_hash(0, instance.id.as_bytes());
+    NodeName::shorten(&format!("{member}.{hash:016x}")).ok()
 }
 
 impl<M> Endpoints<M> {
@@ -136,9 +142,12 @@ impl<M> Endpoints<M> {
                 Some(held) if held == endpoint => {}
                 Some(_) => {
                     self.due.push_back(Difference::Remove(name.clone()));
-                    self.due.push_back(Difference::Insert(endpoint.clone()));
+                    self.due
+                        .push_back(Difference::Insert(name.clone(), endpoint.clone()));
                 }
-                None => self.due.push_back(Difference::Insert(endpoint.clone())),
+                None => self
+                    .due
+                    .push_back(Difference::Insert(name.clone(), endpoint.clone())),
             }
         }
         self.held = now;
@@ -155,9 +164,9 @@ impl<S, M: FnMut(&Endpoint) -> S + Unpin> Stream for Endpoints<M> {
                 Some(Difference::Remove(name)) => {
                     return Poll::Ready(Some(Ok(Change::Remove(name))));
                 }
-                Some(Difference::Insert(endpoint)) => {
+                Some(Difference::Insert(key, endpoint)) => {
                     let made = (this.make)(&endpoint);
-                    return Poll::Ready(Some(Ok(Change::Insert(endpoint.member, made))));
+                    return Poll::Ready(Some(Ok(Change::Insert(key, made))));
                 }
                 None if this.stopped => return Poll::Ready(None),
                 None => {}
@@ -199,6 +208,8 @@ mod tests {
 
     use super::*;
     use crate::member::Service;
+    use crate::member::Status;
+    use crate::node::snapshot::MemberView;
     use crate::node::snapshot::tests::{empty, member};
 
     fn web(name: &str, status: Status) -> MemberView {
@@ -297,5 +308,31 @@ mod tests {
         stage.sender = watch::channel(0).0;
         let end = poll_fn(|context| Poll::Ready(stage.poll(context))).await;
         assert!(matches!(end, Some(None)), "it has ended");
+    }
+
+    #[test]
+    fn each_usable_instance_of_a_member_has_its_own_key() {
+        use crate::member::{Health, ServiceInstance, ServiceSet, initial_metadata};
+
+        let web = |port| ServiceInstance::new("web", port);
+        let instances = vec![
+            web(1),
+            web(2).with_id("a/b"),
+            web(3).with_id("c").with_health(Health::Critical, ""),
+        ];
+        let metadata =
+            initial_metadata(&BTreeMap::new(), &ServiceSet::new(instances, Vec::new())).unwrap();
+        let mut snapshot = empty();
+        snapshot.members.push(MemberView {
+            metadata: Some(metadata.into()),
+            ..member("n1", Status::Alive)
+        });
+        let endpoints = shown(&snapshot, &Selection::all().with_service("web"));
+        let ports: Vec<_> = endpoints
+            .values()
+            .map(|endpoint| endpoint.address.port())
+            .collect();
+        assert_eq!(ports, [1, 2]);
+        assert!(endpoints.contains_key(&snapshot.members[0].name));
     }
 }

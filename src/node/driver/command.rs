@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use super::queries::Caller;
 use crate::member::{
     EventRange, EventRef, Generation, KeyringChange, KeyringError, MetadataError, NodeName,
+    ServiceChange, ServiceError,
 };
 use crate::node::discovery::joins::JoinResult;
 use crate::node::error::Stopped;
@@ -69,6 +70,24 @@ pub enum DescribeError {
     Refused(#[from] MetadataError),
 }
 
+/// The reason a change of service instances was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum RegisterError {
+    /// The node has stopped, or a precondition does not hold.
+    #[error(transparent)]
+    Rejected(#[from] DescribeError),
+    /// The change is invalid or exceeds a limit.
+    #[error(transparent)]
+    Invalid(#[from] ServiceError),
+}
+
+impl From<Stopped> for RegisterError {
+    fn from(stopped: Stopped) -> Self {
+        RegisterError::Rejected(stopped.into())
+    }
+}
+
 /// The result of a graceful leave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaveReport {
@@ -96,6 +115,11 @@ pub(in crate::node) enum Command {
         change: MetadataChange,
         expected: Expected,
         reply: oneshot::Sender<Result<Described, DescribeError>>,
+    },
+    ChangeServices {
+        changes: Vec<ServiceChange>,
+        expected: Expected,
+        reply: oneshot::Sender<Result<Described, RegisterError>>,
     },
     Delivery {
         event: EventRef,

@@ -1,26 +1,79 @@
-//! Conditional updates of this node's metadata.
+//! Conditional updates of this node's metadata, and the health events that metadata changes cause.
+
+use std::time::SystemTime;
 
 use tokio::sync::oneshot;
 
 use super::Driver;
-use super::command::{DescribeError, Described, Expected, MetadataVersion};
-use crate::member::{NodeName, Service};
-use crate::protocol::{Event, Input, MetadataChange, MetadataOutcome};
+use super::command::{DescribeError, Described, Expected, MetadataVersion, RegisterError};
+use crate::member::{NodeName, Service, ServiceChange};
+use crate::node::events::log::Logged;
+use crate::protocol::{Command, Event, Input, MetadataChange, MetadataOutcome, Notification};
 
-/// A caller and the result of its change.
-pub(super) type Waiting = (
-    oneshot::Sender<Result<Described, DescribeError>>,
-    Result<Described, DescribeError>,
-);
+/// Sends a result to its caller.
+pub(super) type Waiting = Box<dyn FnOnce() + Send + Sync>;
 
 impl Driver {
+    /// Delays a reply until the change is in the snapshot.
+    pub(super) fn reply_after_flush<T: Send + Sync + 'static>(
+        &mut self,
+        reply: oneshot::Sender<T>,
+        result: T,
+    ) {
+        // The caller may have stopped waiting.
+        self.described
+            .push(Box::new(move || drop(reply.send(result))));
+    }
+
+    /// Like [`describe`](Self::describe), for service instances.
+    pub(super) fn change_services(
+        &mut self,
+        changes: &[ServiceChange],
+        expected: &Expected,
+    ) -> Result<Described, RegisterError> {
+        self.check(changes.first().and_then(ServiceChange::id), expected)?;
+        let mut outcome = Ok(MetadataOutcome::Unchanged);
+        for notification in self.call_core(self.clock.now(), Command::ChangeServices(changes)) {
+            match notification {
+                Notification::ServicesChanged(result) => outcome = result,
+                other => self.on_notification(other),
+            }
+        }
+        Ok(Described {
+            outcome: outcome?,
+            version: self.metadata_version(),
+        })
+    }
+
+    /// Logs the changes in the health of a member's instances since the last call.
+    pub(super) fn log_health(&mut self, name: &NodeName) {
+        let snapshot = self.publisher.slot().load_full();
+        let Some(member) = snapshot
+            .members
+            .iter()
+            .find(|member| member.name.hash() == name.hash())
+        else {
+            return self.health.remove(name);
+        };
+        if let Some(metadata) = &member.metadata {
+            for event in self.health.update(name, metadata) {
+                self.events.append(SystemTime::now(), Logged::Health(event));
+            }
+        }
+    }
+
     /// Checks and applies the change atomically, since the driver owns the core.
     pub(super) fn describe(
         &mut self,
         change: &MetadataChange,
         expected: &Expected,
     ) -> Result<Described, DescribeError> {
-        self.check(change, expected)?;
+        let id = match change {
+            MetadataChange::PutService(Service { name, .. })
+            | MetadataChange::RemoveService(name) => Some(name.as_str()),
+            _ => None,
+        };
+        self.check(id, expected)?;
         let input = Input::Describe { change };
         self.handle(self.clock.now(), input);
         let set = self.latest(|event| match event {
@@ -35,26 +88,23 @@ impl Driver {
         })
     }
 
-    fn check(&self, change: &MetadataChange, expected: &Expected) -> Result<(), DescribeError> {
-        let offers = match change {
-            MetadataChange::PutService(Service { name, .. })
-            | MetadataChange::RemoveService(name) => self.offers(name),
-            // Tags and the maintenance state always exist.
-            _ => true,
-        };
+    /// Checks a precondition for a change of the instance `id`.
+    fn check(&self, id: Option<&str>, expected: &Expected) -> Result<(), DescribeError> {
+        // Tags and the maintenance state always exist.
+        let exists = || id.is_none_or(|id| self.offers(id));
         match expected {
             Expected::OneOf(versions) if !versions.contains(&self.metadata_version()) => {
                 Err(DescribeError::Stale)
             }
-            Expected::Present if !offers => Err(DescribeError::Missing),
-            Expected::Absent if offers => Err(DescribeError::Exists),
+            Expected::Present if !exists() => Err(DescribeError::Missing),
+            Expected::Absent if exists() => Err(DescribeError::Exists),
             _ => Ok(()),
         }
     }
 
-    fn offers(&self, name: &NodeName) -> bool {
+    fn offers(&self, id: &str) -> bool {
         let own = self.core.own_metadata();
-        own.is_some_and(|own| own.services.iter().any(|service| service.name == *name))
+        own.is_some_and(|own| own.service_set().instance(id).is_some())
     }
 
     fn metadata_version(&self) -> MetadataVersion {

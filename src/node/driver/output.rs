@@ -51,9 +51,8 @@ impl Driver {
         outbox.clear();
         self.outbox = outbox;
         // Reply only now that the change is in the snapshot.
-        for (reply, outcome) in self.described.drain(..) {
-            // The caller may have stopped waiting.
-            let _ = reply.send(outcome);
+        for reply in self.described.drain(..) {
+            reply();
         }
     }
 
@@ -84,6 +83,7 @@ impl Driver {
             Event::Member(event) => {
                 let what = Logged::Member(event.clone());
                 self.events.append(SystemTime::now(), what);
+                self.log_health(&event.member);
             }
             Event::User(event) => {
                 self.marks.advance(&event.event_ref());

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 
+use super::health::HealthEvent;
 use crate::member::{EventRange, Generation, NodeName, UserEvent};
 use crate::protocol::MemberEvent;
 
@@ -42,6 +43,8 @@ pub enum Logged {
     Conflict(KeyConflict),
     /// At-least-once events that this node could not obtain and will never log.
     Gap(EventRange),
+    /// The health of a service instance has changed.
+    Health(HealthEvent),
 }
 
 /// Two different events that share an idempotency key.
@@ -64,7 +67,7 @@ impl Logged {
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
         match self {
-            Logged::Member(_) | Logged::Gap(_) => 0,
+            Logged::Member(_) | Logged::Gap(_) | Logged::Health(_) => 0,
             Logged::User(event) | Logged::Conflict(KeyConflict { event, .. }) => {
                 event.payload.len()
             }

@@ -2,7 +2,7 @@
 
 use super::{MemberView, Snapshot};
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
-use crate::member::{NodeName, Service, Status, Tags};
+use crate::member::{Attribute, NodeName, Service, ServiceSet, Status, Tags, tags};
 
 /// A member filter. All its conditions must hold; an empty filter matches every member.
 ///
@@ -15,6 +15,7 @@ use crate::member::{NodeName, Service, Status, Tags};
 pub struct Selection {
     tags: Vec<(String, String)>,
     service: Option<String>,
+    pub(super) keep_suspects: bool,
 }
 
 impl Selection {
@@ -31,10 +32,19 @@ impl Selection {
         self
     }
 
-    /// Requires this service, ignoring case. Replaces an earlier service condition.
+    /// Requires an instance of this service, ignoring case, that has no critical check.
+    /// Replaces an earlier service condition.
     #[must_use]
     pub fn with_service(mut self, name: impl Into<String>) -> Self {
         self.service = Some(name.into());
+        self
+    }
+
+    /// Makes `instances` and `endpoints` treat suspect members as alive. By default their instances
+    /// are used only if there are no others.
+    #[must_use]
+    pub fn keeping_suspects(mut self) -> Self {
+        self.keep_suspects = true;
         self
     }
 
@@ -49,31 +59,60 @@ impl Selection {
     pub fn matches(&self, member: &MemberView) -> bool {
         match member.metadata.as_deref() {
             Some(metadata) => self.fits(&metadata.tags, &metadata.services),
-            None => *self == Self::default(),
+            None => self.fits(&Tags::new(), &[]),
         }
     }
 
     /// Whether a member of these tags and services fulfils every condition.
     #[must_use]
     pub fn fits(&self, tags: &Tags, services: &[Service]) -> bool {
-        let tagged = |(key, value): &(String, String)| tags.get(key) == Some(value);
-        let offered = |name: &String| named(services, name).is_some();
-        self.tags.iter().all(tagged) && self.service.iter().all(offered)
+        self.has_tags(tags)
+            && self
+                .service()
+                .is_none_or(|name| serves(tags, services, name))
     }
 
-    /// A member's ring entry. The weight comes from the selected service's tags, or else the
-    /// member's. The zone comes from the member's.
+    pub(super) fn has_tags(&self, tags: &Tags) -> bool {
+        self.tags
+            .iter()
+            .all(|(key, value)| tags::get(tags, key) == Some(value))
+    }
+
+    /// A member's ring entry. The weight comes from its first usable instance of the selected
+    /// service, or else from the member's tags. The zone comes from the member's.
     #[must_use]
     pub fn place(&self, name: &NodeName, tags: &Tags, services: &[Service]) -> RingMember {
-        let service = self.service().and_then(|name| named(services, name));
-        let said = service.and_then(|service| service.tags.get(WEIGHT_TAG));
-        let weight = said.or_else(|| tags.get(WEIGHT_TAG));
+        let set = self.service().map(|_| ServiceSet::decode(tags, services));
+        self.place_decoded(name, tags, &set.unwrap_or_default())
+    }
+
+    pub(crate) fn place_decoded(
+        &self,
+        name: &NodeName,
+        tags: &Tags,
+        set: &ServiceSet,
+    ) -> RingMember {
+        let instance = self.service().and_then(|name| set.serving(name).next());
+        let tag = instance.and_then(|instance| instance.tag(WEIGHT_TAG));
         RingMember {
             name: name.clone(),
             zone: tags.get(ZONE_TAG).cloned(),
-            weight: weight_of(weight.map(String::as_str)),
+            weight: match instance {
+                Some(instance) if tag.is_none() && instance.weight != 1 => instance.weight.into(),
+                _ => weight_of(tag.or_else(|| tags::get(tags, WEIGHT_TAG))),
+            },
         }
     }
+}
+
+/// Whether a member has an instance of `name` without a critical check.
+fn serves(tags: &Tags, services: &[Service], name: &str) -> bool {
+    named(services, name).is_some()
+        || (tags.contains_key(Attribute::Services.key())
+            && ServiceSet::decode(tags, services)
+                .serving(name)
+                .next()
+                .is_some())
 }
 
 /// Finds a service by name, ignoring case.
@@ -86,21 +125,32 @@ impl MemberView {
     /// The value of its tag `key`.
     #[must_use]
     pub fn tag(&self, key: &str) -> Option<&str> {
-        let metadata = self.metadata.as_deref()?;
-        metadata.tags.get(key).map(String::as_str)
+        self.metadata.as_deref()?.tag(key)
     }
 
-    /// The service that it offers under `name`, ignoring case.
+    /// The service that it offers under `name`, ignoring case; see [`Metadata::services`].
+    ///
+    /// [`Metadata::services`]: crate::member::Metadata::services
     #[must_use]
     pub fn service(&self, name: &str) -> Option<&Service> {
         named(&self.metadata.as_deref()?.services, name)
     }
 
-    /// The member's IP address with the port of its service `name`.
+    /// The address of the member's first instance of the service `name` that has no critical check.
     #[must_use]
     pub fn service_address(&self, name: &str) -> Option<std::net::SocketAddr> {
-        let port = self.service(name)?.port;
-        Some((self.address?.ip(), port).into())
+        self.metadata
+            .as_deref()?
+            .service_set()
+            .address(name, self.address?.ip())
+    }
+
+    /// Whether the member has an instance of the service `name` without a critical check.
+    #[must_use]
+    pub fn serves(&self, name: &str) -> bool {
+        self.metadata
+            .as_deref()
+            .is_some_and(|metadata| serves(&metadata.tags, &metadata.services, name))
     }
 
     /// Whether the member is alive or suspect, or was declared dead only while this node was

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::member::{Metadata, MetadataError, NodeName, Record, Service};
+use crate::member::tags::{is_tag_key, needs_escaping};
+use crate::member::{
+    Attribute, Metadata, MetadataError, NodeName, Record, Service, ServiceChange, ServiceError,
+};
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Form, Urgency};
 use crate::protocol::input::MetadataChange;
@@ -29,6 +32,15 @@ fn try_change(
         // Unreachable: the local record always has current metadata.
         return Ok(MetadataOutcome::Unchanged);
     };
+    if let Some(change) = as_service_change(change, &metadata)? {
+        return change_services(cx, gossip, &[change]).map_err(|error| match error {
+            ServiceError::Metadata(error) => error,
+            ServiceError::Limit { count, .. } => MetadataError::TooMany(count),
+            ServiceError::Invalid { .. } | ServiceError::Unknown(_) => {
+                unreachable!("a valid service is a valid instance")
+            }
+        });
+    }
     let outcome = apply(change, &mut metadata);
     if matches!(
         outcome,
@@ -44,6 +56,60 @@ fn try_change(
     };
     replace_local(cx, gossip, metadata, lease_left)?;
     Ok(outcome)
+}
+
+/// Converts a change that the plain list of services cannot express.
+fn as_service_change(
+    change: &MetadataChange,
+    metadata: &Metadata,
+) -> Result<Option<ServiceChange>, MetadataError> {
+    let has_instances = metadata.attribute(Attribute::Services).is_some();
+    Ok(match change {
+        MetadataChange::PutService(service)
+            if has_instances || service.tags.keys().any(|key| needs_escaping(key)) =>
+        {
+            if let Some(key) = service.tags.keys().find(|key| !is_tag_key(key)) {
+                return Err(MetadataError::TagKey(key.clone()));
+            }
+            if service.port == 0 {
+                return Err(MetadataError::ServicePort(service.name.clone()));
+            }
+            Some(ServiceChange::Put(service.into()))
+        }
+        MetadataChange::RemoveService(name) if has_instances => {
+            Some(ServiceChange::Remove(name.to_string()))
+        }
+        _ => None,
+    })
+}
+
+/// Applies all `changes` or none, and gossips the result. The outcomes `Added` and `Absent` refer
+/// to the instance of the first change.
+pub fn change_services(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    changes: &[ServiceChange],
+) -> Result<MetadataOutcome, ServiceError> {
+    let Some(current) = cx.own_metadata() else {
+        return Ok(MetadataOutcome::Unchanged);
+    };
+    let mut set = current.service_set();
+    let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
+    let first_if_new = changes.first().filter(is_new);
+    changes.iter().try_for_each(|change| set.apply(change))?;
+    let mut metadata = (**current).clone();
+    metadata.set_services(&set)?;
+    let changed = metadata != **current;
+    if changed {
+        let lease_left = cx.lease_left(cx.local.hash);
+        replace_local(cx, gossip, metadata, lease_left)?;
+    }
+    Ok(match first_if_new {
+        Some(ServiceChange::Remove(_)) => MetadataOutcome::Absent,
+        Some(_) => MetadataOutcome::Added,
+        None if changed => MetadataOutcome::Changed,
+        None => MetadataOutcome::Unchanged,
+    })
 }
 
 /// Publishes `metadata` as the next version of the local metadata and returns that version.

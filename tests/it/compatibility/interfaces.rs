@@ -179,7 +179,7 @@ fn exit_codes_remain() {
         return;
     };
     let commands = [
-        "tags set a:b=1",
+        "tags set a\x07b=1",
         "tags set =1",
         "tags set a=1 a=2",
         "forget nobody",

@@ -149,7 +149,22 @@ impl Walk {
         let (route, path) = ("/v1/self/services/{name}", "/v1/self/services/web");
         let service = Request::new("PUT", path).json("{\"port\": 8080}");
         self.expect(201, route, &service);
-        self.expect(200, route, &service);
+        let checked = Request::new("PUT", path).json(r#"{"port": 80, "checks": [{"ttl": "1h"}]}"#);
+        self.expect(200, route, &checked);
+        let report = Request::new("PUT", "/v1/self/checks/service:web").json("{}");
+        self.expect(204, "/v1/self/checks/{id}", &report);
+        for method in ["POST", "DELETE"] {
+            let request = Request::new(method, &format!("{path}/maintenance")).json("{}");
+            self.expect(204, &format!("{route}/maintenance"), &request);
+        }
+        for route in [
+            "/v1/services",
+            "/v1/self/checks",
+            "/v1/members",
+            "/v1/events",
+        ] {
+            self.get(route, route);
+        }
         self.get(route, path);
         self.expect(204, route, &Request::new("DELETE", path));
         let lease = Request::new("POST", "/v1/maintenance").json("{\"for\": \"60s\"}");

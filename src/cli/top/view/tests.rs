@@ -291,3 +291,29 @@ fn long_names_and_maintenance_are_readable_at_any_width() {
     type_in(&mut model, "/maint");
     assert_eq!(model.rows().len(), 1);
 }
+
+#[test]
+fn the_services_view_lists_failing_instances_first_with_their_reason() {
+    let instance = |id, health, reason| {
+        let instance = json!({
+            "service": "web", "id": id, "member": "n1", "address": "::1", "port": 80,
+            "health": health, "reason": reason,
+        });
+        serde_json::from_value(instance).expect("an instance")
+    };
+    let instances = vec![
+        instance("web-1", "passing", ""),
+        instance("web-2", "critical", "refused"),
+    ];
+    let mut model = five();
+    type_in(&mut model, "v");
+    model.update(Update::Services(Ok(instances)), at(60));
+    let shown = lines(&model, (80, 24));
+    assert!(shown[3].starts_with("2 service instances, 1 failing"));
+    assert_eq!(
+        shown[5],
+        "web      web-2  n1      [::1]:80  critical  refused"
+    );
+    type_in(&mut model, "/passing");
+    assert!(lines(&model, (80, 24))[5].contains("web-1"));
+}

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::daemon::handlers::{Enqueue, Subject, Target};
 use crate::daemon::json::full_name;
-use crate::member::{Attribute, Generation, NameHash, Status, Tags};
+use crate::member::{Generation, NameHash, Status, Tags};
 use crate::node::{MemberView, Node, Readiness};
 
 /// Minimum time between comparisons, and between attempts to queue a batch.
@@ -31,14 +31,11 @@ pub(super) struct Member {
 impl Member {
     /// Returns `None` until the member's metadata has arrived.
     pub(super) fn of(view: &MemberView) -> Option<Self> {
-        let tags = view.metadata.as_ref()?.tags.iter();
+        let tags = view.metadata.as_ref()?.user_tags();
         Some(Member {
             name: full_name(view).unwrap_or(view.name.as_str()).into(),
             ip: view.address?.ip(),
-            tags: tags
-                .filter(|(key, _)| !Attribute::is_reserved(key))
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect(),
+            tags,
         })
     }
 }

@@ -4,7 +4,6 @@
 //! never returns a partial list.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use axum::Json;
 use axum::extract::State;
@@ -14,15 +13,16 @@ use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
-use crate::daemon::catalog::{Catalog, Instance, tag};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, strings};
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
+use crate::daemon::services::View;
+use crate::daemon::services::catalog::{Catalog, Instance, routable};
 use crate::member::Tags;
-use crate::node::Snapshot;
+use crate::member::tags::join_tag;
 
 /// The label prefix. Prometheus drops these labels after relabelling.
 const PREFIX: &str = "__meta_rumord";
@@ -44,9 +44,8 @@ pub(crate) async fn targets(
 ) -> Result<Response, Problem> {
     query.allow(&["service", "tag"])?;
     let filter = Filter::from_query(&query)?;
-    let snapshot = app.node.snapshot();
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    let groups = groups(&snapshot, &filter)?;
+    let groups = groups(&app.view(), &filter)?;
     Ok((head, Json(groups)).into_response())
 }
 
@@ -56,7 +55,7 @@ pub(crate) fn targets_doc() -> Operation {
         "List targets for Prometheus HTTP service discovery",
     )
     .description(
-        "Lists the services of alive members that are not in maintenance. Every label \
+        "Lists the service instances that should receive traffic. Every label \
                   starts with `__meta_rumord_`. Characters of a tag key that are invalid in a \
                   label become `_`; a changed key that collides with another gets the suffix \
                   `_2`, `_3` and so on.",
@@ -79,41 +78,54 @@ pub(crate) fn targets_doc() -> Operation {
     )
 }
 
-fn groups(snapshot: &Snapshot, filter: &Filter) -> Result<Vec<Group>, Problem> {
-    let catalog = Catalog::of(snapshot).ok_or_else(|| not_ready(snapshot))?;
-    let wanted = |one: &Instance<'_>| {
-        filter.matches(one.host.member)
-            && filter
-                .service()
-                .is_none_or(|name| one.service.name.as_str().eq_ignore_ascii_case(name))
-    };
-    let all = || catalog.all_instances().filter(wanted);
-    if all().any(|one| one.is_hidden_by_isolation()) {
-        return Err(isolated());
+fn groups(view: &View, filter: &Filter) -> Result<Vec<Group>, Problem> {
+    let catalog = Catalog::of(view).ok_or_else(|| not_ready(&view.snapshot))?;
+    let wanted =
+        |one: &Instance<'_>| one.service.port != 0 && filter.matches_member(one.host.member);
+    let mut targets = Vec::new();
+    for name in catalog.names().filter(|name| filter.matches_service(name)) {
+        let candidates = || catalog.instances(name).filter(wanted);
+        if candidates().any(|one| one.is_hidden_by_isolation()) {
+            return Err(isolated());
+        }
+        targets.extend(routable(candidates()));
     }
-    let ready = all().filter(Instance::is_healthy);
-    Ok(ready.map(|one| Group::new(&catalog, one)).collect())
+    targets.sort_by_key(|one| &one.host.member.name);
+    Ok(targets
+        .into_iter()
+        .map(|one| Group::new(&catalog, one))
+        .collect())
 }
 
 impl Group {
-    fn new(catalog: &Catalog<'_>, Instance { host, service }: Instance<'_>) -> Self {
+    fn new(catalog: &Catalog<'_>, instance: Instance<'_>) -> Self {
+        let Instance { host, service } = instance;
         let member = host.member;
         let port = service.port;
         let plain = [
             ("cluster", catalog.cluster.to_owned()),
             ("member", member.name.to_string()),
             ("member_address", host.ip.to_string()),
-            ("service", service.name.to_string()),
+            ("service", service.name.clone()),
+            ("service_id", service.id.clone()),
+            ("service_health", instance.health().to_string()),
             ("service_port", port.to_string()),
             ("member_tags", list(host.tags())),
-            ("service_tags", list(&service.tags)),
+            ("service_tags", join(&service.tags)),
         ];
         let named = |(name, value): (&str, String)| (format!("{PREFIX}_{name}"), value);
         let mut labels: BTreeMap<_, _> = plain.into_iter().map(named).collect();
         add(&mut labels, "member_tag", host.tags());
-        add(&mut labels, "service_tag", &service.tags);
+        let pairs = service
+            .tag_pairs()
+            .map(|(key, value)| (key.into(), value.into()));
+        add(&mut labels, "service_tag", &pairs.collect());
+        add(&mut labels, "service_meta", &service.meta);
         // `SocketAddr` puts an IPv6 address in brackets.
-        let targets = [SocketAddr::new(host.ip, port).to_string()];
+        let targets = [match service.socket_address(host.ip) {
+            Some(address) => address.to_string(),
+            None => format!("{}:{port}", instance.address()),
+        }];
         Group { targets, labels }
     }
 }
@@ -122,8 +134,12 @@ impl Group {
 fn list(tags: &Tags) -> String {
     let texts: Vec<_> = tags
         .iter()
-        .map(|(key, value)| tag(key, value, '='))
+        .map(|(key, value)| join_tag(key, value))
         .collect();
+    join(&texts)
+}
+
+fn join(texts: &[String]) -> String {
     match texts.is_empty() {
         true => String::new(),
         false => format!(",{},", texts.join(",")),

@@ -8,8 +8,7 @@ use serde_json::value::RawValue;
 
 use crate::member::Tags;
 
-/// Splits `KEY=VALUE`, `KEY:VALUE` or a bare `KEY`. Keys contain neither separator, so the first
-/// one ends the key.
+/// Splits `KEY=VALUE`, `KEY:VALUE` or a bare `KEY` at the first separator.
 pub(crate) fn split_tag(tag: &str) -> (&str, Option<&str>) {
     match tag.split_once(['=', ':']) {
         Some((key, value)) => (key, Some(value)),

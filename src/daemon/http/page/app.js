@@ -10,6 +10,7 @@ import { fullName } from "./names.js";
 import { showFacts, showRemarks, warning } from "./node.js";
 import { Panel, copied } from "./panel.js";
 import { Picture, showAgreement } from "./picture.js";
+import { Services } from "./services.js";
 
 /** Maximum suspect members for which suspicion lines are fetched. */
 const SUSPECTS_MAX = 6;
@@ -39,6 +40,7 @@ const members = new Members({
   scroller: byId("scroller"), table: byId("table"), empty: byId("empty"), shown: byId("shown"),
   open,
 });
+const services = new Services({ open });
 const panel = new Panel({
   events,
   command,
@@ -70,6 +72,7 @@ function onTable(table) {
   announce(table.members, first);
   head(table);
   members.show(table.members);
+  services.follow(table);
   picture.show({ members: table.members });
   panel.member = memberOf(panel.name);
   panel.refresh();

@@ -103,6 +103,9 @@ export class Events {
 
 /** Describes a member event. */
 export function said(event) {
+  if (event.kind === "service-health") {
+    return `reports ${visible(event.instance)} as ${event.health}`;
+  }
   if (event.kind === "member-updated" && event.from === "suspect" && event.to === "alive") {
     return "refuted the suspicion";
   }
@@ -111,6 +114,9 @@ export function said(event) {
 
 /** Summarises an event's evidence. */
 export function why(event) {
+  if (event.kind === "service-health") {
+    return visible(event.reason);
+  }
   const evidence = event.evidence;
   if (!evidence) {
     const other = event.other_address ? ` and ${event.other_address}` : "";

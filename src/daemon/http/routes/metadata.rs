@@ -1,13 +1,10 @@
-//! `/v1/self/tags` and `/v1/self/services/{name}`: this node's metadata.
+//! `/v1/self/tags`, and the preconditions for changes of this node's metadata.
 
 use axum::Json;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
-use serde_json::json;
-use utoipa::ToSchema;
 
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -15,24 +12,10 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{ServiceJson, UserTags, schema};
-use crate::member::{Generation, MetadataError, NodeName, Service, Tags};
+use crate::daemon::json::{UserTags, schema};
+use crate::member::{Generation, MetadataError, Tags};
 use crate::node::{DescribeError, Described, Expected, MetadataVersion, Snapshot};
-use crate::protocol::{MetadataChange, MetadataOutcome};
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ServiceBody {
-    /// Must match the name in the path. Accepted so that the body of a GET can be sent back.
-    name: Option<String>,
-    #[serde(deserialize_with = "values::port")]
-    #[schema(minimum = 1, maximum = 65535)]
-    port: u16,
-    /// A list such as `["primary", "v=2"]` is also accepted.
-    #[serde(default, deserialize_with = "values::tags")]
-    #[schema(value_type = schema::Tags)]
-    tags: Tags,
-}
+use crate::protocol::MetadataChange;
 
 /// All tags of this node.
 #[derive(Deserialize)]
@@ -56,33 +39,6 @@ pub(crate) fn tags_doc() -> Operation {
         .header(&[200], headers::METADATA_ETAG)
 }
 
-/// Returns one service and the metadata's ETag.
-pub(crate) async fn service(
-    State(app): State<App>,
-    path: Result<Path<String>, PathRejection>,
-    query: Parameters,
-) -> Result<Response, Problem> {
-    query.allow(&[])?;
-    let name = service_name(path)?;
-    let snapshot = app.node.snapshot();
-    let own = snapshot.members.iter().find(|member| member.local);
-    let services = own.and_then(|member| member.metadata.as_deref());
-    let mut services = services.iter().flat_map(|metadata| &metadata.services);
-    let Some(service) = services.find(|service| service.name.hash() == name.hash()) else {
-        return Err(no_service(&name));
-    };
-    let json = Json(ServiceJson::new(service));
-    Ok((entity_tag(&snapshot).map(etag_header), json).into_response())
-}
-
-pub(crate) fn service_doc() -> Operation {
-    Operation::new("getService", "Get one of this node's services")
-        .path("name", string(), "The service name, ignoring case.")
-        .json::<ServiceJson<'_>>(200, "The service.")
-        .header(&[200], headers::METADATA_ETAG)
-        .error(404, "This node has no such service.")
-}
-
 /// Replaces all tags of this node.
 pub(crate) async fn put_tags(
     State(app): State<App>,
@@ -90,112 +46,48 @@ pub(crate) async fn put_tags(
     headers: HeaderMap,
     RequiredBody(TagsBody(tags)): RequiredBody<TagsBody>,
 ) -> Result<Response, Problem> {
-    query.allow(&[])?;
+    query.allow(&["persist"])?;
+    let persist = persists(&app, &query).await?;
     let expected = expected(&headers)?;
     tracing::info!(tags = tags.len(), "tag update requested over HTTP");
     let change = MetadataChange::Tags(tags.clone());
     let described = describe(&app, change, expected).await?;
+    if persist && let Err(error) = app.registry.save_tags(tags.clone()).await {
+        let detail = format!("the tags were changed but not saved: {error}");
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+    }
     let etag = etag_header(tag_text(described.version));
     Ok((etag, Json(UserTags(Some(&tags)))).into_response())
 }
 
 pub(crate) fn put_tags_doc() -> Operation {
-    conditional_doc("setTags", "Replace this node's tags")
-        .description(
-            "Numbers and booleans are stored as strings. The change lasts until the \
-                      agent stops.",
-        )
+    persist_doc(conditional_doc("setTags", "Replace this node's tags"))
+        .description("Numbers and booleans are stored as strings.")
         .body::<schema::Tags>()
         .json::<schema::Tags>(200, "The new tags.")
         .header(&[200], headers::METADATA_ETAG)
 }
 
-/// Registers or replaces a service.
-pub(crate) async fn put_service(
-    State(app): State<App>,
-    path: Result<Path<String>, PathRejection>,
-    query: Parameters,
-    headers: HeaderMap,
-    RequiredBody(body): RequiredBody<ServiceBody>,
-) -> Result<Response, Problem> {
-    query.allow(&[])?;
-    let name = service_name(path)?;
-    if let Some(other) = body
-        .name
-        .filter(|given| !given.eq_ignore_ascii_case(name.as_str()))
-    {
-        let detail =
-            format!("the body names service {other:?} but the path names {name}; use one name");
-        return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+/// Reads `?persist`, which needs a data directory.
+pub(super) async fn persists(app: &App, query: &Parameters) -> Result<bool, Problem> {
+    let persist = query.flag("persist")?;
+    if persist && !app.registry.is_persistent().await {
+        return Err(Problem::parameter(
+            "persist",
+            "the agent has no data directory; start it with --data-dir",
+        ));
     }
-    let service = Service {
-        name,
-        port: body.port,
-        tags: body.tags,
-    };
-    tracing::info!(
-        service = %service.name,
-        port = service.port,
-        "service registration requested over HTTP"
-    );
-    let expected = expected(&headers)?;
-    let change = MetadataChange::PutService(service.clone());
-    let described = describe(&app, change, expected).await?;
-    let etag = etag_header(tag_text(described.version));
-    let json = Json(ServiceJson::new(&service));
-    if described.outcome != MetadataOutcome::Added {
-        return Ok((etag, json).into_response());
-    }
-    // Valid names need no percent-encoding.
-    let location = format!("/v1/self/services/{}", service.name);
-    let location = HeaderValue::try_from(location).map(|value| [(header::LOCATION, value)]);
-    Ok((StatusCode::CREATED, etag, location.ok(), json).into_response())
+    Ok(persist)
 }
 
-pub(crate) fn put_service_doc() -> Operation {
-    conditional_doc("setService", "Register or replace a service")
-        .description("The change lasts until the agent stops.")
-        .path("name", string(), "The service name, ignoring case.")
-        .request_header(
-            "If-None-Match",
-            json!({"const": "*"}),
-            "Fail if the service already exists.",
-        )
-        .body::<ServiceBody>()
-        .json::<ServiceJson<'_>>(200, "The service was replaced.")
-        .json::<ServiceJson<'_>>(201, "The service was created.")
-        .header(&[201], headers::LOCATION)
-        .header(&[200, 201], headers::METADATA_ETAG)
+pub(super) fn persist_doc(operation: Operation) -> Operation {
+    operation.flag(
+        "persist",
+        "Save the change in the data directory. Otherwise it lasts until the agent stops.",
+    )
 }
 
-/// Stops offering a service.
-pub(crate) async fn remove_service(
-    State(app): State<App>,
-    path: Result<Path<String>, PathRejection>,
-    query: Parameters,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    query.allow(&[])?;
-    let name = service_name(path)?;
-    tracing::info!(service = %name, "service removal requested over HTTP");
-    let change = MetadataChange::RemoveService(name.clone());
-    let described = describe(&app, change, expected(&headers)?).await?;
-    if described.outcome == MetadataOutcome::Absent {
-        return Err(no_service(&name));
-    }
-    let etag = etag_header(tag_text(described.version));
-    Ok((StatusCode::NO_CONTENT, etag).into_response())
-}
-
-pub(crate) fn remove_service_doc() -> Operation {
-    conditional_doc("removeService", "Remove a service")
-        .path("name", string(), "The service name, ignoring case.")
-        .response(204, "The service was removed.")
-        .header(&[204], headers::METADATA_ETAG)
-        .error(404, "This node has no such service.")
-}
-
-fn conditional_doc(id: &'static str, summary: &str) -> Operation {
+pub(super) fn conditional_doc(id: &'static str, summary: &str) -> Operation {
     Operation::new(id, summary)
         .request_header(
             "If-Match",
@@ -204,19 +96,6 @@ fn conditional_doc(id: &'static str, summary: &str) -> Operation {
              only that the service exists.",
         )
         .error(412, "A precondition header did not match.")
-}
-
-fn no_service(name: &NodeName) -> Problem {
-    let detail = format!("this node has no service {name}; GET /v1/self lists its services");
-    Problem::new(StatusCode::NOT_FOUND, detail)
-}
-
-fn service_name(path: Result<Path<String>, PathRejection>) -> Result<NodeName, Problem> {
-    let Path(text) = path.map_err(|error| Problem::new(error.status(), error.body_text()))?;
-    text.parse().map_err(|error| {
-        let detail = format!("service {text:?}: {error}");
-        Problem::new(StatusCode::BAD_REQUEST, detail)
-    })
 }
 
 /// Updates this node's metadata.
@@ -228,7 +107,7 @@ pub(crate) async fn describe(
     app.node.describe(change, expected).await.map_err(refusal)
 }
 
-fn refusal(error: DescribeError) -> Problem {
+pub(super) fn refusal(error: DescribeError) -> Problem {
     let status = match &error {
         DescribeError::Stopped(_) => {
             let detail = "the node has stopped; start the agent again";
@@ -267,7 +146,7 @@ pub(crate) fn entity_tag(snapshot: &Snapshot) -> Option<String> {
     }))
 }
 
-fn tag_text(version: MetadataVersion) -> String {
+pub(super) fn tag_text(version: MetadataVersion) -> String {
     format!("\"{}-{}\"", version.generation, version.version)
 }
 

@@ -21,8 +21,9 @@ use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
 use crate::daemon::json::schema;
+use crate::daemon::services::View;
 use crate::member::NodeName;
-use crate::member::ring::{Ring, RingMember, ZONE_TAG};
+use crate::member::ring::{Ring, ZONE_TAG};
 use crate::node::{Readiness, Selection, Snapshot};
 
 /// The default for `n`.
@@ -84,17 +85,18 @@ pub(crate) async fn show(
         _ => return Err(Problem::parameter("n", "expected a number from 1 to 1000")),
     };
     let filter = Filter::from_query(&query)?;
-    let snapshot = app.node.snapshot();
-    check(&snapshot)?;
-    let ring = ring(&snapshot, &filter);
+    let view = app.view();
+    let snapshot = &view.snapshot;
+    check(snapshot)?;
+    let ring = ring(&view, &filter);
     let owners = ring.owners(&key, wanted).into_iter();
     let body = RingJson {
         key: &key,
-        fingerprint: fingerprint(&snapshot),
+        fingerprint: fingerprint(snapshot),
         index: snapshot.index,
         members: ring.len(),
         owners: owners
-            .map(|owner| OwnerJson::new(&snapshot, owner, &filter))
+            .map(|owner| OwnerJson::new(snapshot, owner, &filter))
             .collect(),
     };
     let head = [
@@ -128,7 +130,7 @@ pub(crate) fn show_doc() -> Operation {
         .query(
             "service",
             json!({"type": "string", "minLength": 1}),
-            "Only members that offer this service, ignoring case.",
+            "Only members with an instance of this service that has no critical check.",
         )
         .query(
             "tag",
@@ -143,17 +145,22 @@ pub(crate) fn show_doc() -> Operation {
 }
 
 /// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value.
-fn ring(snapshot: &Snapshot, filter: &Filter) -> Ring {
+fn ring(view: &View, filter: &Filter) -> Ring {
     let selection = match filter.service() {
         Some(service) => Selection::all().with_service(service),
         None => Selection::all(),
     };
-    let members = snapshot.members.iter();
-    let eligible = members.filter(|member| member.is_present() && filter.matches(member));
-    Ring::new(eligible.map(|member| match member.metadata.as_deref() {
-        Some(metadata) => selection.place(&member.name, &metadata.tags, &metadata.services),
-        None => RingMember::new(member.name.clone()),
-    }))
+    let eligible = view.members().filter(|(member, _, services)| {
+        member.is_present()
+            && filter.matches_member(member)
+            && filter
+                .service()
+                .is_none_or(|name| services.serving(name).next().is_some())
+    });
+    Ring::new(
+        eligible
+            .map(|(member, tags, services)| selection.place_decoded(&member.name, tags, services)),
+    )
 }
 
 /// Fails while the node does not know its peers, because it would claim every key.

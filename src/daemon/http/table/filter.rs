@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values::split_tag;
 use crate::daemon::http::problem::Problem;
+use crate::member::tags::is_tag_key;
 use crate::member::{NameHash, NodeName, Status, keyed_hash};
 use crate::node::MemberView;
 
@@ -15,8 +16,8 @@ const FILTER_HASH_DOMAIN: u64 = 0x6874_7470;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     statuses: BTreeSet<Status>,
-    /// Required tag keys, each with its required value if one was given.
-    tags: BTreeSet<(String, Option<String>)>,
+    /// Required tags, as written in the query.
+    tags: BTreeSet<String>,
     service: Option<NodeName>,
     names: BTreeSet<NameHash>,
 }
@@ -48,17 +49,31 @@ impl Filter {
     }
 
     pub(crate) fn matches(&self, member: &MemberView) -> bool {
-        let has_tag = |(key, expected): &(String, Option<String>)| {
+        self.matches_member(member) && self.service().is_none_or(|name| member.serves(name))
+    }
+
+    pub(crate) fn matches_service(&self, name: &str) -> bool {
+        self.service()
+            .is_none_or(|wanted| wanted.eq_ignore_ascii_case(name))
+    }
+
+    /// Applies all conditions except the service.
+    pub(crate) fn matches_member(&self, member: &MemberView) -> bool {
+        let has = |(key, expected): (&str, Option<&str>)| {
             member
                 .tag(key)
-                .is_some_and(|value| expected.as_deref().is_none_or(|it| it == value))
+                .is_some_and(|value| expected.is_none_or(|expected| expected == value))
+        };
+        // A colon may separate the value or be part of the key.
+        let has_tag = |tag: &String| {
+            has(split_tag(tag))
+                || has(tag
+                    .split_once('=')
+                    .map_or((tag, None), |(key, value)| (key, Some(value))))
         };
         (self.statuses.is_empty() || self.statuses.contains(&member.status))
             && (self.names.is_empty() || self.names.contains(&member.name.hash()))
             && self.tags.iter().all(has_tag)
-            && self
-                .service()
-                .is_none_or(|name| member.service(name).is_some())
     }
 
     /// Identifies the filter in an ETag, whatever the order of its conditions. 0 if it is empty.
@@ -92,14 +107,14 @@ fn status(text: &str) -> Result<Status, Problem> {
         .ok_or_else(|| Problem::parameter("status", "expected alive, suspect, dead or left"))
 }
 
-fn tag(text: &str) -> Result<(String, Option<String>), Problem> {
-    let (key, value) = split_tag(text);
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if key.is_empty() || !key.chars().all(is_allowed) {
+fn tag(text: &str) -> Result<String, Problem> {
+    let (key, _) = split_tag(text);
+    // `a,b` and `zone!=a` are attempts at a syntax that filters do not have.
+    if !is_tag_key(key) || key.contains([',', '!']) {
         let remedy = format!(
             "invalid key {key:?}; expected KEY=VALUE, KEY:VALUE or KEY, one tag per parameter"
         );
         return Err(Problem::parameter("tag", &remedy));
     }
-    Ok((key.to_owned(), value.map(str::to_owned)))
+    Ok(text.to_owned())
 }

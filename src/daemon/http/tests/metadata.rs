@@ -56,7 +56,7 @@ async fn bad_tags_say_why_and_change_nothing() {
     let huge = format!("{{\"k\": \"{}\"}}", "v".repeat(600_000));
     for (body, status, reason) in [
         (r#"{"a b": "1"}"#, 400, "tag key \"a b\""),
-        (r#"{"": "1"}"#, 400, "1-64 characters"),
+        (r#"{"": "1"}"#, 400, "1-512 bytes"),
         (r#"{"a": null}"#, 400, "omit a tag to remove it"),
         (r#"{"a": [1]}"#, 400, "string, number or boolean"),
         (r#"{"a": "1", "a": "1"}"#, 400, "\"a\" is given twice"),

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-use crate::daemon::settings::Settings;
-use crate::member::{NodeName, Service, Tags};
+use crate::daemon::services::Registry;
+use crate::daemon::settings::{AgentConfig, Settings};
+use crate::member::Tags;
 use crate::node::{DescribeError, Expected, MetadataVersion, Node};
 use crate::protocol::MetadataChange;
 
@@ -18,6 +19,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Applies the tag changes from `settings` to `read`.
 pub(super) async fn apply_tags(
     node: &Node,
+    registry: &Registry,
     settings: &mut Settings,
     read: &Settings,
 ) -> Result<(), String> {
@@ -31,7 +33,10 @@ pub(super) async fn apply_tags(
     }
     outcome.map_err(|error| error.to_string())?;
     settings.tags.clone_from(&read.tags);
-    Ok(())
+    registry
+        .reload_tags(read.tags.clone())
+        .await
+        .map_err(|error| error.to_string())
 }
 
 async fn retag(node: &Node, old: &Tags, new: &Tags) -> Result<(), DescribeError> {
@@ -44,7 +49,7 @@ async fn retag(node: &Node, old: &Tags, new: &Tags) -> Result<(), DescribeError>
         generation: metadata.generation,
         version: metadata.version,
     };
-    let change = MetadataChange::Tags(merged(&metadata.tags, old, new));
+    let change = MetadataChange::Tags(merged(&metadata.user_tags(), old, new));
     node.describe(change, Expected::OneOf(vec![seen])).await?;
     Ok(())
 }
@@ -63,25 +68,17 @@ fn merged(held: &Tags, old: &Tags, new: &Tags) -> Tags {
 
 /// Applies the service changes from `settings` to `read`.
 pub(super) async fn apply_services(
-    node: &Node,
-    settings: &mut Settings,
-    read: &Settings,
+    registry: &Registry,
+    settings: &mut AgentConfig,
+    read: &AgentConfig,
 ) -> Result<(), String> {
-    for change in service_changes(&settings.services, &read.services) {
-        let described = node.describe(change, Expected::Any).await;
-        described.map_err(|error| error.to_string())?;
-    }
+    let reloaded = registry
+        .reload(settings.all_definitions()?, read.all_definitions()?)
+        .await;
+    reloaded.map_err(|error| error.to_string())?;
     settings.services.clone_from(&read.services);
+    settings.definitions.clone_from(&read.definitions);
     Ok(())
-}
-
-fn service_changes(old: &[Service], new: &[Service]) -> Vec<MetadataChange> {
-    let offered = |name: &NodeName| new.iter().any(|service| service.name == *name);
-    let gone = old.iter().filter(|service| !offered(&service.name));
-    let gone = gone.map(|service| MetadataChange::RemoveService(service.name.clone()));
-    let set = new.iter().filter(|service| !old.contains(service));
-    let set = set.map(|service| MetadataChange::PutService(service.clone()));
-    gone.chain(set).collect()
 }
 
 #[cfg(test)]
@@ -102,24 +99,5 @@ mod tests {
         let new = tags(&[("a", "9"), ("b", "2"), ("d", "4")]);
         let expected = tags(&[("a", "9"), ("b", "client"), ("d", "4"), ("x", "client")]);
         assert_eq!(merged(&held, &old, &new), expected);
-    }
-
-    #[test]
-    fn only_services_that_differ_are_changed() {
-        let service = |name: &str, port| Service {
-            name: name.parse().expect("valid"),
-            port,
-            tags: Tags::new(),
-        };
-        let old = [service("a", 1), service("b", 2), service("c", 3)];
-        let new = [service("a", 1), service("b", 9), service("d", 4)];
-        assert_eq!(
-            service_changes(&old, &new),
-            [
-                MetadataChange::RemoveService("c".parse().expect("valid")),
-                MetadataChange::PutService(service("b", 9)),
-                MetadataChange::PutService(service("d", 4)),
-            ]
-        );
     }
 }

@@ -213,11 +213,23 @@ pub(super) static KEYS: &[Key] = &[
         name: "service",
         value_name: "NAME=PORT",
         heading: METADATA,
-        help: "Service to register on this member, such as web=8080",
+        help: "Service to register on this member, such as web=8080. Repeat a name to register \
+               several instances",
         kind: Kind::List("services"),
         example: "web=8080",
         default: |_| None,
         set: |settings, text| metadata::add_services(&mut settings.services, text),
+    },
+    Key {
+        name: "keep_suspects",
+        value_name: "on|off",
+        heading: METADATA,
+        help: "Keep the services of suspect members in discovery until they are declared dead, as \
+               Consul does. With `off`, they are used only if a service has no other instance",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "off",
+        default: |settings| Some(if settings.keep_suspects { "on" } else { "off" }.into()),
+        set: |settings, text| put(&mut settings.keep_suspects, text),
     },
     Key {
         name: "log_format",

@@ -3,7 +3,7 @@
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{GAP_KIND, USER_KIND, kind};
+use crate::daemon::json::{GAP_KIND, HEALTH_KIND, USER_KIND, kind};
 use crate::daemon::store::Unreadable;
 use crate::node::{EVENT_BYTES_MAX, LogEntry, Logged, Page};
 use crate::protocol::EventKind;
@@ -38,6 +38,9 @@ impl EventFilter {
             Logged::Conflict(conflict) => conflict.event.name.as_str() == wanted,
             // The lost events may have had any name.
             Logged::Gap(_) => self.kinds.contains(&GAP_KIND),
+            Logged::Health(event) => {
+                self.kinds.contains(&HEALTH_KIND) && event.service.eq_ignore_ascii_case(wanted)
+            }
             Logged::Member(_) => false,
         };
         (self.kinds.is_empty() || self.kinds.contains(&kind(&entry.what)))
@@ -104,7 +107,9 @@ impl EventFilter {
 
 fn parse_kind(word: &str) -> Result<&'static str, Problem> {
     let member_kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
-    let kinds: Vec<_> = member_kinds.chain([USER_KIND, GAP_KIND]).collect();
+    let kinds: Vec<_> = member_kinds
+        .chain([USER_KIND, GAP_KIND, HEALTH_KIND])
+        .collect();
     let found = kinds
         .iter()
         .find(|kind| kind.eq_ignore_ascii_case(word.trim()));

@@ -1,0 +1,145 @@
+//! `rumord service add`: registers an instance and its health check.
+
+use clap::{ArgGroup, Args};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{WAIT, path};
+use crate::cli::client::Target;
+use crate::cli::output::{Format, escape, show};
+use crate::cli::{Failure, input};
+use crate::member::NodeName;
+use crate::member::tags::{is_wire_key, split_tag};
+
+/// Arguments of `rumord service add`.
+#[derive(Args, Debug)]
+#[command(after_help = "Example: rumord service add web --port 8080 --check-tcp 127.0.0.1:8080")]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Service name: up to 63 letters, digits, dots, hyphens and underscores
+    name: NodeName,
+    /// Port that the service listens on
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    port: u16,
+    /// Instance ID, for several instances on one member [default: the name]
+    #[arg(long)]
+    id: Option<String>,
+    /// IP address or host name [default: the member's address]
+    #[arg(long)]
+    address: Option<String>,
+    /// Load-balancing weight [default: 1]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    weight: Option<u16>,
+    /// Tag to attach to the instance. May be repeated
+    #[arg(long, value_name = "KEY[=VALUE]")]
+    tag: Vec<String>,
+    /// Metadata entry. May be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    meta: Vec<String>,
+    /// Save the registration in the agent's data directory
+    #[arg(long)]
+    persist: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+    #[command(flatten)]
+    check: CheckArguments,
+}
+
+// The field names are those of a check definition.
+#[derive(Args, Serialize, Debug, Default, PartialEq)]
+#[command(next_help_heading = "Health check", group = ArgGroup::new("check"))]
+struct CheckArguments {
+    /// URL that must return 2xx
+    #[arg(
+        id = "check-http",
+        long = "check-http",
+        value_name = "URL",
+        group = "check"
+    )]
+    http: Option<String>,
+    /// Address that must accept a TCP connection
+    #[arg(long = "check-tcp", value_name = "HOST:PORT", group = "check")]
+    tcp: Option<String>,
+    /// gRPC health endpoint that must be serving
+    #[arg(
+        long = "check-grpc",
+        value_name = "HOST:PORT[/SERVICE]",
+        group = "check"
+    )]
+    grpc: Option<String>,
+    /// Maximum time between calls of `rumord service report`
+    #[arg(long = "check-ttl", value_name = "DURATION", group = "check")]
+    ttl: Option<String>,
+    /// Time between runs [default: 10s]
+    #[arg(long = "check-interval", value_name = "DURATION", requires = "check")]
+    interval: Option<String>,
+    /// Time limit of one run [default: 10s]
+    #[arg(long = "check-timeout", value_name = "DURATION", requires = "check")]
+    timeout: Option<String>,
+    /// Consecutive successes needed to recover [default: 1]
+    #[arg(long = "check-rise", value_name = "COUNT", requires = "check")]
+    rise: Option<u32>,
+    /// Consecutive failures needed to become critical [default: 1]
+    #[arg(long = "check-fall", value_name = "COUNT", requires = "check")]
+    fall: Option<u32>,
+    /// Deregister the instance once it has been critical for this long
+    #[arg(long, value_name = "DURATION", requires = "check")]
+    deregister_after: Option<String>,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let (name, port) = (arguments.name.as_str(), arguments.port);
+    let id = arguments.id.as_deref().unwrap_or(name);
+    let body = arguments.body()?;
+    let path = path(id) + if arguments.persist { "?persist" } else { "" };
+    let answer = arguments
+        .target
+        .client()?
+        .put(&path, &body, None, WAIT)?
+        .done()?;
+    let done = if answer.status == 201 {
+        "added"
+    } else {
+        "replaced"
+    };
+    let mut result =
+        json!({ "service": name, "port": port, "tags": answer.body["tags"], "done": done });
+    if id != name {
+        result["id"] = id.into();
+    }
+    show(arguments.format, &result, |_| {
+        format!("service {} on port {port} {done}\n", escape(id))
+    })
+}
+
+impl Arguments {
+    /// Omits unused fields and sends simple tags as an object, which older agents require.
+    fn body(&self) -> Result<Value, Failure> {
+        let mut keys = self.tag.iter().map(|tag| split_tag(tag).0);
+        let tags = match keys.all(|key| key.is_empty() || is_wire_key(key)) {
+            true => json!(input::tags(&self.tag)?),
+            false => json!(self.tag),
+        };
+        let fields = [
+            ("port", json!(self.port)),
+            ("tags", tags),
+            ("name", json!(self.id.as_ref().map(|_| self.name.as_str()))),
+            ("address", json!(self.address)),
+            ("weight", json!(self.weight)),
+            (
+                "meta",
+                json!(Some(input::tags(&self.meta)?).filter(|meta| !meta.is_empty())),
+            ),
+            (
+                "checks",
+                json!((self.check != CheckArguments::default()).then_some([&self.check])),
+            ),
+        ];
+        Ok(fields
+            .into_iter()
+            .filter(|(_, value)| !value.is_null())
+            .collect())
+    }
+}

@@ -1,0 +1,98 @@
+//! `rumord service list`: the cluster's service instances and their health.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::cli::client::Target;
+use crate::cli::output::{Format, escape, print_stderr, show};
+use crate::cli::table::align;
+use crate::cli::{Failure, api};
+use crate::member::Health;
+
+pub(in crate::cli) const PATH: &str = "/v1/services";
+
+/// Arguments of `rumord service list`.
+#[derive(Args, Debug)]
+pub(in crate::cli) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    /// Show only this service
+    name: Option<String>,
+    /// Show only the instances on this member
+    #[arg(long, value_name = "NAME")]
+    member: Option<String>,
+    /// Show only instances that are not passing
+    #[arg(long)]
+    failing: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+/// The response of [`PATH`].
+#[derive(Deserialize, Debug)]
+pub(in crate::cli) struct Instances {
+    complete: bool,
+    pub(in crate::cli) instances: Vec<Instance>,
+}
+
+#[derive(Deserialize, Debug)]
+pub(in crate::cli) struct Instance {
+    service: String,
+    id: String,
+    member: String,
+    address: String,
+    port: u16,
+    pub(in crate::cli) health: Health,
+    reason: String,
+}
+
+pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let mut query = vec![("failing", arguments.failing.to_string())];
+    query.extend(arguments.name.clone().map(|name| ("service", name)));
+    query.extend(arguments.member.clone().map(|name| ("name", name)));
+    let body: Value = arguments
+        .target
+        .client()?
+        .get_blocking(PATH, &query, Duration::ZERO)?;
+    let list: Instances = api::read(&body)?;
+    if !list.complete {
+        print_stderr("warning: the agent is not ready or is isolated; the list may be incomplete");
+    }
+    show(arguments.format, &body, |_| table(&list.instances))
+}
+
+/// Formats a heading and one line per instance.
+pub(in crate::cli) fn table<'a>(instances: impl IntoIterator<Item = &'a Instance>) -> String {
+    let mut rows =
+        vec![["SERVICE", "ID", "MEMBER", "ADDRESS", "HEALTH", "REASON"].map(String::from)];
+    rows.extend(instances.into_iter().map(Instance::cells));
+    align(&rows)
+}
+
+impl Instance {
+    pub(in crate::cli) fn cells(&self) -> [String; 6] {
+        let address = match (&self.address, self.port) {
+            (host, 0) => host.clone(),
+            (host, port) if host.contains(':') => format!("[{host}]:{port}"),
+            (host, port) => format!("{host}:{port}"),
+        };
+        let reason = if self.reason.is_empty() {
+            "-"
+        } else {
+            &self.reason
+        };
+        [
+            self.service.as_str(),
+            &self.id,
+            &self.member,
+            &address,
+            self.health.as_str(),
+            reason,
+        ]
+        .map(escape)
+    }
+}

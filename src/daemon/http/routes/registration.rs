@@ -1,0 +1,397 @@
+//! `/v1/self/services` and `/v1/self/checks`: this node's service instances and health checks.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::metadata::{
+    conditional_doc, entity_tag, etag_header, expected, persist_doc, persists, refusal, tag_text,
+};
+use super::services::CheckJson;
+use crate::daemon::checks::{CheckSpec, Outcome};
+use crate::daemon::http::extract::body::RequiredBody;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::extract::values;
+use crate::daemon::http::openapi::{Operation, headers, string};
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::state::App;
+use crate::daemon::json::schema;
+use crate::daemon::services::{Origin, Registration, RegistryError, ServiceSpec, TagsSpec};
+use crate::member::tags::is_tag_key;
+use crate::member::{Health, MetadataError, NodeName, ServiceError, ServiceInstance, Tags};
+use crate::node::RegisterError;
+use crate::protocol::MetadataOutcome;
+
+const ID_HELP: &str = "The instance ID, ignoring case. By default it is also the service name.";
+const UNKNOWN_HELP: &str = "This node has no such instance.";
+
+type IdPath = Result<Path<String>, PathRejection>;
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ServiceBody {
+    /// The service name. The default is the ID.
+    name: Option<String>,
+    /// Must match the path. Accepted so that the body of a GET can be sent back.
+    id: Option<String>,
+    /// An IP address or host name. The default is the member's address.
+    address: Option<String>,
+    #[serde(deserialize_with = "values::port")]
+    #[schema(minimum = 1, maximum = 65535)]
+    port: u16,
+    /// The load-balancing weight. The default is 1.
+    weight: Option<u16>,
+    /// A list of free-form strings, such as `["primary", "v=2"]`, is also accepted.
+    #[serde(default, deserialize_with = "tags")]
+    #[schema(value_type = schema::Tags)]
+    tags: Option<TagsSpec>,
+    /// The default is a copy of the tags that have simple keys.
+    #[serde(default)]
+    #[schema(value_type = schema::Tags)]
+    meta: Option<Tags>,
+    /// Replaces the instance's checks. If omitted, they are kept.
+    checks: Option<Vec<CheckSpec>>,
+}
+
+/// A service instance of this node. Optional fields are omitted if they have their default.
+#[derive(Serialize, ToSchema)]
+#[schema(as = LocalService)]
+struct LocalServiceJson<'a> {
+    name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    address: Option<&'a str>,
+    port: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    weight: Option<u16>,
+    #[schema(value_type = schema::Tags)]
+    tags: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = schema::Tags)]
+    meta: Option<&'a Tags>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CheckReport {
+    /// The default is passing.
+    status: Option<Health>,
+    /// The reason for the state.
+    #[serde(default)]
+    output: String,
+}
+
+/// Returns one instance and the metadata's ETag.
+pub(crate) async fn show(
+    State(app): State<App>,
+    path: IdPath,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let id = path_id(path)?;
+    let view = app.view();
+    let own = view.members().find(|(member, ..)| member.local);
+    let instance = own.and_then(|(_, _, services)| services.instance(&id));
+    let json = Json(LocalServiceJson::new(
+        instance.ok_or_else(|| no_service(&id))?,
+    ));
+    Ok((entity_tag(&view.snapshot).map(etag_header), json).into_response())
+}
+
+pub(crate) fn show_doc() -> Operation {
+    Operation::new("getService", "Get one of this node's service instances")
+        .path("name", string(), ID_HELP)
+        .json::<LocalServiceJson<'_>>(200, "The instance.")
+        .header(&[200], headers::METADATA_ETAG)
+        .error(404, UNKNOWN_HELP)
+}
+
+/// Registers or replaces an instance.
+pub(crate) async fn put(
+    State(app): State<App>,
+    path: IdPath,
+    uri: Uri,
+    query: Parameters,
+    headers: HeaderMap,
+    RequiredBody(body): RequiredBody<ServiceBody>,
+) -> Result<Response, Problem> {
+    query.allow(&["persist"])?;
+    let keep_checks = body.checks.is_none();
+    let definition = body
+        .into_spec(path_id(path)?)?
+        .validate(CheckSpec::validate)
+        .map_err(bad_request)?;
+    let options = Registration {
+        origin: if persists(&app, &query).await? {
+            Origin::Persistent
+        } else {
+            Origin::Transient
+        },
+        keep_checks,
+        expected: expected(&headers)?,
+    };
+    let instance = definition.instance.clone();
+    tracing::info!(
+        service = instance.id,
+        port = instance.port,
+        "service registration requested over HTTP"
+    );
+    let described = app.registry.register(definition, options).await?;
+    let etag = etag_header(tag_text(described.version));
+    let json = Json(LocalServiceJson::new(&instance));
+    if described.outcome != MetadataOutcome::Added {
+        return Ok((etag, json).into_response());
+    }
+    let location = HeaderValue::try_from(uri.path()).map(|value| [(header::LOCATION, value)]);
+    Ok((StatusCode::CREATED, etag, location.ok(), json).into_response())
+}
+
+pub(crate) fn put_doc() -> Operation {
+    persist_doc(conditional_doc(
+        "setService",
+        "Register or replace a service instance",
+    ))
+    .path("name", string(), ID_HELP)
+    .request_header(
+        "If-None-Match",
+        json!({"const": "*"}),
+        "Fail if the instance already exists.",
+    )
+    .body::<ServiceBody>()
+    .json::<LocalServiceJson<'_>>(200, "The instance was replaced.")
+    .json::<LocalServiceJson<'_>>(201, "The instance was created.")
+    .header(&[201], headers::LOCATION)
+    .header(&[200, 201], headers::METADATA_ETAG)
+}
+
+/// Deregisters an instance and its checks.
+pub(crate) async fn remove(
+    State(app): State<App>,
+    path: IdPath,
+    query: Parameters,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let id = path_id(path)?;
+    tracing::info!(service = id, "service removal requested over HTTP");
+    let described = app.registry.deregister(&id, expected(&headers)?).await?;
+    if described.outcome == MetadataOutcome::Absent {
+        return Err(no_service(&id));
+    }
+    Ok((
+        StatusCode::NO_CONTENT,
+        etag_header(tag_text(described.version)),
+    )
+        .into_response())
+}
+
+pub(crate) fn remove_doc() -> Operation {
+    conditional_doc("removeService", "Remove a service instance")
+        .path("name", string(), ID_HELP)
+        .response(204, "The instance was removed.")
+        .header(&[204], headers::METADATA_ETAG)
+        .error(404, UNKNOWN_HELP)
+}
+
+pub(crate) async fn disable(
+    State(app): State<App>,
+    path: IdPath,
+    query: Parameters,
+) -> Result<StatusCode, Problem> {
+    query.allow(&["reason"])?;
+    let reason = query.one("reason")?.unwrap_or_default().to_owned();
+    app.registry
+        .set_maintenance(Some(path_id(path)?), Some(reason))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) fn disable_doc() -> Operation {
+    Operation::new(
+        "beginServiceMaintenance",
+        "Take a service instance out of discovery",
+    )
+    .path("name", string(), ID_HELP)
+    .query("reason", string(), "A reason for operators.")
+    .response(204, "The instance is in maintenance.")
+    .error(404, UNKNOWN_HELP)
+}
+
+pub(crate) async fn enable(
+    State(app): State<App>,
+    path: IdPath,
+    query: Parameters,
+) -> Result<StatusCode, Problem> {
+    query.allow(&[])?;
+    app.registry
+        .set_maintenance(Some(path_id(path)?), None)
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) fn enable_doc() -> Operation {
+    Operation::new(
+        "endServiceMaintenance",
+        "End the maintenance of a service instance",
+    )
+    .path("name", string(), ID_HELP)
+    .response(204, "The instance is not in maintenance.")
+    .error(404, UNKNOWN_HELP)
+}
+
+pub(crate) async fn checks(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let local = app.registry.local().await;
+    let mut checks: Vec<_> = local
+        .node_checks()
+        .iter()
+        .map(|check| CheckJson::new(None, check))
+        .collect();
+    for instance in local.instances() {
+        checks.extend(
+            instance
+                .checks
+                .iter()
+                .map(|check| CheckJson::new(Some(&instance.id), check)),
+        );
+    }
+    Ok(Json(checks).into_response())
+}
+
+pub(crate) fn checks_doc() -> Operation {
+    Operation::new("listChecks", "List this node's health checks")
+        .json_list::<CheckJson<'_>>(200, "The checks, with up to 4 KiB of their latest output.")
+}
+
+pub(crate) async fn report(
+    State(app): State<App>,
+    path: IdPath,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<CheckReport>,
+) -> Result<StatusCode, Problem> {
+    query.allow(&[])?;
+    app.registry
+        .report(
+            &path_id(path)?,
+            Outcome::new(body.status.unwrap_or(Health::Passing), body.output),
+        )
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) fn report_doc() -> Operation {
+    Operation::new("reportCheck", "Set the state of a TTL check")
+        .path("id", string(), "The check ID, such as `service:web`.")
+        .body::<CheckReport>()
+        .response(204, "The state was set and the TTL restarted.")
+        .error(404, "This node has no such check.")
+}
+
+impl ServiceBody {
+    fn into_spec(self, id: String) -> Result<ServiceSpec, Problem> {
+        if let Some(other) = self.id.filter(|other| !other.eq_ignore_ascii_case(&id)) {
+            return Err(bad_request(format!(
+                "the body has the id {other:?} but the path has {id:?}; use one ID"
+            )));
+        }
+        let name = self
+            .name
+            .filter(|name| !name.eq_ignore_ascii_case(&id))
+            .unwrap_or_else(|| id.clone());
+        check_name(&name)?;
+        Ok(ServiceSpec {
+            name,
+            id: Some(id),
+            address: self.address,
+            port: self.port,
+            weight: self.weight,
+            tags: self.tags,
+            meta: self.meta,
+            checks: self.checks.unwrap_or_default(),
+        })
+    }
+}
+
+impl<'a> LocalServiceJson<'a> {
+    fn new(instance: &'a ServiceInstance) -> Self {
+        let default_meta = instance
+            .to_service()
+            .map(|service| service.tags)
+            .unwrap_or_default();
+        LocalServiceJson {
+            name: &instance.name,
+            id: Some(instance.id.as_str()).filter(|id| *id != instance.name),
+            address: instance.address.as_deref(),
+            port: instance.port,
+            weight: Some(instance.weight).filter(|&weight| weight != 1),
+            tags: instance.tag_pairs().collect(),
+            meta: Some(&instance.meta).filter(|meta| **meta != default_meta),
+        }
+    }
+}
+
+/// Keeps a list as it is written, and reads anything else like member tags.
+fn tags<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<TagsSpec>, D::Error> {
+    let raw = <&RawValue>::deserialize(deserializer)?;
+    if let Ok(list) = Vec::deserialize(raw) {
+        return Ok(Some(TagsSpec::List(list)));
+    }
+    let pairs = values::tags(raw).map_err(D::Error::custom)?;
+    match pairs.keys().find(|key| !is_tag_key(key)) {
+        Some(key) => Err(D::Error::custom(MetadataError::TagKey(key.clone()))),
+        None => Ok(Some(TagsSpec::Pairs(pairs))),
+    }
+}
+
+fn path_id(path: IdPath) -> Result<String, Problem> {
+    let Path(id) = path.map_err(|error| Problem::new(error.status(), error.body_text()))?;
+    Ok(id)
+}
+
+fn check_name(name: &str) -> Result<NodeName, Problem> {
+    name.parse()
+        .map_err(|error| bad_request(format!("service {name:?}: {error}")))
+}
+
+fn no_service(id: &str) -> Problem {
+    check_name(id).err().unwrap_or_else(|| {
+        let detail = format!("this node has no service {id}; GET /v1/services lists the instances");
+        Problem::new(StatusCode::NOT_FOUND, detail)
+    })
+}
+
+fn bad_request(detail: String) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, detail)
+}
+
+impl From<RegistryError> for Problem {
+    fn from(error: RegistryError) -> Self {
+        let status = match error {
+            RegistryError::Node(RegisterError::Rejected(error)) => return refusal(error),
+            RegistryError::Node(RegisterError::Invalid(ServiceError::Metadata(error))) => {
+                return refusal(error.into());
+            }
+            RegistryError::Node(RegisterError::Invalid(ServiceError::Limit { .. })) => {
+                StatusCode::PAYLOAD_TOO_LARGE
+            }
+            RegistryError::UnknownService(_) | RegistryError::UnknownCheck(_) => {
+                StatusCode::NOT_FOUND
+            }
+            RegistryError::Save { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            RegistryError::Node(_)
+            | RegistryError::NotTtl(_)
+            | RegistryError::DuplicateCheck(_) => StatusCode::BAD_REQUEST,
+        };
+        Problem::new(status, error.to_string())
+    }
+}

@@ -1,0 +1,34 @@
+//! Service discovery: the registry of this node's instances and checks, and the cluster's catalog.
+//!
+//! ```text
+//! settings, HTTP ─► Registry ─► member metadata ─► gossip ─► View ─► Catalog ─► HTTP, DNS
+//!                      ▲
+//!                  scheduler: runs checks and expires TTLs
+//! ```
+
+pub(crate) mod catalog;
+#[cfg(feature = "daemon")]
+mod damping;
+#[cfg(feature = "daemon")]
+mod definition;
+mod directory;
+#[cfg(feature = "daemon")]
+mod error;
+#[cfg(feature = "daemon")]
+mod registry;
+#[cfg(feature = "daemon")]
+mod saved;
+#[cfg(feature = "daemon")]
+mod scheduler;
+#[cfg(feature = "daemon")]
+mod state;
+
+pub(crate) use self::directory::{Directory, View, Views};
+#[cfg(feature = "daemon")]
+pub(crate) use self::{
+    definition::{Definition, Definitions, ServiceSpec, TagsSpec},
+    error::RegistryError,
+    registry::{Registration, Registry, Restored},
+    saved::FILE_NAME,
+    state::Origin,
+};

@@ -1,0 +1,32 @@
+//! Errors of the registry.
+
+use std::io;
+use std::path::PathBuf;
+
+use thiserror::Error;
+
+use crate::member::ServiceError;
+use crate::node::RegisterError;
+
+/// The reason why the registry refused a change.
+#[derive(Debug, Error)]
+pub(crate) enum RegistryError {
+    #[error("this node has no service instance {0:?}; register it first")]
+    UnknownService(String),
+    #[error("this node has no check {0:?}; register it first")]
+    UnknownCheck(String),
+    #[error("check {0:?} has no TTL; only TTL checks accept reports")]
+    NotTtl(String),
+    #[error("check ID {0:?} is already in use; choose another")]
+    DuplicateCheck(String),
+    #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
+    Save { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Node(#[from] RegisterError),
+}
+
+impl From<ServiceError> for RegistryError {
+    fn from(error: ServiceError) -> Self {
+        RegistryError::Node(error.into())
+    }
+}

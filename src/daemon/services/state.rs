@@ -1,0 +1,402 @@
+//! The contents of the registry and the rules for changing them. This module does no IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::damping::Damper;
+use super::definition::{Definition, Definitions};
+use super::error::RegistryError;
+use crate::daemon::checks::{Check, Kind, Outcome};
+use crate::member::{self, Health, ServiceInstance, ServiceSet, Tags};
+
+const NODE_MAINTENANCE: &str = "_node_maintenance";
+const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+/// The source of a registration, which determines how long it lasts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Origin {
+    Settings,
+    /// From the API, until the agent stops.
+    Transient,
+    /// From the API, and saved if there is a data directory.
+    Persistent,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct State {
+    /// By lower-case ID.
+    pub(super) instances: BTreeMap<String, LocalInstance>,
+    pub(super) checks: BTreeMap<String, LocalCheck>,
+    /// The reason for node maintenance.
+    pub(super) maintenance: Option<String>,
+    /// The tags in the settings.
+    pub(super) configured_tags: Tags,
+    /// Saved differences from those tags. `None` removes a tag.
+    pub(super) tag_overrides: BTreeMap<String, Option<String>>,
+}
+
+#[derive(Clone)]
+pub(super) struct LocalInstance {
+    pub(super) instance: Arc<ServiceInstance>,
+    pub(super) origin: Origin,
+    /// The reason for maintenance.
+    pub(super) maintenance: Option<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct LocalCheck {
+    pub(super) definition: Arc<Check>,
+    /// The key of its instance; `None` for a node check.
+    pub(super) service: Option<String>,
+    pub(super) origin: Origin,
+    pub(super) status: Health,
+    /// The latest output.
+    pub(super) output: String,
+    /// The first output in the current state. Only this is gossiped, since outputs may differ on
+    /// every run.
+    reason: String,
+    /// The start of the current state.
+    since: Instant,
+    /// The end of the TTL, unless it has passed.
+    pub(super) expires: Option<Instant>,
+    damper: Damper,
+}
+
+/// The check output that a [`ServiceSet`] includes.
+#[derive(Clone, Copy)]
+pub(super) enum Output {
+    Latest,
+    Gossiped,
+}
+
+impl State {
+    /// Adds or replaces an instance. Checks that exist already keep their state.
+    pub(super) fn register(
+        &mut self,
+        definition: &Definition,
+        origin: Origin,
+        keep_checks: bool,
+    ) -> Result<(), RegistryError> {
+        definition.instance.validate()?;
+        let key = definition.instance.id.to_ascii_lowercase();
+        let instance = LocalInstance {
+            instance: Arc::new(definition.instance.clone()),
+            origin,
+            maintenance: self.instances.remove(&key).and_then(|old| old.maintenance),
+        };
+        self.instances.insert(key.clone(), instance);
+        let mut ids = BTreeSet::new();
+        for (id, check) in definition.identified_checks() {
+            let existing = self.checks.get(&id);
+            if existing.is_some_and(|other| !other.belongs_to(&key)) || !ids.insert(id.clone()) {
+                return Err(RegistryError::DuplicateCheck(id));
+            }
+            self.put_check(id, Some(&key), check, origin)?;
+        }
+        self.checks
+            .retain(|id, check| keep_checks || !check.belongs_to(&key) || ids.contains(id));
+        Ok(())
+    }
+
+    /// Removes an instance and its checks.
+    pub(super) fn deregister(&mut self, id: &str) {
+        let key = id.to_ascii_lowercase();
+        self.instances.remove(&key);
+        self.checks.retain(|_, check| !check.belongs_to(&key));
+    }
+
+    pub(super) fn put_check(
+        &mut self,
+        id: String,
+        service: Option<&str>,
+        check: &Check,
+        origin: Origin,
+    ) -> Result<(), RegistryError> {
+        if id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE) {
+            return Err(RegistryError::DuplicateCheck(id));
+        }
+        if let Some(service) = service {
+            self.instance_mut(service)?;
+        }
+        let local = self
+            .checks
+            .entry(id)
+            .or_insert_with(|| LocalCheck::new(check, origin));
+        local.service = service.map(str::to_ascii_lowercase);
+        local.origin = origin;
+        if *local.definition != *check {
+            local.definition = Arc::new(check.clone());
+            local.expires = expiry(check);
+        }
+        Ok(())
+    }
+
+    /// Removes a check. Removing a maintenance check ends the maintenance.
+    pub(super) fn remove_check(&mut self, id: &str) {
+        self.checks.remove(id);
+        if id == NODE_MAINTENANCE {
+            self.maintenance = None;
+        } else if let Some(service) = id.strip_prefix(SERVICE_MAINTENANCE)
+            && let Ok(local) = self.instance_mut(service)
+        {
+            local.maintenance = None;
+        }
+    }
+
+    pub(super) fn instance_mut(&mut self, id: &str) -> Result<&mut LocalInstance, RegistryError> {
+        let found = self.instances.get_mut(&id.to_ascii_lowercase());
+        found.ok_or_else(|| RegistryError::UnknownService(id.to_owned()))
+    }
+
+    /// Applies the differences between two versions of the settings, so that unrelated changes made
+    /// over the API are preserved.
+    pub(super) fn configure(
+        &mut self,
+        old: &Definitions,
+        new: &Definitions,
+    ) -> Result<(), RegistryError> {
+        let owners = new.check_owners();
+        self.checks.retain(|id, check| {
+            check.origin != Origin::Settings || owners.get(id) == Some(&check.service)
+        });
+        for Definition { instance, .. } in &old.services {
+            if new.service(&instance.id).is_none() {
+                self.deregister(&instance.id);
+            }
+        }
+        for definition in &new.services {
+            if old.service(&definition.instance.id) != Some(definition) {
+                self.register(definition, Origin::Settings, true)?;
+            }
+        }
+        for (service, check) in new
+            .checks
+            .iter()
+            .filter(|check| !old.checks.contains(check))
+        {
+            let id = super::definition::standalone_id(check);
+            self.put_check(id, service.as_deref(), check, Origin::Settings)?;
+        }
+        Ok(())
+    }
+
+    /// The configured tags with the saved differences applied.
+    pub(super) fn tags(&self) -> Tags {
+        let mut tags = self.configured_tags.clone();
+        for (key, value) in &self.tag_overrides {
+            match value {
+                Some(value) => tags.insert(key.clone(), value.clone()),
+                None => tags.remove(key),
+            };
+        }
+        tags
+    }
+
+    /// The next time at which [`expire`](Self::expire) has work.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let checks = self.checks.values();
+        checks
+            .flat_map(|check| [check.expires, check.deregisters()])
+            .flatten()
+            .min()
+    }
+
+    /// Fails overdue TTL checks and removes instances that have been critical for too long. Returns
+    /// whether anything was due.
+    pub(super) fn expire(&mut self, now: Instant) -> bool {
+        let mut changed = false;
+        let mut removed = BTreeSet::new();
+        for (id, check) in &mut self.checks {
+            if check.expires.take_if(|expires| *expires <= now).is_some() {
+                check.set(id, Health::Critical, "TTL expired".into());
+                changed = true;
+            }
+            if check.deregisters().is_some_and(|deadline| deadline <= now) {
+                removed.extend(check.service.clone());
+            }
+        }
+        for instance in &removed {
+            tracing::warn!(
+                instance,
+                "deregistered a service instance that stayed critical"
+            );
+            self.deregister(instance);
+        }
+        changed || !removed.is_empty()
+    }
+
+    pub(super) fn service_set(&self, output: Output) -> ServiceSet {
+        let mut instances = BTreeMap::new();
+        for (key, local) in &self.instances {
+            let mut instance = ServiceInstance::clone(&local.instance);
+            if let Some(reason) = &local.maintenance {
+                let id = format!("{SERVICE_MAINTENANCE}{}", instance.id);
+                instance
+                    .checks
+                    .push(maintenance_check(id, "Service", reason));
+            }
+            instances.insert(key, instance);
+        }
+        let mut node_checks = Vec::new();
+        if let Some(reason) = &self.maintenance {
+            node_checks.push(maintenance_check(NODE_MAINTENANCE.into(), "Node", reason));
+        }
+        for (id, check) in &self.checks {
+            match check
+                .service
+                .as_ref()
+                .and_then(|key| instances.get_mut(key))
+            {
+                Some(instance) => {
+                    let name = format!("Service '{}' check", instance.name);
+                    instance.checks.push(check.describe(id, name, output));
+                }
+                None => node_checks.push(check.describe(id, id.clone(), output)),
+            }
+        }
+        ServiceSet::new(instances.into_values().collect(), node_checks)
+    }
+}
+
+impl Definitions {
+    /// Checks that the definitions are consistent and fit in a member's metadata along with `tags`.
+    pub(crate) fn validate(&self, tags: &Tags) -> Result<(), RegistryError> {
+        let mut state = State::default();
+        state.configure(&Definitions::default(), self)?;
+        member::initial_metadata(tags, &state.service_set(Output::Gossiped))?;
+        Ok(())
+    }
+}
+
+impl LocalCheck {
+    fn new(check: &Check, origin: Origin) -> Self {
+        LocalCheck {
+            definition: Arc::new(check.clone()),
+            service: None,
+            origin,
+            status: check.initial,
+            output: String::new(),
+            reason: String::new(),
+            since: Instant::now(),
+            expires: expiry(check),
+            damper: Damper::default(),
+        }
+    }
+
+    fn belongs_to(&self, key: &str) -> bool {
+        self.service.as_deref() == Some(key)
+    }
+
+    pub(super) fn is_ttl(&self) -> bool {
+        matches!(self.definition.kind, Kind::Ttl(_))
+    }
+
+    /// Records a run or a TTL report, and returns whether there is a change to gossip. A report
+    /// is the service's own decision, so it is not damped.
+    pub(super) fn record(&mut self, id: &str, outcome: Outcome) -> bool {
+        self.expires = expiry(&self.definition);
+        let counts = (self.definition.rise, self.definition.fall);
+        let applies = self.is_ttl()
+            || self
+                .damper
+                .next(self.status, outcome.status, counts, Instant::now())
+                == outcome.status;
+        applies && self.set(id, outcome.status, outcome.output)
+    }
+
+    /// Sets the state, and returns whether there is a change to gossip.
+    pub(super) fn set(&mut self, id: &str, status: Health, output: String) -> bool {
+        let is_first_reason =
+            status != Health::Passing && self.reason.is_empty() && !output.is_empty();
+        let changed = status != self.status || is_first_reason;
+        if status != self.status {
+            self.since = Instant::now();
+        }
+        if changed {
+            match status {
+                Health::Passing => tracing::info!(check = id, "health check is passing"),
+                _ => tracing::warn!(check = id, %status, output, "health check is failing"),
+            }
+            self.reason.clone_from(&output);
+        }
+        (self.status, self.output) = (status, output);
+        changed
+    }
+
+    /// The time at which this check removes its instance.
+    fn deregisters(&self) -> Option<Instant> {
+        let delay = self.definition.deregister_after?;
+        (self.status == Health::Critical && self.service.is_some()).then(|| self.since + delay)
+    }
+
+    fn describe(&self, id: &str, default_name: String, output: Output) -> member::Check {
+        let spec = &self.definition.spec;
+        member::Check {
+            id: id.to_owned(),
+            name: spec.name.clone().unwrap_or(default_name),
+            kind: self.definition.kind.name().into(),
+            notes: spec.notes.clone().unwrap_or_default(),
+            status: self.status,
+            output: match output {
+                Output::Latest => self.output.clone(),
+                Output::Gossiped => self.reason.clone(),
+            },
+        }
+    }
+}
+
+/// The end of a TTL that starts now.
+fn expiry(check: &Check) -> Option<Instant> {
+    match check.kind {
+        Kind::Ttl(ttl) => Some(Instant::now() + ttl),
+        Kind::Periodic { .. } => None,
+    }
+}
+
+/// The ID and name are those that Consul's clients look for.
+fn maintenance_check(id: String, scope: &str, reason: &str) -> member::Check {
+    member::Check {
+        id,
+        name: format!("{scope} Maintenance Mode"),
+        kind: "maintenance".into(),
+        notes: reason.to_owned(),
+        status: Health::Critical,
+        output: String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn definitions(services: &[(&str, u16)]) -> Definitions {
+        let services = services
+            .iter()
+            .map(|&(name, port)| ServiceInstance::new(name, port).into());
+        Definitions {
+            services: services.collect(),
+            checks: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_reload_changes_only_the_services_that_differ() {
+        let old = definitions(&[("a", 1), ("b", 2), ("c", 3)]);
+        let mut state = State::default();
+        state.configure(&Definitions::default(), &old).unwrap();
+        for over_api in definitions(&[("a", 7), ("x", 8)]).services {
+            state.register(&over_api, Origin::Transient, true).unwrap();
+        }
+        state
+            .configure(&old, &definitions(&[("a", 1), ("b", 9), ("d", 4)]))
+            .unwrap();
+        let ports: Vec<_> = state
+            .instances
+            .iter()
+            .map(|(id, local)| (id.as_str(), local.instance.port))
+            .collect();
+        assert_eq!(ports, [("a", 7), ("b", 9), ("d", 4), ("x", 8)]);
+    }
+}

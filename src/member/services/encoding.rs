@@ -1,0 +1,177 @@
+//! The values of the service attributes. `docs/wire-format.md` specifies the layout.
+//!
+//! Definitions repeat much of their text, so they are compressed. Check states are kept apart from
+//! them, so that their size does not depend on health.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use miniz_oxide::{deflate, inflate};
+
+use super::ServiceSet;
+use crate::member::instance::within;
+use crate::member::{Check, Health, ServiceError, ServiceInstance};
+
+/// Maximum size of the definitions before compression. It bounds the memory used per member.
+const EXPANDED_BYTES_MAX: usize = 512 * 1024;
+/// Maximum gossiped output of one check.
+const OUTPUT_BYTES_MAX: usize = 200;
+const COMPRESSION_LEVEL: u8 = 4;
+
+pub(super) fn definitions(set: &ServiceSet) -> Result<String, ServiceError> {
+    let mut writer = Writer(Vec::new());
+    writer.list(set.instances.iter(), Writer::instance);
+    writer.list(set.node_checks.iter(), Writer::check);
+    within(
+        "bytes of service definitions",
+        writer.0.len(),
+        EXPANDED_BYTES_MAX,
+    )?;
+    Ok(BASE64.encode(deflate::compress_to_vec(&writer.0, COMPRESSION_LEVEL)))
+}
+
+/// One item per check, ended by `|`. The checks that are not passing share `output_bytes`.
+pub(super) fn states(set: &ServiceSet, output_bytes: usize) -> String {
+    let failing = set.checks().filter(|check| check.status != Health::Passing);
+    let share = (output_bytes / failing.count().max(1)).min(OUTPUT_BYTES_MAX);
+    let mut text = String::new();
+    for check in set.checks() {
+        text.push_str(letter(check.status));
+        if check.status != Health::Passing {
+            let characters = check.output.trim().char_indices();
+            let fitting = characters.take_while(|(offset, c)| offset + c.len_utf8() <= share);
+            text.extend(fitting.map(|(_, c)| if c == '|' || c.is_control() { ' ' } else { c }));
+            text.truncate(text.trim_end().len());
+        }
+        text.push('|');
+    }
+    text
+}
+
+fn letter(health: Health) -> &'static str {
+    &health.as_str()[..1]
+}
+
+/// Returns `None` for malformed input. Trailing data is ignored, so that later versions can add to it.
+pub(super) fn decode(definitions: &str, states: &str) -> Option<ServiceSet> {
+    let compressed = BASE64.decode(definitions).ok()?;
+    let bytes = inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()?;
+    let mut reader = Reader {
+        bytes: &bytes,
+        states: states.split('|'),
+    };
+    Some(ServiceSet::new(
+        reader.list(Reader::instance)?,
+        reader.list(Reader::check)?,
+    ))
+}
+
+struct Writer(Vec<u8>);
+
+impl Writer {
+    fn length(&mut self, length: usize) {
+        self.0
+            .extend_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
+    }
+
+    fn text(&mut self, text: &str) {
+        self.length(text.len());
+        self.0.extend_from_slice(text.as_bytes());
+    }
+
+    fn list<T>(&mut self, items: impl ExactSizeIterator<Item = T>, write: impl Fn(&mut Self, T)) {
+        self.length(items.len());
+        items.for_each(|item| write(self, item));
+    }
+
+    fn instance(&mut self, instance: &ServiceInstance) {
+        self.text(&instance.id);
+        self.text(&instance.name);
+        self.text(instance.address.as_deref().unwrap_or_default());
+        let flags = u16::from(instance.enable_tag_override);
+        for number in [
+            instance.port,
+            instance.weight,
+            instance.warning_weight,
+            flags,
+        ] {
+            self.0.extend_from_slice(&number.to_be_bytes());
+        }
+        self.list(instance.tags.iter(), |writer, tag| writer.text(tag));
+        self.list(instance.meta.iter(), |writer, (key, value)| {
+            writer.text(key);
+            writer.text(value);
+        });
+        self.list(instance.checks.iter(), Self::check);
+    }
+
+    fn check(&mut self, check: &Check) {
+        for text in [&check.id, &check.name, &check.kind, &check.notes] {
+            self.text(text);
+        }
+    }
+}
+
+struct Reader<'a> {
+    bytes: &'a [u8],
+    states: std::str::Split<'a, char>,
+}
+
+impl Reader<'_> {
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.bytes.split_off(..N)?.try_into().ok()
+    }
+
+    fn number(&mut self) -> Option<u16> {
+        self.array().map(u16::from_be_bytes)
+    }
+
+    fn length(&mut self) -> Option<usize> {
+        u32::from_be_bytes(self.array()?).try_into().ok()
+    }
+
+    fn text(&mut self) -> Option<String> {
+        let length = self.length()?;
+        String::from_utf8(self.bytes.split_off(..length)?.to_vec()).ok()
+    }
+
+    /// Allocates as items are read, because the stated length is not trusted.
+    fn list<T>(&mut self, read: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let mut items: Vec<T> = (0..self.length()?)
+            .map(|_| read(self))
+            .collect::<Option<_>>()?;
+        items.shrink_to_fit();
+        Some(items)
+    }
+
+    fn instance(&mut self) -> Option<ServiceInstance> {
+        Some(ServiceInstance {
+            id: self.text()?,
+            name: self.text()?,
+            address: Some(self.text()?).filter(|address| !address.is_empty()),
+            port: self.number()?,
+            weight: self.number()?,
+            warning_weight: self.number()?,
+            enable_tag_override: self.number()? & 1 != 0,
+            tags: self.list(Self::text)?,
+            meta: self
+                .list(|reader| reader.text().zip(reader.text()))?
+                .into_iter()
+                .collect(),
+            checks: self.list(Self::check)?,
+        })
+    }
+
+    fn check(&mut self) -> Option<Check> {
+        let (state, output) = self.states.next()?.split_at_checked(1)?;
+        Some(Check {
+            id: self.text()?,
+            name: self.text()?,
+            kind: self.text()?,
+            notes: self.text()?,
+            status: Health::ALL
+                .into_iter()
+                .find(|&health| letter(health) == state)?,
+            output: output.to_owned(),
+        })
+    }
+}

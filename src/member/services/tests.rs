@@ -1,0 +1,136 @@
+//! Tests of the encoding of instances and free-form tags.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use proptest::prelude::*;
+
+use super::*;
+use crate::member::keyed_hash;
+
+fn web(port: u16) -> ServiceInstance {
+    ServiceInstance::new("web", port).with_id(format!("web-{port}"))
+}
+
+fn encode(instances: impl IntoIterator<Item = ServiceInstance>) -> Result<Metadata, ServiceError> {
+    initial_metadata(
+        &Tags::new(),
+        &ServiceSet::new(instances.into_iter().collect(), Vec::new()),
+    )
+}
+
+/// Text that compresses like a container ID.
+fn noise(seed: u16, words: u64) -> String {
+    let words: Vec<_> = (0..words)
+        .map(|word| format!("{:016x}", keyed_hash(word, &seed.to_be_bytes())))
+        .collect();
+    words.concat()
+}
+
+#[test]
+fn plain_services_need_no_attribute() {
+    let metadata = encode([ServiceInstance::new("web", 80)]).unwrap();
+    assert_eq!((metadata.tags.len(), metadata.services.len()), (0, 1));
+}
+
+#[test]
+fn the_layout_is_fixed() {
+    let instance = ServiceInstance::new("n", 80)
+        .with_id("i")
+        .with_address("a")
+        .with_weight(2)
+        .with_tag("t")
+        .with_meta("k", "v");
+    let metadata = encode([instance.with_health(Health::Warning, "x|y\n")]).unwrap();
+    assert_eq!(metadata.tags["_rumord.health"], "wx y|");
+    let compressed = BASE64.decode(&metadata.tags["_rumord.services"]).unwrap();
+    assert_eq!(
+        miniz_oxide::inflate::decompress_to_vec(&compressed).unwrap(),
+        b"\0\0\0\x01\0\0\0\x01i\0\0\0\x01n\0\0\0\x01a\0\x50\0\x02\0\x01\0\0\
+          \0\0\0\x01\0\0\0\x01t\0\0\0\x01\0\0\0\x01k\0\0\0\x01v\0\0\0\x01\
+          \0\0\0\x0dapplication:i\0\0\0\x12Application health\0\0\0\x0bapplication\0\0\0\0\
+          \0\0\0\0"
+    );
+}
+
+#[test]
+fn the_summary_has_the_first_usable_instance_on_the_members_address() {
+    let instances = [
+        web(1).with_health(Health::Critical, ""),
+        web(2).with_address("192.0.2.1"),
+        web(3).with_tag("urlprefix-/api").with_tag("v=2"),
+        web(4),
+        ServiceInstance::new("no-port", 0),
+    ];
+    let expected = Service {
+        name: "web".parse().unwrap(),
+        port: 3,
+        tags: Tags::from([("v".into(), "2".into())]),
+    };
+    assert_eq!(encode(instances).unwrap().services, [expected]);
+}
+
+#[test]
+fn five_hundred_container_instances_fit_even_if_all_fail() {
+    for health in Health::ALL {
+        let instances = (1..=500).map(|port| {
+            let router = format!("traefik.http.routers.shop{port}");
+            ServiceInstance::new(format!("shop{port}"), port)
+                .with_id(noise(port, 2))
+                .with_tag(format!("{router}.rule=Host(`shop{port}.example.com`)"))
+                .with_tag(format!("{router}.tls.domains[0].main=example.com"))
+                .with_meta("version", "1.2.3")
+                .with_health(health, "é".repeat(2000))
+        });
+        let set = encode(instances).unwrap().service_set();
+        assert_eq!(set.instances().len(), 500);
+        assert!(
+            set.instances()
+                .iter()
+                .all(|instance| set.health(instance) == health)
+        );
+    }
+}
+
+#[test]
+fn limits_are_stated_in_the_error() {
+    assert!(encode((1..=1024).map(web)).is_ok());
+    for (result, limit) in [
+        (encode((1..=1025).map(web)), "1024"),
+        (encode([web(1).with_tag(noise(0, 8000))]), "65536"),
+        (encode([web(1).with_tag("x".repeat(600_000))]), "524288"),
+    ] {
+        assert!(result.unwrap_err().to_string().contains(limit), "{limit}");
+    }
+}
+
+#[test]
+fn suspects_are_selected_only_if_nothing_else_is_available() {
+    use crate::member::Availability::{self, Available, Fallback, Unavailable};
+    assert_eq!(Availability::select([(Fallback, 1), (Available, 2)]), [2]);
+    assert_eq!(Availability::select([(Fallback, 1), (Unavailable, 2)]), [1]);
+}
+
+proptest! {
+    #[test]
+    fn instances_and_tags_round_trip_through_valid_version_1_metadata(
+        key in "[a-z/:\\[\\]é]{1,100}",
+        value in ".*",
+        list in prop::collection::vec(".*", 0..4),
+    ) {
+        let tags = Tags::from([(key.clone(), value.clone())]);
+        let instance = ServiceInstance { tags: list, meta: tags.clone(), ..web(1) };
+        let set = ServiceSet::new(vec![instance.with_health(Health::Critical, "down")], Vec::new());
+        let metadata = initial_metadata(&tags, &set).unwrap();
+        prop_assert_eq!(metadata.service_set(), set);
+        prop_assert_eq!(metadata.tag(&key), Some(value.as_str()));
+        prop_assert_eq!(metadata.user_tags(), tags);
+    }
+
+    #[test]
+    fn malformed_definitions_fall_back_to_the_summary(tail: Vec<u8>) {
+        let mut metadata = encode([web(1), web(2)]).unwrap();
+        let bytes = miniz_oxide::deflate::compress_to_vec(&[vec![0xff], tail].concat(), 1);
+        metadata.tags.insert(Attribute::Services.key().into(), BASE64.encode(bytes));
+        prop_assert_eq!(metadata.service_set().instances, [ServiceInstance::new("web", 1)]);
+    }
+}

@@ -1,0 +1,89 @@
+//! Member tags with keys that wire version 1 does not allow.
+//!
+//! Version 1 agents reject a member with such a key. The tag therefore travels under a key made
+//! from its hash, with `KEY=VALUE` as the value.
+
+pub(crate) use super::metadata::is_wire_key;
+use super::{Attribute, Metadata, Tags, keyed_hash};
+
+/// Maximum length of a tag key, in bytes.
+pub(crate) const KEY_BYTES_MAX: usize = 512;
+const ESCAPED_PREFIX: &str = "_rumord.tag.";
+const KEY_HASH_DOMAIN: u64 = 32;
+
+/// Whether a member tag may have this key.
+pub(crate) fn is_tag_key(key: &str) -> bool {
+    let forbidden = |c: char| c == '=' || c.is_whitespace() || c.is_control();
+    (1..=KEY_BYTES_MAX).contains(&key.len()) && !key.contains(forbidden)
+}
+
+/// Splits `KEY=VALUE`. A bare `KEY` has an empty value.
+pub(crate) fn split_tag(text: &str) -> (&str, &str) {
+    text.split_once('=').unwrap_or((text, ""))
+}
+
+/// Formats a tag as `KEY=VALUE`, or as `KEY` if the value is empty.
+pub(crate) fn join_tag(key: &str, value: &str) -> String {
+    match value {
+        "" => key.to_owned(),
+        value => format!("{key}={value}"),
+    }
+}
+
+pub(crate) fn needs_escaping(key: &str) -> bool {
+    !is_wire_key(key) && is_tag_key(key)
+}
+
+fn escaped_key(key: &str) -> String {
+    format!(
+        "{ESCAPED_PREFIX}{:016x}",
+        keyed_hash(KEY_HASH_DOMAIN, key.as_bytes())
+    )
+}
+
+/// Converts tags to their wire form. Invalid keys are left for [`Metadata::check`] to report.
+pub(crate) fn escape(tags: &Tags) -> Tags {
+    let mut wire = tags.clone();
+    for (key, value) in tags.iter().filter(|(key, _)| needs_escaping(key)) {
+        wire.remove(key);
+        wire.insert(escaped_key(key), join_tag(key, value));
+    }
+    wire
+}
+
+/// The tags as their owner set them, without attributes. They are not sorted.
+pub(crate) fn unescape(tags: &Tags) -> impl Iterator<Item = (&str, &str)> {
+    let tags = tags.iter().filter(|(key, _)| !Attribute::is_reserved(key));
+    tags.map(|(key, value)| {
+        let original = key.starts_with(ESCAPED_PREFIX).then(|| split_tag(value));
+        original
+            .filter(|(original, _)| needs_escaping(original) && escaped_key(original) == *key)
+            .unwrap_or((key, value))
+    })
+}
+
+/// Looks up `key` in tags of either form.
+pub(crate) fn get<'a>(tags: &'a Tags, key: &str) -> Option<&'a str> {
+    match tags.get(key) {
+        Some(value) => Some(value),
+        None if needs_escaping(key) => Some(split_tag(tags.get(&escaped_key(key))?).1),
+        None => None,
+    }
+}
+
+impl Metadata {
+    /// The tags as the member set them. Unlike [`tags`](Self::tags), the result has no attributes,
+    /// and keys such as `topology.kubernetes.io/zone` are not escaped.
+    #[must_use]
+    pub fn user_tags(&self) -> Tags {
+        unescape(&self.tags)
+            .map(|(key, value)| (key.into(), value.into()))
+            .collect()
+    }
+
+    /// The value of the tag `key`.
+    #[must_use]
+    pub fn tag(&self, key: &str) -> Option<&str> {
+        get(&self.tags, key)
+    }
+}

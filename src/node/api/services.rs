@@ -1,0 +1,94 @@
+//! Methods of [`Node`] that register service instances and report their health.
+
+use tokio::sync::oneshot;
+
+use super::handle::Node;
+use crate::member::{Health, ServiceChange, ServiceInstance};
+use crate::node::driver::command::{Command, Described, Expected, RegisterError};
+use crate::node::error::Stopped;
+use crate::node::snapshot::instances::DiscoveredInstance;
+use crate::node::snapshot::selection::Selection;
+
+impl Node {
+    /// Registers an instance, replacing any with the same ID.
+    ///
+    /// ```no_run
+    /// # async fn run(node: rumord::node::Node) -> Result<(), rumord::node::RegisterError> {
+    /// use rumord::member::{Health, ServiceInstance};
+    ///
+    /// let web = ServiceInstance::new("web", 5001).with_id("web-1");
+    /// node.register_instance(web.with_health(Health::Critical, "starting")).await?;
+    /// node.set_health("web-1", Health::Passing, "").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The node has stopped, or the instance is invalid or exceeds a limit. Nothing is changed.
+    pub async fn register_instance(
+        &self,
+        instance: ServiceInstance,
+    ) -> Result<Described, RegisterError> {
+        self.change_services(vec![ServiceChange::Put(instance)], Expected::Any)
+            .await
+    }
+
+    /// Deregisters an instance. Succeeds if it was not registered.
+    ///
+    /// # Errors
+    /// The node has stopped.
+    pub async fn deregister_instance(
+        &self,
+        id: impl Into<String>,
+    ) -> Result<Described, RegisterError> {
+        self.change_services(vec![ServiceChange::Remove(id.into())], Expected::Any)
+            .await
+    }
+
+    /// Sets the health of an instance, with a reason for operators. The ID of a service that was
+    /// registered without one is its name. Repeating a report causes no gossip.
+    ///
+    /// # Errors
+    /// The node has stopped or has no such instance.
+    pub async fn set_health(
+        &self,
+        id: impl Into<String>,
+        status: Health,
+        reason: impl Into<String>,
+    ) -> Result<Described, RegisterError> {
+        let change = ServiceChange::SetHealth {
+            id: id.into(),
+            status,
+            output: reason.into(),
+        };
+        self.change_services(vec![change], Expected::Any).await
+    }
+
+    /// Applies all `changes` as one update. [`Expected::Present`], [`Expected::Absent`] and the
+    /// outcomes `Added` and `Absent` refer to the instance of the first change.
+    ///
+    /// # Errors
+    /// The node has stopped, the precondition does not hold or the result would be invalid.
+    /// Nothing is changed.
+    pub async fn change_services(
+        &self,
+        changes: Vec<ServiceChange>,
+        expected: Expected,
+    ) -> Result<Described, RegisterError> {
+        let (reply, answer) = oneshot::channel();
+        let command = Command::ChangeServices {
+            changes,
+            expected,
+            reply,
+        };
+        self.commands.send(command).await.map_err(|_| Stopped)?;
+        answer.await.map_err(|_| Stopped)?
+    }
+
+    /// The instances of the selected service that should receive traffic; see
+    /// [`Snapshot::instances`](crate::node::Snapshot::instances).
+    #[must_use]
+    pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        self.snapshot().instances(selection)
+    }
+}

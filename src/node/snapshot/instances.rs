@@ -1,0 +1,98 @@
+//! Finds the service instances that should receive traffic.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::Snapshot;
+use super::selection::Selection;
+use crate::member::{
+    Availability, Generation, Health, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags,
+};
+
+/// A service instance and the member that runs it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DiscoveredInstance {
+    /// The member's name.
+    pub member: NodeName,
+    /// The member's IP address.
+    pub member_ip: IpAddr,
+    /// The member's generation.
+    pub generation: Generation,
+    /// The instance.
+    pub instance: ServiceInstance,
+    /// The worst state of its checks and its member's node checks.
+    pub health: Health,
+}
+
+impl DiscoveredInstance {
+    /// The address to connect to. `None` if the instance has a host name or no port.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.instance.socket_address(self.member_ip)
+    }
+}
+
+/// The fields of a member that discovery reads, from a snapshot or a follower's view.
+pub(crate) struct Provider<'a> {
+    pub(crate) name: &'a NodeName,
+    pub(crate) ip: IpAddr,
+    pub(crate) generation: Generation,
+    pub(crate) status: Status,
+    pub(crate) in_maintenance: bool,
+    pub(crate) tags: &'a Tags,
+    pub(crate) services: &'a [Service],
+}
+
+impl Selection {
+    pub(crate) fn discover<'a>(
+        &self,
+        providers: impl Iterator<Item = Provider<'a>>,
+    ) -> Vec<DiscoveredInstance> {
+        let Some(name) = self.service() else {
+            return Vec::new();
+        };
+        let mut candidates = Vec::new();
+        for provider in providers.filter(|provider| self.has_tags(provider.tags)) {
+            let status = match provider.status {
+                Status::Suspect if self.keep_suspects => Status::Alive,
+                status => status,
+            };
+            let set = ServiceSet::decode(provider.tags, provider.services);
+            for instance in set.serving(name) {
+                let found = DiscoveredInstance {
+                    member: provider.name.clone(),
+                    member_ip: provider.ip,
+                    generation: provider.generation,
+                    instance: instance.clone(),
+                    health: set.health(instance),
+                };
+                candidates.push((
+                    Availability::of(status, provider.in_maintenance, found.health),
+                    found,
+                ));
+            }
+        }
+        Availability::select(candidates)
+    }
+}
+
+impl Snapshot {
+    /// The instances that should receive traffic, for the service that `selection` must name; see
+    /// [`Availability`]. Each call decodes the members' services, so keep the result until the
+    /// snapshot's index changes.
+    #[must_use]
+    pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        selection.discover(self.members.iter().filter_map(|member| {
+            let metadata = member.metadata.as_deref()?;
+            Some(Provider {
+                name: &member.name,
+                ip: member.address?.ip(),
+                generation: member.generation,
+                status: member.status,
+                in_maintenance: member.maintenance_until.is_some(),
+                tags: &metadata.tags,
+                services: &metadata.services,
+            })
+        }))
+    }
+}

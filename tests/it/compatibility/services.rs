@@ -1,0 +1,65 @@
+//! Service instances and free-form tags in a cluster with released agents.
+
+use serde_json::json;
+
+use super::{get_json, released_program};
+use crate::agent::{Agent, Starting, member, poll};
+use crate::support::Dir;
+
+#[test]
+fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
+    let Some(released) = released_program() else {
+        return;
+    };
+    let dir = Dir::new();
+    let service = |port| {
+        format!(
+            "[[service]]\nname = 'web'\nport = {port}\ntags = ['urlprefix-/api', 'v=2']\n\
+             check = {{ ttl = '1h', status = 'passing' }}\n"
+        )
+    };
+    let settings = dir.data("n1.toml");
+    std::fs::write(&settings, (5001..=5300).map(service).collect::<String>()).unwrap();
+    let key = format!("topology.kubernetes.io/{}", "z".repeat(100));
+    let mut owner = Agent::start("n1", &["--config", &settings, "--tag", &format!("{key}=a")]);
+    let old = Starting::spawn_program(
+        &[&released],
+        "n2",
+        &["--join", &owner.gossip, "--service", "db=1"],
+    )
+    .ready();
+    let wait_for_port = |port: u16| {
+        let expected = json!([{"name": "web", "port": port, "tags": {"v": "2"}}]);
+        old.wait_for("a healthy instance", |table| {
+            member(table, "n1")["services"] == expected
+        });
+    };
+    wait_for_port(5001);
+    assert!(
+        owner
+            .command(&["service", "report", "service:web", "critical"])
+            .status
+            .success()
+    );
+    wait_for_port(5002);
+
+    // The next agent can learn of the instances only from the released one.
+    assert!(
+        owner
+            .command(&["maintenance", "on", "--for", "1h"])
+            .status
+            .success()
+    );
+    owner.kill();
+    let new = Agent::start("n3", &["--join", &old.gossip]);
+    let instances = poll("all instances", || {
+        get_json(&new, "/v1/services")["instances"]
+            .as_array()
+            .filter(|all| all.len() == 301)
+            .cloned()
+    });
+    assert_eq!(instances[0]["service"], "db");
+    assert_eq!(instances[1]["tags"], json!(["urlprefix-/api", "v=2"]));
+    assert_eq!(instances[1]["checks"][0]["status"], "critical");
+    assert_eq!(get_json(&new, "/v1/members/n1")["tags"], json!({key: "a"}));
+}

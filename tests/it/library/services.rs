@@ -1,0 +1,54 @@
+//! An embedded node reports the health of its instances, and a follower sees the same result.
+
+use rumord::follower::Follower;
+use rumord::member::{Health, Service, ServiceInstance, Tags};
+use rumord::node::{DiscoveredInstance, Node, Selection};
+use tokio::time::timeout;
+
+use crate::agent::{Agent, BOUND, own_address};
+
+fn ports(instances: &[DiscoveredInstance]) -> Vec<u16> {
+    instances.iter().map(|found| found.instance.port).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reported_health_decides_the_instances_and_the_ring() {
+    let agent = Agent::start("n1", &[]);
+    let follower = Follower::start([&agent.http]).unwrap();
+    let builder = Node::builder()
+        .name("n2")
+        .bind(own_address())
+        .join([&agent.gossip])
+        .tag("k8s.io/zone", "a");
+    let second = ServiceInstance::new("web", 2)
+        .with_id("web-2")
+        .with_address("127.0.0.9");
+    let node = builder.instance(second).spawn().await.unwrap();
+    let first = Service {
+        name: "web".parse().unwrap(),
+        port: 1,
+        tags: Tags::from([("a/b".into(), "c".into())]),
+    };
+    node.register_service(first).await.unwrap();
+    let web = Selection::all()
+        .with_service("web")
+        .with_tag("k8s.io/zone", "a");
+    for (id, health, expected) in [
+        ("web", Health::Warning, &[1, 2][..]),
+        ("web", Health::Critical, &[2]),
+        ("web-2", Health::Critical, &[]),
+        ("web", Health::Passing, &[1]),
+    ] {
+        let set = node.set_health(id, health, "a reason").await.unwrap();
+        let repeated = node.set_health(id, health, "a reason").await.unwrap();
+        assert_eq!(set.version, repeated.version);
+        assert_eq!(ports(&node.instances(&web)), expected);
+        let followed = follower.wait_until(|view| {
+            ports(&view.instances(&web)) == expected
+                && view.ring(&web).len() == expected.len().min(1)
+        });
+        timeout(BOUND, followed).await.unwrap().unwrap();
+        assert_eq!(node.ring(&web).len(), expected.len().min(1));
+    }
+    assert!(node.set_health("other", Health::Passing, "").await.is_err());
+}
