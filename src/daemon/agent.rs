@@ -154,7 +154,7 @@ pub(crate) async fn run_configured(
     store.tell(settings.targets.clone());
     let node = node::start_at(
         settings.gossip.clone(),
-        true,
+        settings.exit_detection,
         Options {
             observer: telemetry,
             ..options

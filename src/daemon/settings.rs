@@ -180,6 +180,8 @@ pub(crate) struct AgentConfig {
     pub(crate) definitions: Definitions,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
+    /// Whether the agent holds and accepts watches.
+    pub(crate) exit_detection: bool,
     /// The size limit of the stored event log. The default depends on the data directory.
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
@@ -202,6 +204,7 @@ impl From<Settings> for AgentConfig {
     fn from(settings: Settings) -> Self {
         AgentConfig {
             gossip: GossipAddresses::literal(settings.bind, settings.advertise),
+            exit_detection: true,
             settings,
             definitions: Definitions::default(),
             keep_suspects: false,

@@ -6,6 +6,7 @@ mod crashes;
 mod data_files;
 mod encryption;
 mod events;
+mod exits;
 mod forget;
 mod handlers;
 mod hostile;

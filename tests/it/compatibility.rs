@@ -2,6 +2,7 @@
 //!
 //! `cargo-semver-checks` covers the Rust API; see `.ci/run`.
 
+mod exits;
 mod interfaces;
 mod mixed_cluster;
 mod queries;

@@ -43,3 +43,5 @@ mod support;
 mod terminal;
 mod tidy;
 mod tools;
+#[path = "../support/watches.rs"]
+mod watches;

@@ -19,6 +19,7 @@ mod corruption;
 mod cuts;
 mod dir;
 mod doctor;
+mod exits;
 mod fault_injection;
 mod host;
 mod lab;
@@ -26,6 +27,7 @@ mod layouts;
 mod losses;
 mod name_server;
 mod names;
+mod proxy;
 mod reachability;
 mod restarts;
 mod runner;
@@ -33,6 +35,8 @@ mod scenario_files;
 mod stalls;
 mod start_order;
 mod tools;
+#[path = "../support/watches.rs"]
+mod watches;
 
 use runner::Case;
 
@@ -66,6 +70,9 @@ fn slow_cases() -> Vec<Case> {
         reachability::blocked_udp_is_reported_until_repaired,
         reachability::a_one_way_block_is_reported_by_both_sides,
         cuts::a_partition_of_30_s_heals,
+        exits::rejects_and_stalls_are_not_exits,
+        exits::a_kill_is_found_even_if_its_signs_are_lost,
+        exits::a_proxy_causes_at_most_a_refuted_suspicion,
     ]);
     all
 }

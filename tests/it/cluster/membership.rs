@@ -34,7 +34,7 @@ fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
     for agent in [&first, &second] {
         agent.wait_for("n3 dead", |table| status(table, "n3") == "dead");
     }
-    // A suspicion is not news: who was late itself may hear of nothing but the verdict.
+    // Until the watches are established, a suspicion may reach only the node that raised it.
     poll("a suspicion, and then the verdict", || {
         let said = [(&first, logged[0]), (&second, logged[1])];
         let mut said = said
@@ -58,7 +58,7 @@ fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
 
 /// hashicorp/consul#733, caio/foca#34, akkadotnet/akka.net#2419: a quick restart was a name conflict, or a death.
 #[test]
-fn a_restart_before_anybody_noticed_is_one_restart() {
+fn a_restart_within_the_pause_tolerance_is_one_restart() {
     let [first, second, mut third] = three("lan");
     let before = generation(&first, "n3");
     let logged = [&first, &second].map(head);

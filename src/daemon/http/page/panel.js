@@ -19,6 +19,7 @@ const SOURCES = {
   answered: "probe ack",
   told: "gossip",
   own: "local failure detector",
+  exited: "process exit",
   isolated: "this node is isolated",
   degraded: "evicted for packet loss",
   stored: "saved before restart",

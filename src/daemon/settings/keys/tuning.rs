@@ -1,7 +1,9 @@
 //! Protocol settings: the profile and the parameters that override it.
 
 use crate::daemon::settings::choices::Profile;
-use crate::daemon::settings::values::{Text, parse_size, put, write_duration, write_number};
+use crate::daemon::settings::values::{
+    Text, invalid, normalize_word, parse_size, put, write_duration, write_number,
+};
 use crate::protocol::Schedule;
 
 use super::{Key, Kind};
@@ -72,6 +74,24 @@ pub(super) static KEYS: &[Key] = &[
         example: "slots",
         default: |settings| Some(settings.protocol.schedule.as_str().into()),
         set: |settings, text| put(&mut settings.protocol.schedule, text),
+    },
+    Key {
+        name: "exit_detection",
+        value_name: "MODE",
+        heading: DETECTION,
+        help: "Hold idle TCP connections between members, so that an agent whose process exits \
+               becomes suspect everywhere at once",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(if settings.exit_detection { "on" } else { "off" }.into()),
+        set: |settings, text| {
+            settings.exit_detection = match normalize_word(text).as_str() {
+                "on" => true,
+                "off" => false,
+                _ => return Err(invalid("value", text, "one of on, off")),
+            };
+            Ok(())
+        },
     },
     duration!(
         probe_period,

@@ -1,0 +1,85 @@
+//! Exit detection between real agents. The namespace tests cover firewalls and proxies.
+
+use rustix::process::Signal;
+
+use crate::agent::{Agent, member, poll};
+use crate::support::{Dir, all_alive, await_kinds, events, head, key_file, keygen};
+use crate::watches::{accepted_watches, await_watches, explain, knows_exit};
+
+/// No member is declared dead within a test.
+const PATIENT: [&str; 2] = ["--pause-tolerance", "5m"];
+
+/// The agent `n0`, and its `peers`.
+fn cluster(peers: usize, flags: &[&str]) -> (Agent, Vec<Agent>) {
+    let mut agents = vec![Agent::start("n0", flags)];
+    for number in 1..=peers {
+        let flags = [flags, &["--join", &agents[0].gossip]].concat();
+        let agent = Agent::start(&format!("n{number}"), &flags);
+        agents.push(agent);
+    }
+    all_alive(&agents);
+    (agents.remove(0), agents)
+}
+
+#[test]
+fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
+    let dir = Dir::new();
+    let keys = key_file(&dir, "keys", &[&keygen()]);
+    for (peers, encryption) in [(1, &[][..]), (2, &["--key-file", &keys]), (7, &[])] {
+        let flags = [&PATIENT[..], encryption].concat();
+        let (mut victim, others) = cluster(peers, &flags);
+        await_watches(&victim, peers.min(2));
+        let logged: Vec<u64> = others.iter().map(head).collect();
+        victim.kill();
+        for agent in &others {
+            let explained = poll("the exit", || {
+                Some(explain(agent, "n0"))
+                    .filter(|it| it["rule"] == "exited" && it["decision"].is_object())
+            });
+            assert_eq!(explained["status"], "suspect");
+            assert!(
+                explained["decision"]["phi"].as_f64() >= Some(4.0),
+                "{explained:#}"
+            );
+            let summary = explained["summary"].as_str().expect("a summary");
+            assert!(summary.contains("Its process exited"), "{summary}");
+        }
+        let again = ["--bind", &victim.gossip, "--join", &others[0].gossip];
+        let restarted = Agent::start("n0", &[&flags[..], &again].concat());
+        for (agent, after) in others.iter().zip(logged) {
+            await_kinds(agent, after, "n0", &["member-restarted"]);
+        }
+        await_watches(&restarted, peers.min(2));
+    }
+}
+
+#[test]
+fn a_leave_is_not_an_exit() {
+    let (mut leaver, others) = cluster(2, &PATIENT);
+    await_watches(&leaver, 2);
+    leaver.signal(Signal::TERM);
+    leaver.wait_for_end();
+    for agent in &others {
+        await_kinds(agent, 0, "n0", &["member-up", "member-left"]);
+        assert!(
+            events(agent, 0)
+                .iter()
+                .all(|it| it["evidence"]["rule"] != "exited")
+        );
+    }
+}
+
+#[test]
+fn an_agent_with_the_setting_off_neither_holds_nor_accepts_watches() {
+    let (first, others) = cluster(1, &PATIENT);
+    let mut off = Agent::start("off", &["--exit-detection", "off", "--join", &first.gossip]);
+    off.wait_for_status("/readyz", 200);
+    await_watches(&first, 1);
+    await_watches(&others[0], 1);
+    assert!(accepted_watches(&off).is_empty());
+    off.kill();
+    first.wait_for("a suspicion", |table| {
+        member(table, "off")["status"] == "suspect"
+    });
+    assert!(!knows_exit(&first, "off"));
+}

@@ -1,0 +1,226 @@
+//! Exit detection under the faults that imitate or hide a process exit.
+
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
+
+use crate::agent::{Agent, poll};
+use crate::chaos::keys::{new_key, write_keys};
+use crate::cluster::all_alive;
+use crate::dir::Dir;
+use crate::host::{Host, status};
+use crate::lab::{Lab, v4};
+use crate::proxy::Proxy;
+use crate::watches::{accepted_watches, await_watches, knows_exit};
+
+/// The length of a fault: enough for a suspicion, and well below the pause tolerance.
+const FAULT: Duration = Duration::from_millis(1500);
+const TCP_RESET: &str = "tcp dport 7480 tcp flags & rst == 0 reject with tcp reset";
+const DROP_FIN: &str = "tcp sport 7480 tcp flags & fin == fin drop";
+
+/// Three observers and the target `n4`.
+struct Cluster<'a> {
+    lab: Lab,
+    flags: &'a [&'a str],
+}
+
+/// Runs `test` with and without encryption. The target is not yet started.
+fn plain_and_encrypted(test: fn(Cluster<'_>)) {
+    let dir = Dir::new();
+    let keys = dir.path("keys");
+    write_keys(&[&new_key()], &keys);
+    let run = |flags: &[&str]| {
+        let mut cluster = Cluster {
+            lab: Lab::new(4),
+            flags,
+        };
+        (1..=3).for_each(|number| cluster.start(number));
+        test(cluster);
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| run(&[]));
+        run(&["--key-file", &keys]);
+    });
+}
+
+fn gossip_address(number: usize) -> SocketAddr {
+    (v4(number), 7480).into()
+}
+
+impl Cluster<'_> {
+    fn start(&mut self, number: usize) {
+        let (bind, seed) = (gossip_address(number).to_string(), v4(1).to_string());
+        let flags = [self.flags, &["--bind", &bind, "--join", &seed]].concat();
+        self.lab.hosts[number - 1].start(&format!("n{number}"), &flags);
+    }
+
+    fn start_target(&mut self) {
+        self.start(4);
+        self.await_recovery();
+    }
+
+    fn kill_target(&mut self) {
+        self.lab.hosts[3].kill();
+    }
+
+    fn target(&self) -> &Host {
+        &self.lab.hosts[3]
+    }
+
+    fn signal(&self, signal: Signal) {
+        self.target().ask(|agent| agent.signal(signal));
+    }
+
+    fn observers(&self) -> std::slice::Iter<'_, Host> {
+        self.lab.hosts[..3].iter()
+    }
+
+    fn await_recovery(&self) {
+        all_alive(&self.lab);
+        self.target().ask(|agent| await_watches(agent, 2));
+    }
+
+    fn await_exit(&self) {
+        for host in self.observers() {
+            host.ask(|agent| poll("the exit", || knows_exit(agent, "n4").then_some(())));
+        }
+    }
+
+    /// Asserts that no observer reports an exit for the length of a fault.
+    fn assert_no_exit(&self, fault: &str) {
+        let end = Instant::now() + FAULT;
+        while Instant::now() < end {
+            for host in self.observers() {
+                assert!(!host.ask(|agent| knows_exit(agent, "n4")), "{fault}");
+            }
+            thread::sleep(FAULT / 6);
+        }
+    }
+
+    /// Asserts that the target's death is found by probes alone.
+    fn await_ordinary_death(&self, fault: &str) {
+        for host in self.observers() {
+            host.wait_for(fault, |table| status(table, "n4") == "dead");
+            assert!(!host.ask(|agent| knows_exit(agent, "n4")), "{fault}");
+        }
+    }
+
+    fn assert_no_deaths(&self) {
+        assert_eq!(self.lab.on_all(|host| host.events("member-dead")), [0; 4]);
+    }
+}
+
+/// Sets the descriptor limit of the host's agent. `None` restores it.
+fn limit_descriptors(host: &Host, limit: Option<u64>) {
+    let pid = Pid::from_raw(host.ask(Agent::pid) as i32).expect("a process id");
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let current = limit.or(current);
+    prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).expect("the agent runs");
+}
+
+pub fn rejects_and_stalls_are_not_exits() {
+    plain_and_encrypted(|mut cluster| {
+        cluster.start_target();
+        let target = cluster.target();
+        let reject = |code: &str| format!("iifname eth0 reject with icmpx type {code}");
+        let both = format!("{TCP_RESET}\n{}", reject("port-unreachable"));
+        let silence = "iifname eth0 drop".to_owned();
+        for rules in [
+            reject("port-unreachable"),
+            reject("admin-prohibited"),
+            both,
+            silence,
+        ] {
+            target.filter(&rules);
+            cluster.assert_no_exit(&rules);
+            target.clear_filter();
+            cluster.await_recovery();
+        }
+
+        cluster.signal(Signal::STOP);
+        cluster.assert_no_exit("SIGSTOP");
+        cluster.signal(Signal::CONT);
+        cluster.await_recovery();
+
+        limit_descriptors(target, Some(0));
+        cluster.assert_no_exit("no descriptors");
+        limit_descriptors(target, None);
+
+        // A firewall that has lost its state resets a watch at the next keepalive.
+        cluster.observers().for_each(|host| {
+            host.filter("tcp sport 7480 tcp flags & rst == 0 reject with tcp reset")
+        });
+        target.filter(TCP_RESET);
+        poll("the keepalives", || {
+            cluster.assert_no_exit("TCP resets");
+            target.ask(accepted_watches).is_empty().then_some(())
+        });
+        cluster.signal(Signal::STOP);
+        cluster.assert_no_exit("TCP resets and SIGSTOP");
+        cluster.signal(Signal::CONT);
+        cluster.lab.on_all(Host::clear_filter);
+        cluster.await_recovery();
+        cluster.assert_no_deaths();
+    });
+}
+
+pub fn a_kill_is_found_even_if_its_signs_are_lost() {
+    plain_and_encrypted(|mut cluster| {
+        cluster.start_target();
+        cluster.observers().for_each(|host| host.filter(DROP_FIN));
+        cluster.kill_target();
+        cluster.observers().for_each(Host::clear_filter);
+        cluster.await_exit();
+
+        cluster.start_target();
+        cluster.observers().for_each(|host| host.filter(DROP_FIN));
+        cluster.kill_target();
+        cluster.await_ordinary_death("every FIN is lost");
+        cluster.observers().for_each(Host::clear_filter);
+
+        cluster.start_target();
+        cluster
+            .observers()
+            .for_each(|host| limit_descriptors(host, Some(0)));
+        cluster.kill_target();
+        thread::sleep(2 * FAULT);
+        cluster
+            .observers()
+            .for_each(|host| limit_descriptors(host, None));
+        cluster.await_ordinary_death("the observers have no descriptors");
+    });
+}
+
+pub fn a_proxy_causes_at_most_a_refuted_suspicion() {
+    plain_and_encrypted(|mut cluster| {
+        let start_proxy = |cluster: &Cluster<'_>| Proxy::start(cluster.target(), gossip_address(4));
+        let proxy = start_proxy(&cluster);
+        cluster.start_target();
+        cluster.signal(Signal::STOP);
+        proxy.kill();
+        cluster.await_exit();
+        cluster.signal(Signal::CONT);
+        all_alive(&cluster.lab);
+        cluster.assert_no_deaths();
+
+        // Each fault gets a new generation, because watchers distrust repeated signs.
+        cluster.kill_target();
+        let proxy = start_proxy(&cluster);
+        cluster.start_target();
+        proxy.kill();
+        cluster.assert_no_exit("the proxy was killed");
+
+        cluster.kill_target();
+        let proxy = start_proxy(&cluster);
+        cluster.start_target();
+        cluster.kill_target();
+        cluster.await_ordinary_death("the proxy still accepts connections");
+
+        cluster.start_target();
+        proxy.disconnect();
+        cluster.assert_no_exit("an idle timeout");
+        cluster.await_recovery();
+    });
+}
