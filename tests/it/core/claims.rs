@@ -165,7 +165,8 @@ fn a_late_death_date_is_corrected() {
     let mut node = node();
     let members = [record("n2", GENERATION, 2), record("n3", GENERATION, 3)];
     let dead = members[1].standing.with_status(Status::Dead);
-    hand(&mut node, &news(members.to_vec()));
+    let later = NOW + Duration::from_secs(100);
+    hand_at(&mut node, later, &news(members.to_vec()));
     let mut tell = |age: u32| {
         let update = StatusUpdate::of(name("n3").hash(), &dead, Age(age));
         let gossip = Gossip {
@@ -173,7 +174,6 @@ fn a_late_death_date_is_corrected() {
             ..Gossip::default()
         };
         let sender = sender("n2", 1);
-        let later = NOW + Duration::from_secs(100);
         hand_at(&mut node, later, &Message::News(News { sender, gossip }))
     };
     assert!(tell(30).is_empty(), "the first to tell is right");

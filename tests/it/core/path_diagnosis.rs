@@ -189,7 +189,9 @@ fn a_silent_member_is_reported_after_bounded_retries() {
         _ => false,
     };
     assert_eq!(datagrams.iter().filter(asked_back).count(), 7);
-    let questions = datagrams.len() + streams.len();
+    // The failure detector probes the silent member too.
+    let (detector_udp, detector_tcp) = sent(&run(&mut knowing(), NOW + LONG), address(2));
+    let questions = datagrams.len() + streams.len() - detector_udp.len() - detector_tcp.len();
     assert!(questions < QUESTIONS_MAX, "{questions}");
     // A later request starts a new diagnosis.
     node.handle(NOW + LONG, Input::Examine, &mut Outbox::new());
