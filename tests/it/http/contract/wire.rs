@@ -95,6 +95,7 @@ fn read(stream: TcpStream) -> Answer {
     let status = status.unwrap_or_else(|| panic!("no status in {line:?}"));
     let mut content_type = None;
     let mut length = None;
+    let mut is_chunked = false;
     loop {
         let mut line = String::new();
         reader.read_line(&mut line).expect("a head");
@@ -103,16 +104,36 @@ fn read(stream: TcpStream) -> Answer {
         };
         match name.to_ascii_lowercase().as_str() {
             "content-type" => content_type = Some(value.to_owned()),
+            "transfer-encoding" => is_chunked = true,
             "content-length" => length = value.parse().ok(),
             _ => {}
         }
     }
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body).expect("a body");
+    // An event stream is chunked too, but never ends.
+    if is_chunked && content_type.as_deref() == Some("application/json") {
+        body = read_chunks(reader);
+    }
     Answer {
         status,
         content_type,
         body: String::from_utf8(body).expect("text"),
+    }
+}
+
+fn read_chunks(mut reader: impl BufRead) -> Vec<u8> {
+    let mut body = Vec::new();
+    loop {
+        let mut line = String::new();
+        reader.read_line(&mut line).expect("a chunk header");
+        let length = usize::from_str_radix(line.trim(), 16).expect("a chunk length");
+        if length == 0 {
+            return body;
+        }
+        let mut chunk = vec![0; length + "\r\n".len()];
+        reader.read_exact(&mut chunk).expect("a chunk");
+        body.extend(&chunk[..length]);
     }
 }
 
