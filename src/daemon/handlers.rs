@@ -14,6 +14,8 @@ mod payload;
 #[cfg(feature = "daemon")]
 mod program;
 #[cfg(feature = "daemon")]
+mod queries;
+#[cfg(feature = "daemon")]
 mod runner;
 #[cfg(feature = "daemon")]
 mod serf;

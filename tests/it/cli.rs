@@ -1,10 +1,12 @@
 //! The commands and settings of the `rumord` binary.
 
 mod config_files;
+mod config_import;
 mod dev;
 mod doctor;
 mod explain;
 mod input;
+mod member_patterns;
 mod output;
 mod query;
 mod ring;

@@ -14,6 +14,8 @@ mod join;
 mod logging;
 mod membership;
 mod metadata;
+mod query_handlers;
 mod reload;
+mod serf_handlers;
 mod services;
 mod store;

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 
 use super::failure::{Failure, Retry};
 use super::program::{self, Capture};
+use super::queries::QueryHandlers;
 use super::{
     Action, Call, Calls, Enqueue, NextCall, Settled, Signing, SigningKeys, Target, native, serf,
     webhook,
@@ -22,8 +23,9 @@ const STORE_PAUSE: Duration = Duration::from_secs(1);
 /// in the outbox for the next run.
 pub struct Callers {
     calls: Arc<dyn Calls>,
-    /// The source of queries and of Serf's member events, and the outbox for the latter.
+    /// The source of Serf's member events, and their outbox.
     agent: Option<(Node, Arc<dyn Enqueue>)>,
+    queries: Option<QueryHandlers>,
     running: BTreeMap<String, Worker>,
 }
 
@@ -41,6 +43,7 @@ impl Callers {
         let mut callers = Callers {
             calls,
             agent: None,
+            queries: None,
             running: BTreeMap::new(),
         };
         callers.serve(targets);
@@ -57,6 +60,7 @@ impl Callers {
         let mut callers = Callers {
             calls: outbox.clone(),
             agent: Some((node.clone(), outbox)),
+            queries: Some(QueryHandlers::start(node, targets)),
             running: BTreeMap::new(),
         };
         callers.serve_signed(targets, signing);
@@ -71,6 +75,9 @@ impl Callers {
 
     /// Like [`Self::serve`], with webhook signatures.
     pub(crate) fn serve_signed(&mut self, targets: &[Target], signing: &Signing) {
+        if let Some(queries) = &self.queries {
+            queries.replace(targets);
+        }
         self.running.retain(|name, worker| {
             targets.contains(&worker.target) && signing.get(name) == worker.keys.as_ref()
         });

@@ -1,0 +1,135 @@
+//! Answers queries with handler programs.
+//!
+//! Queries bypass the outbox: their origin is waiting, and a handler runs at most once for each.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD as BASE64;
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use super::program::{self, Capture};
+use super::{Action, QUERY_KIND, Subject, Target, native, serf};
+use crate::member::QUERY_BYTES_MAX;
+use crate::node::{IncomingQuery, Node, Responder};
+
+/// Maximum queries whose handlers are running. Further queries fail immediately.
+const RUNNING_MAX: usize = 32;
+
+type Targets = Arc<ArcSwap<Vec<Target>>>;
+
+/// The task that answers queries. Dropping it kills the running handlers.
+pub(super) struct QueryHandlers {
+    targets: Targets,
+    _task: JoinSet<()>,
+}
+
+impl QueryHandlers {
+    pub(super) fn start(node: &Node, targets: &[Target]) -> Self {
+        let targets = Arc::new(ArcSwap::from_pointee(targets.to_vec()));
+        let mut task = JoinSet::new();
+        task.spawn(serve(
+            node.responder_matching(|_| true),
+            node.clone(),
+            Arc::clone(&targets),
+        ));
+        QueryHandlers {
+            targets,
+            _task: task,
+        }
+    }
+
+    /// Applies to later queries. Running handlers are not interrupted.
+    pub(super) fn replace(&self, targets: &[Target]) {
+        self.targets.store(targets.to_vec().into());
+    }
+}
+
+async fn serve(mut responder: Responder, node: Node, targets: Targets) {
+    let mut running = JoinSet::new();
+    while let Some(query) = responder.next().await {
+        while running.try_join_next().is_some() {}
+        let origin = node.member(query.origin().as_str());
+        let tags = origin.and_then(|origin| Some(origin.metadata?.user_tags()));
+        let subject = Subject {
+            kind: QUERY_KIND,
+            name: query.name(),
+            tags: tags.as_ref(),
+        };
+        let matching: Vec<_> = targets
+            .load()
+            .iter()
+            .filter(|target| target.filter.takes(&subject))
+            .cloned()
+            .collect();
+        if matching.is_empty() {
+            query.decline();
+        } else if running.len() >= RUNNING_MAX {
+            query.fail(format!(
+                "handlers are still running for {RUNNING_MAX} queries; retry later"
+            ));
+        } else {
+            running.spawn(answer(query, matching, node.clone()));
+        }
+    }
+}
+
+/// Runs every handler in order and sends the first response, as Serf does.
+async fn answer(query: IncomingQuery, handlers: Vec<Target>, node: Node) {
+    let body = body(&query, &node);
+    let (mut unanswered, mut first_error) = (Some(query), None);
+    for handler in &handlers {
+        match run(handler, &body, &node).await {
+            Ok(Some(response)) => {
+                if let Some(query) = unanswered.take() {
+                    query.respond(response);
+                }
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(name = handler.name, error, "a query handler failed");
+                first_error.get_or_insert(error);
+            }
+        }
+    }
+    match (unanswered, first_error) {
+        (Some(query), Some(error)) => query.fail(error),
+        (Some(query), None) => query.respond(""),
+        (None, _) => {}
+    }
+}
+
+/// Returns the handler's output, unless it printed nothing.
+async fn run(handler: &Target, body: &str, node: &Node) -> Result<Option<Vec<u8>>, String> {
+    let Action::Program { command } = &handler.action else {
+        return Err("a webhook cannot answer queries".into());
+    };
+    let (input, capture) = if handler.is_serf() {
+        let input = serf::input(body, Some(node)).ok_or("the query has no Serf form")?;
+        (input, Capture::Merged(QUERY_BYTES_MAX))
+    } else {
+        (native::input(body), Capture::Stdout(QUERY_BYTES_MAX))
+    };
+    // The query's own timeout does not apply: killing a script halfway could do harm.
+    let output = program::run(command, input, capture, handler.timeout).await?;
+    Ok(Some(output).filter(|output| !output.is_empty()))
+}
+
+/// The query as JSON, with the field names of a user event.
+fn body(query: &IncomingQuery, node: &Node) -> String {
+    let (field, payload) = match std::str::from_utf8(query.payload()) {
+        Ok(text) => ("payload", text.to_owned()),
+        Err(_) => ("payload_base64", BASE64.encode(query.payload())),
+    };
+    let body = json!({
+        "kind": QUERY_KIND,
+        "id": query.id(),
+        "name": query.name(),
+        "origin": query.origin().as_str(),
+        "reporter": node.snapshot().local.as_str(),
+        field: payload,
+    });
+    body.to_string()
+}

@@ -1,0 +1,87 @@
+//! `rumord config import`, and the settings for Serf handlers.
+
+use std::process::Output;
+
+use rumord::daemon::settings::{Profile, check_text};
+
+use crate::agent::PROGRAM;
+use crate::support::Dir;
+use crate::tools::{clean, run};
+
+fn import(files: &[&str]) -> (Output, String) {
+    let dir = Dir::new();
+    for (number, text) in files.iter().enumerate() {
+        std::fs::write(dir.data(&format!("{number}.json")), text).expect("written");
+    }
+    let output = run(PROGRAM, &["config", "import", &dir.data("")], "");
+    let notes = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output, notes)
+}
+
+#[test]
+fn files_are_merged_into_a_valid_configuration() {
+    let (output, _) = import(&[
+        r#"{"node_name": "old", "role": "web", "tags": {"role": "db", "dc": "a \"b\""},
+            "bind": "192.0.2.1:7946", "start_join": ["seed:7946"], "profile": "wan",
+            "event_handlers": ["user=./a.sh --mode='x'"], "reconnect_timeout": "1h30m"}"#,
+        "\u{feff}{\r\n\"Node_Name\": \"n1\", \"bind\": \"\"}",
+        r#"{"retry_join": ["seed:7946", "n2/[2001:db8::2]:5000"], "tags": {"rack": "7"},
+            "event_handlers": ["user=./b.sh"], "log_level": "ERR"}"#,
+    ]);
+    let settings = check_text(&clean(&output)).expect("valid");
+    assert_eq!(settings.name.as_str(), "n1");
+    assert_eq!(settings.bind.to_string(), "192.0.2.1:7480");
+    assert_eq!(settings.join, ["seed:7480", "[2001:db8::2]:5000"]);
+    assert_eq!(
+        Vec::from_iter(settings.tags.values()),
+        ["a \"b\"", "7", "web"]
+    );
+    assert_eq!(settings.targets.len(), 2);
+    assert_eq!(
+        (settings.profile, settings.log_level.as_str()),
+        (Profile::Wan, "error")
+    );
+    assert_eq!(settings.protocol.dead_retention.as_secs(), 5400);
+}
+
+#[test]
+fn dropped_options_are_listed_and_secrets_are_not_printed() {
+    let (output, notes) = import(&[r#"{"encrypt_key": "SECRET", "rpc_auth": "SECRET",
+        "discover": "web", "node_name": "a b", "tags": 3, "colour": "red",
+        "interface": "eth1", "bind": "0.0.0.0:5000"}"#]);
+    let text = clean(&output);
+    for option in ["discover", "node_name", "tags", "colour"] {
+        assert!(
+            notes.contains(&format!("{option}: not converted")),
+            "{notes}"
+        );
+    }
+    assert!(!text.contains("SECRET") && !notes.contains("SECRET"));
+    assert!(text.contains(r#"bind = "eth1:5000""#), "{text}");
+    let settings = check_text(&text).expect("valid");
+    assert!(settings.key_file.is_some() && settings.http_security.tokens.is_some());
+}
+
+#[test]
+fn invalid_json_is_an_error_with_its_position() {
+    let (output, error) = import(&["{\n\"role\": web}"]);
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(78), 0));
+    assert!(
+        error.contains("0.json") && error.contains("line 2"),
+        "{error}"
+    );
+}
+
+#[test]
+fn invalid_handlers_are_rejected_with_a_remedy() {
+    for (text, remedy) in [
+        ("event_handlers = 'member-dead=./a'", "member-failed"),
+        ("event_handlers = './a --mode=x'", "put *= before"),
+        ("event_handlers = 'user='", "[FILTER=]COMMAND"),
+        ("[[handler]]\nformat = 'xml'", "json or serf"),
+        ("[[webhook]]\nkinds = 'query'", "use a [[handler]]"),
+    ] {
+        let error = check_text(text).expect_err(text).to_string();
+        assert!(error.contains(remedy), "{error}");
+    }
+}
