@@ -19,6 +19,8 @@ mod digest;
 #[cfg(feature = "daemon")]
 pub mod dns;
 #[cfg(feature = "store")]
+mod embedded;
+#[cfg(feature = "store")]
 pub mod handlers;
 #[cfg(feature = "status")]
 pub mod http;
@@ -36,6 +38,8 @@ pub mod store;
 #[cfg(feature = "metrics")]
 pub mod telemetry;
 
+#[cfg(feature = "store")]
+pub use self::embedded::{EmbeddedAgent, OpenError};
 #[cfg(feature = "daemon")]
 pub(crate) use self::{agent::run_configured, process::children::reap_orphans};
 #[cfg(feature = "daemon")]

@@ -23,11 +23,14 @@ use std::io;
 pub use crate::member::{QueryError, QueryOutcome, QueryReply};
 pub use crate::protocol::Coordinates;
 pub use api::builder::Builder;
+#[cfg(feature = "metrics")]
+pub(crate) use api::builder::Prepared;
 pub use api::embedding::Members;
 #[cfg(feature = "tower")]
 pub use api::endpoints::{Endpoint, Endpoints};
 pub use api::handle::{Node, PublishError};
 pub use api::keys::KeysError;
+pub use api::peer::Peer;
 pub use api::start::start;
 #[cfg(feature = "daemon")]
 pub(crate) use api::start::{GossipAddresses, start_at};

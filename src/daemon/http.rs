@@ -26,6 +26,7 @@ mod serve;
 #[cfg(feature = "daemon")]
 mod server;
 mod state;
+pub(super) mod status;
 mod table;
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod event;
 mod evidence;
 mod format;
+mod library;
 mod member;
 pub(super) mod schema;
 

@@ -1,6 +1,7 @@
 //! Logging and Prometheus metrics.
 
 mod convergence;
+mod embedded;
 #[cfg(feature = "daemon")]
 mod fields;
 mod journal;

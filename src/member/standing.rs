@@ -71,6 +71,11 @@ impl fmt::Display for NodeId {
 /// A member's status, ordered by precedence at equal incarnation (SWIM section 4.2). `Left` is
 /// highest: a member that has left cannot return in the same generation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[cfg_attr(
+    feature = "serde-config",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "lowercase")
+)]
 pub enum Status {
     /// Responding, or not yet suspected.
     Alive,

@@ -2,11 +2,15 @@
 
 pub(super) mod builder;
 mod coordinates;
+#[cfg(feature = "serde")]
+mod deserialization;
 pub(super) mod embedding;
 #[cfg(feature = "tower")]
 pub(super) mod endpoints;
 pub(super) mod handle;
 pub(super) mod keys;
+mod local;
+pub(super) mod peer;
 mod queries;
 mod samples;
 mod services;

@@ -35,6 +35,9 @@ mod library;
 #[allow(dead_code, reason = "an example, which is a program")]
 mod members;
 mod packaging;
+#[path = "../../examples/service.rs"]
+#[allow(dead_code, reason = "an example, which is a program")]
+mod service;
 #[path = "../../examples/shards.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
 mod shards;

@@ -352,7 +352,7 @@ fn client() -> ureq::Agent {
     ureq::Agent::new_with_config(config.build())
 }
 
-fn answer(result: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Option<Answer> {
+fn answer(result: Result<http::Response<ureq::Body>, ureq::Error>) -> Option<Answer> {
     let mut response = result.ok()?;
     let status = response.status().as_u16();
     Some(Answer {

@@ -11,7 +11,8 @@ use super::tokens::Tokens;
 use super::{CredentialError, tls};
 use crate::daemon::settings::HttpSecurity;
 
-/// The current tokens and TLS configuration.
+/// The current tokens and TLS configuration. The default has neither.
+#[derive(Default)]
 pub struct Credentials {
     files: HttpSecurity,
     tokens: ArcSwapOption<Tokens>,

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::http::{HeaderValue, StatusCode, Uri, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
@@ -12,18 +12,17 @@ use serde_json::json;
 use super::compat::{consul, prometheus};
 use super::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
 use super::middleware::guard::admit;
-use super::openapi::{Operation, document, string};
-use super::page;
+use super::openapi::{Operation, document};
 use super::problem::Problem;
 use super::route::Route;
 use super::routes::events::publish;
 use super::routes::{
-    agreement, coordinates, events, explain, forget, health, keys, lifecycle, local, maintenance,
-    members, metadata, outbox, paths, queries, reachability, registration, ring, services,
+    agreement, coordinates, forget, keys, lifecycle, maintenance, metadata, outbox, paths, queries,
+    registration,
 };
 use super::state::App;
+use super::status;
 
-const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
 const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
@@ -54,29 +53,18 @@ fn service_routes() -> Vec<Route> {
             registration::report,
             registration::report_doc,
         ),
-        Route::get("/v1/services", services::list, services::list_doc),
     ]
 }
 
 /// Every route that is served and documented.
 pub(super) fn routes() -> Vec<Route> {
     let own = vec![
-        Route::get("/v1/members", members::list, members::list_doc),
-        Route::get("/v1/members/{name}", members::one, members::one_doc),
-        Route::get(
-            "/v1/members/{name}/explain",
-            explain::show,
-            explain::show_doc,
-        ),
         Route::delete("/v1/members/{name}", forget::forget, forget::forget_doc),
-        Route::get("/v1/events", events::list, events::list_doc),
         Route::post("/v1/events", publish::publish, publish::publish_doc)
             .body_limit(EVENT_BODY_BYTES_MAX)
             .transactional(),
-        Route::get("/v1/events/{id}", events::one, events::one_doc),
         Route::post("/v1/queries", queries::send, queries::send_doc)
             .body_limit(EVENT_BODY_BYTES_MAX),
-        Route::get("/v1/self", local::show, local::show_doc),
         Route::get(TAGS, metadata::tags, metadata::tags_doc),
         Route::put(TAGS, metadata::put_tags, metadata::put_tags_doc)
             .body_limit(METADATA_BODY_BYTES_MAX),
@@ -96,14 +84,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/keys", keys::list, keys::list_doc),
         Route::post("/v1/keys", keys::change, keys::change_doc),
         Route::get("/v1/agreement", agreement::show, agreement::show_doc),
-        Route::get(
-            "/v1/reachability",
-            reachability::show,
-            reachability::show_doc,
-        ),
         Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
         Route::get("/v1/paths", paths::show, paths::show_doc),
-        Route::get("/v1/ring/{*key}", ring::show, ring::show_doc),
         Route::post("/v1/join", lifecycle::join, lifecycle::join_doc),
         Route::post("/v1/leave", lifecycle::leave, lifecycle::leave_doc),
         Route::get(
@@ -111,14 +93,10 @@ pub(super) fn routes() -> Vec<Route> {
             prometheus::targets,
             prometheus::targets_doc,
         ),
-        Route::get("/livez", health::live, health::live_doc),
-        Route::get("/readyz", health::ready, health::ready_doc),
-        Route::get("/metrics", metrics, metrics_doc),
         Route::get("/openapi.json", openapi, openapi_doc),
-        Route::get("/", page::index, page::index_doc),
-        Route::get("/page/{file}", page::file, page::file_doc),
     ];
     own.into_iter()
+        .chain(status::routes())
         .chain(service_routes())
         .chain(consul::routes())
         .collect()
@@ -158,19 +136,6 @@ async fn wrong_method(uri: Uri) -> Problem {
         uri.path()
     );
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, detail)
-}
-
-async fn metrics(axum::extract::State(app): axum::extract::State<App>) -> Response {
-    let kind = HeaderValue::from_static(METRICS_TYPE);
-    let body = app.metrics.render(&app.node.snapshot());
-    ([(header::CONTENT_TYPE, kind)], body).into_response()
-}
-
-fn metrics_doc() -> Operation {
-    Operation::new("metrics", "Get metrics")
-        .without_input()
-        .response(200, "Metrics in the Prometheus text format.")
-        .content(200, METRICS_TYPE, string())
 }
 
 async fn openapi() -> Result<Response, Problem> {

@@ -20,4 +20,5 @@ pub(super) mod reachability;
 #[cfg(feature = "daemon")]
 pub(super) mod registration;
 pub(super) mod ring;
+pub(super) mod scrape;
 pub(super) mod services;

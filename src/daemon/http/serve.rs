@@ -12,8 +12,8 @@ use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{CONNECTIONS_MAX, Listener};
-use super::state::{App, State};
-use crate::daemon::services::{Registry, Restored, Views};
+use super::state::{App, State, empty_registry};
+use crate::daemon::services::{Registry, Views};
 
 /// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,10 +49,7 @@ pub(super) async fn serve_on(
     state: State,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    let node = Arc::clone(&state.node);
-    let registry = Registry::new(Restored::default(), move |changes, expected| {
-        node.change_services(changes, expected)
-    });
+    let registry = empty_registry(Arc::clone(&state.node));
     let mut checks = JoinSet::new();
     checks.spawn(registry.clone().run_checks());
     run(listener, state, (registry, Arc::default()), shutdown).await;

@@ -12,7 +12,7 @@ use super::table::cache::TableCache;
 #[cfg(feature = "daemon")]
 use crate::daemon::credentials::Credentials;
 #[cfg(feature = "daemon")]
-use crate::daemon::services::Registry;
+use crate::daemon::services::{Registry, Restored};
 use crate::daemon::services::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -275,4 +275,12 @@ impl App {
         let mut stop = self.stop.clone();
         while stop.changed().await.is_ok() {}
     }
+}
+
+/// A registry for a node that no agent manages. It saves nothing.
+#[cfg(feature = "daemon")]
+pub(super) fn empty_registry(node: Arc<dyn Membership>) -> Registry {
+    Registry::new(Restored::default(), move |changes, expected| {
+        node.change_services(changes, expected)
+    })
 }

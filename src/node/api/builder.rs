@@ -37,6 +37,19 @@ pub struct Builder {
     options: Options,
 }
 
+/// A builder's settings with their defaults resolved.
+pub(crate) struct Prepared {
+    addresses: GossipAddresses,
+    exit_detection: bool,
+    pub(crate) options: Options,
+}
+
+impl Prepared {
+    pub(crate) async fn start(self) -> Result<Node, StartError> {
+        start_at(self.addresses, self.exit_detection, self.options).await
+    }
+}
+
 impl Builder {
     pub(super) fn new() -> Self {
         let placeholder = NodeName::from_bytes(b"unnamed").expect("a valid name");
@@ -131,7 +144,8 @@ impl Builder {
     }
 
     /// Adds a gossip encryption key. The first key encrypts, and all keys decrypt. Without a key,
-    /// anyone who can reach the address can impersonate any member.
+    /// anyone who can reach the address can impersonate any member. Read the output of
+    /// `rumord keygen` with [`str::parse`].
     pub fn key(mut self, key: Key) -> Self {
         self.keys.push(key);
         self
@@ -199,12 +213,15 @@ impl Builder {
     /// A setting is invalid or a system call failed; [`StartError::fault`] says which. No task or
     /// socket remains.
     pub async fn spawn(self) -> Result<Node, StartError> {
-        start_at(
-            self.addresses.clone(),
-            self.exit_detection,
-            self.into_options()?,
-        )
-        .await
+        self.prepare()?.start().await
+    }
+
+    pub(crate) fn prepare(self) -> Result<Prepared, StartError> {
+        Ok(Prepared {
+            addresses: self.addresses.clone(),
+            exit_detection: self.exit_detection,
+            options: self.into_options()?,
+        })
     }
 
     fn into_options(mut self) -> Result<Options, StartError> {

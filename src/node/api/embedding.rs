@@ -172,6 +172,7 @@ impl Node {
     }
 
     /// Deregisters a service. Succeeds if it was not registered.
+    /// [`deregister_instance`](Node::deregister_instance) takes the name as text.
     ///
     /// # Errors
     /// [`Stopped`] when the node has stopped.

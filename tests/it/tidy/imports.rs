@@ -20,7 +20,10 @@ const LAYERS: &[(&str, &str)] = &[
         "crate::node",
         "error net crypto discovery snapshot events queries options driver api",
     ),
-    ("crate::daemon::http", "state routes compat router server"),
+    (
+        "crate::daemon::http",
+        "state routes status compat router server",
+    ),
 ];
 
 /// Libraries, and the only module that may use each.

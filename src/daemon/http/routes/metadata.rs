@@ -40,6 +40,7 @@ pub(crate) fn tags_doc() -> Operation {
 }
 
 /// Replaces all tags of this node.
+#[cfg(feature = "daemon")]
 pub(crate) async fn put_tags(
     State(app): State<App>,
     query: Parameters,
@@ -69,6 +70,7 @@ pub(crate) fn put_tags_doc() -> Operation {
 }
 
 /// Reads `?persist`, which needs a data directory.
+#[cfg(feature = "daemon")]
 pub(super) async fn persists(app: &App, query: &Parameters) -> Result<bool, Problem> {
     let persist = query.flag("persist")?;
     if persist && !app.registry.is_persistent().await {

@@ -3,18 +3,10 @@
 //! Only the differences between the old and new settings are applied, so that changes made over the
 //! API are preserved.
 
-use std::time::Duration;
-
 use crate::daemon::services::Registry;
 use crate::daemon::settings::{AgentConfig, Settings};
 use crate::member::Tags;
-use crate::node::{DescribeError, Expected, MetadataVersion, Node};
-use crate::protocol::MetadataChange;
-
-/// Maximum attempts when a client changes the tags concurrently.
-const ATTEMPTS: u32 = 10;
-/// Delay between those attempts.
-const PAUSE: Duration = Duration::from_millis(50);
+use crate::node::Node;
 
 /// Applies the tag changes from `settings` to `read`.
 pub(super) async fn apply_tags(
@@ -23,35 +15,15 @@ pub(super) async fn apply_tags(
     settings: &mut Settings,
     read: &Settings,
 ) -> Result<(), String> {
-    let mut outcome = retag(node, &settings.tags, &read.tags).await;
-    for _ in 1..ATTEMPTS {
-        if outcome != Err(DescribeError::Stale) {
-            break;
-        }
-        tokio::time::sleep(PAUSE).await;
-        outcome = retag(node, &settings.tags, &read.tags).await;
-    }
+    let outcome = node
+        .update_tags(|tags| *tags = merged(tags, &settings.tags, &read.tags))
+        .await;
     outcome.map_err(|error| error.to_string())?;
     settings.tags.clone_from(&read.tags);
     registry
         .reload_tags(read.tags.clone())
         .await
         .map_err(|error| error.to_string())
-}
-
-async fn retag(node: &Node, old: &Tags, new: &Tags) -> Result<(), DescribeError> {
-    let snapshot = node.snapshot();
-    let own = snapshot.members.iter().find(|member| member.local);
-    let Some(metadata) = own.and_then(|own| own.metadata.as_deref()) else {
-        return Err(DescribeError::Stale);
-    };
-    let seen = MetadataVersion {
-        generation: metadata.generation,
-        version: metadata.version,
-    };
-    let change = MetadataChange::Tags(merged(&metadata.user_tags(), old, new));
-    node.describe(change, Expected::OneOf(vec![seen])).await?;
-    Ok(())
 }
 
 /// Returns `held` with the changes from `old` to `new` applied.

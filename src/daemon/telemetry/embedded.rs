@@ -1,0 +1,54 @@
+//! Metrics for an embedded node.
+
+use std::sync::Arc;
+
+use super::{Metrics, measure_convergence, upkeep};
+use crate::node::{Builder, Node, Observer, Prepared, StartError};
+use crate::protocol::Event;
+
+/// Updates the metrics, then calls the host program's observer.
+struct Metered {
+    metrics: Arc<Metrics>,
+    next: Arc<dyn Observer>,
+}
+
+impl Observer for Metered {
+    fn event(&self, event: &Event) {
+        self.metrics.observe(event);
+        self.next.event(event);
+    }
+}
+
+impl Builder {
+    /// Like [`spawn`](Self::spawn), but also collects the agent's metrics. Serve them with
+    /// [`Metrics::render`].
+    ///
+    /// # Errors
+    /// As for [`spawn`](Self::spawn).
+    pub async fn spawn_with_metrics(self) -> Result<(Node, Arc<Metrics>), StartError> {
+        let metrics = Arc::new(Metrics::new());
+        Ok((metrics.start_node(self.prepare()?).await?, metrics))
+    }
+}
+
+impl Metrics {
+    /// Starts a node that updates these metrics until it stops.
+    pub(in crate::daemon) async fn start_node(
+        self: &Arc<Self>,
+        mut prepared: Prepared,
+    ) -> Result<Node, StartError> {
+        prepared.options.observer = Arc::new(Metered {
+            metrics: Arc::clone(self),
+            next: prepared.options.observer,
+        });
+        let node = prepared.start().await?;
+        let (converged, metrics) = (node.converged(), Arc::clone(self));
+        tokio::spawn(async move {
+            tokio::select! {
+                () = measure_convergence(converged, Arc::clone(&metrics)) => {}
+                () = upkeep(metrics) => {}
+            }
+        });
+        Ok(node)
+    }
+}

@@ -1,0 +1,73 @@
+//! Tags, maintenance and name arguments in the embedding API.
+
+use std::time::Duration;
+
+use rumord::member::Status;
+use rumord::node::{Builder, Node};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::agent::{BOUND, own_address};
+
+fn builder(name: &str) -> Builder {
+    Node::builder().name(name).bind(own_address())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_tag_changes_are_all_applied() {
+    let node = builder("n1")
+        .tag("zone", "a")
+        .tag("old", "")
+        .spawn()
+        .await
+        .expect("starts");
+    let mut tasks = JoinSet::new();
+    for number in 0..20 {
+        let node = node.clone();
+        tasks.spawn(async move { node.set_tag(format!("k{number}"), "v").await.expect("set") });
+    }
+    node.remove_tag("old").await.expect("removed");
+    tasks.join_all().await;
+    assert!(node.set_tag("", "v").await.is_err());
+    let member = node.member("n1").expect("listed");
+    assert!((0..20).all(|number| member.tag(&format!("k{number}")) == Some("v")));
+    assert_eq!((member.tag("zone"), member.tag("old")), (Some("a"), None));
+}
+
+#[tokio::test]
+async fn maintenance_begins_and_ends() {
+    let node = builder("n1").spawn().await.expect("starts");
+    let hour = Duration::from_secs(3600);
+    assert!(node.begin_maintenance(25 * hour, "").await.is_err());
+    node.begin_maintenance(hour, "upgrade")
+        .await
+        .expect("begins");
+    assert!(node.members()[0].maintenance_until.is_some());
+    node.end_maintenance().await.expect("ends");
+    assert_eq!(node.members()[0].maintenance_until, None);
+}
+
+#[tokio::test]
+async fn names_are_accepted_as_text_or_as_node_names() {
+    let first = builder("n1").spawn().await.expect("starts");
+    let second = builder("n2").join([first.snapshot().node.bound.to_string()]);
+    let second = second.spawn().await.expect("starts");
+    let name = second.snapshot().local.clone();
+    assert!(first.peer("n 2").is_err());
+    let forgotten = async {
+        first.wait_for(2).await?;
+        second.wait_for(2).await?;
+        second.leave().await?;
+        first
+            .wait_until(|snapshot| snapshot.count(Status::Left) == 1)
+            .await?;
+        first.peer("N2").expect("a valid name").forget().await?;
+        first
+            .wait_until(|snapshot| snapshot.member(&name).is_none())
+            .await
+    };
+    timeout(BOUND, forgotten)
+        .await
+        .expect("n2 is forgotten")
+        .expect("n1 runs");
+}
