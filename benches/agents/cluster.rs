@@ -102,12 +102,17 @@ impl Cluster {
 
     /// Times a graceful leave, then restarts the agent.
     pub fn leave(&mut self) -> Duration {
-        self.remove(Signal::INT, Change::Left)
+        self.remove(Signal::INT, &[Change::Left])
     }
 
-    /// Times the detection of a crash, then restarts the agent.
+    /// Times how long a killed agent is listed as alive, then restarts it.
     pub fn kill(&mut self) -> Duration {
-        self.remove(Signal::KILL, Change::Dead)
+        self.remove(Signal::KILL, &[Change::Suspect, Change::Dead])
+    }
+
+    /// Times the detection of a silent failure, then restarts the agent.
+    pub fn fail_host(&mut self) -> Duration {
+        self.remove(Signal::STOP, &[Change::Dead])
     }
 
     /// Suspends an agent for `length`. Returns the number of members wrongly declared dead.
@@ -128,7 +133,7 @@ impl Cluster {
     /// Measures the idle cluster for `length`.
     pub fn idle(&self, length: Duration) -> Usage {
         thread::sleep(DRAIN);
-        Usage::measure(&self.agents, length)
+        Usage::during(&self.agents, || thread::sleep(length)).1
     }
 
     /// Picks the next agent other than the seed, after a delay that varies over one probe period.
@@ -138,12 +143,12 @@ impl Cluster {
         1 + self.trial % (self.agents.len() - 1)
     }
 
-    fn remove(&mut self, signal: Signal, expected: Change) -> Duration {
+    fn remove(&mut self, signal: Signal, expected: &[Change]) -> Duration {
         let member = self.next_trial();
         let elapsed = self.wait(
             self.signal(member, signal),
             [member],
-            &[expected],
+            expected,
             self.timeout,
         );
         self.respawn(member, SETTLE);

@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! cargo bench --bench agents -- --nodes 20,50
+//! cargo bench --bench agents -- --crowd --nodes 500 --program rumord
 //! ```
 //!
 //! Both programs go through the same code: they are controlled by signals and observed through
-//! their logs and `/proc`. `docs/benchmarks.md` describes the method and the options.
+//! their logs, member lists and `/proc`. `docs/benchmarks.md` describes the method and the options.
 
 mod cluster;
+mod crowd;
 #[path = "../../tests/support/flags.rs"]
 mod flags;
 mod program;
@@ -21,6 +23,7 @@ use std::time::Duration;
 use rumord::protocol::Config;
 
 use cluster::Cluster;
+use crowd::Scenario;
 use flags::{Flags, number};
 use program::Program;
 use report::Results;
@@ -33,6 +36,7 @@ struct Plan {
     sizes: Vec<usize>,
     profile: String,
     kills: usize,
+    host_failures: usize,
     restarts: usize,
     changes: usize,
     pauses: usize,
@@ -58,6 +62,7 @@ impl Plan {
             sizes: sizes.map(size).collect(),
             profile: profile.to_owned(),
             kills: flags.number("--kills", 5).max(1),
+            host_failures: flags.number("--host-failures", 3).max(1),
             restarts: flags.number("--restarts", 3).max(1),
             changes: flags.number("--changes", 9).max(1),
             pauses: flags.number("--pauses", 1).max(1),
@@ -78,6 +83,9 @@ impl Plan {
             restarts: (0..self.restarts).map(|_| cluster.restart()).collect(),
             leaves: (0..self.restarts).map(|_| cluster.leave()).collect(),
             kills: (0..self.kills).map(|_| cluster.kill()).collect(),
+            host_failures: (0..self.host_failures)
+                .map(|_| cluster.fail_host())
+                .collect(),
             false_deaths: (0..self.pauses).map(|_| cluster.pause(self.pause)).sum(),
             // Last, so that the gossip of startup has ended and all periodic timers are running.
             idle: cluster.idle(self.idle),
@@ -91,17 +99,39 @@ fn main() {
     if !flags.has(IN_NAMESPACE) {
         enter_namespace();
     }
-    let mut programs = vec![Program::Rumord];
-    if Command::new("serf").arg("version").output().is_ok() {
-        programs.push(Program::Serf);
+    let programs = programs(&flags);
+    let sizes = plan.sizes.iter();
+    let runs = sizes.flat_map(|&nodes| programs.iter().map(move |&program| (program, nodes)));
+    if flags.has("--crowd") {
+        let scenario = Scenario {
+            gap: Duration::from_millis(flags.number("--gap", 20)),
+            idle: plan.idle,
+            starvation: Duration::from_secs(flags.number("--starve", 0)),
+            idle_only: flags.has("--idle-only"),
+        };
+        let results = runs.map(|(program, nodes)| scenario.measure(program, nodes, &plan.profile));
+        report::print_crowds(&results.collect::<Vec<_>>());
     } else {
-        eprintln!("serf is not installed (apt-get install serf); measuring only rumord");
+        let results = runs.map(|(program, nodes)| plan.measure(program, nodes));
+        report::print(&results.collect::<Vec<_>>(), plan.pause, plan.timeout);
     }
-    let mut results = Vec::new();
-    for &nodes in &plan.sizes {
-        results.extend(programs.iter().map(|&program| plan.measure(program, nodes)));
+}
+
+/// The program named by `--program`, or all that are installed.
+fn programs(flags: &Flags) -> Vec<Program> {
+    const NO_SERF: &str = "serf is not installed (apt-get install serf)";
+    let has_serf = Command::new("serf").arg("version").output().is_ok();
+    match flags.value("--program") {
+        Some("rumord") => vec![Program::Rumord],
+        Some("serf") if has_serf => vec![Program::Serf],
+        Some("serf") => fail(NO_SERF),
+        Some(_) => fail("--program must be rumord or serf"),
+        None if has_serf => vec![Program::Rumord, Program::Serf],
+        None => {
+            eprintln!("{NO_SERF}; measuring only rumord");
+            vec![Program::Rumord]
+        }
     }
-    report::print(&results, plan.pause, plan.timeout);
 }
 
 /// Re-executes this program in a private network namespace, where every port is free and the

@@ -1,10 +1,15 @@
 //! The differences between the measured programs: arguments, settings file and log format.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
+
+/// The time that an agent gets to list its members.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A program under test.
 #[derive(Clone, Copy)]
@@ -18,40 +23,90 @@ pub enum Program {
 pub enum Change {
     Joined,
     Updated,
+    Suspect,
     Left,
     Dead,
 }
 
 /// The gossip address of agent `index`. Agent 0 is the seed.
 pub fn gossip_address(index: usize) -> String {
-    format!("127.0.0.1:{}", 10_000 + index)
+    format!("127.1.{}.{}:7480", index / 250, index % 250 + 1)
+}
+
+fn api_address(index: usize) -> String {
+    format!("127.0.0.1:{}", 20_000 + index)
+}
+
+fn index(name: &str) -> Option<usize> {
+    name.strip_prefix('n')?.parse().ok()
 }
 
 impl Program {
-    /// The command that starts agent `index`.
+    /// The command that starts agent `index` with a settings file and logs every change.
     pub fn command(self, index: usize, profile: &str, settings: &Path) -> Command {
+        let mut command = self.agent(index, profile, "--join");
+        match self {
+            Program::Rumord => command.args(["--log-format", "json", "--config"]),
+            Program::Serf => command.arg("--config-file"),
+        };
+        command.arg(settings);
+        command
+    }
+
+    /// The command that starts agent `index`, logs only errors and retries a failed join.
+    pub fn quiet_command(self, index: usize, profile: &str) -> Command {
+        let (join_flag, flags): (_, &[&str]) = match self {
+            Program::Rumord => ("--join", &["--log-level=error"]),
+            Program::Serf => ("--retry-join", &["--log-level=err", "--retry-interval=1s"]),
+        };
+        let mut command = self.agent(index, profile, join_flag);
+        command.args(flags);
+        command
+    }
+
+    fn agent(self, index: usize, profile: &str, join_flag: &str) -> Command {
         let name = format!("n{index}");
-        let api = format!("127.0.0.1:{}", 20_000 + index);
+        let api = api_address(index);
         let mut command;
         match self {
             Program::Rumord => {
                 command = Command::new(env!("CARGO_BIN_EXE_rumord"));
                 command.env_clear();
                 command.args(["agent", "--name", &name, "--http", &api]);
-                command.args(["--log-format", "json", "--config"]);
             }
             Program::Serf => {
                 command = Command::new("serf");
                 command.args(["agent", "--node", &name, "--rpc-addr", &api]);
-                command.arg("--config-file");
             }
         }
-        command.arg(settings);
         command.args(["--profile", profile, "--bind", &gossip_address(index)]);
         if index > 0 {
-            command.args(["--join", &gossip_address(0)]);
+            command.args([join_flag, &gossip_address(0)]);
         }
         command
+    }
+
+    /// The members that `observer` lists as alive or suspect, which Serf does not distinguish.
+    /// Returns `None` if it does not answer.
+    pub fn active_members(self, observer: usize) -> Option<BTreeSet<usize>> {
+        let api = api_address(observer);
+        let body = match self {
+            Program::Rumord => {
+                let request = ureq::get(format!("http://{api}/v1/members")).config();
+                let request = request.proxy(None).timeout_global(Some(QUERY_TIMEOUT));
+                request.build().call().ok()?.body_mut().read_to_vec().ok()?
+            }
+            Program::Serf => {
+                let arguments = ["members", "--format=json", "--rpc-addr", &api];
+                Command::new("serf").args(arguments).output().ok()?.stdout
+            }
+        };
+        let table: Value = serde_json::from_slice(&body).ok()?;
+        let members = table["members"].as_array()?.iter();
+        members
+            .filter(|member| matches!(member["status"].as_str(), Some("alive" | "suspect")))
+            .map(|member| index(member["name"].as_str()?))
+            .collect()
     }
 
     /// A settings file that sets the tag `trial`.
@@ -64,13 +119,13 @@ impl Program {
 
     /// The member index and change that a log line reports, if any.
     pub fn parse(self, line: &str) -> Option<(usize, Change)> {
-        let index = |name: &str| name.strip_prefix('n')?.parse().ok();
         match self {
             Program::Rumord => {
                 let line: Value = serde_json::from_str(line).ok()?;
                 let change = match line["kind"].as_str()? {
                     "member-up" => Change::Joined,
                     "member-updated" | "member-restarted" => Change::Updated,
+                    "member-suspect" => Change::Suspect,
                     "member-left" => Change::Left,
                     "member-dead" => Change::Dead,
                     _ => return None,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::crowd::{self, CrowdResults, Incident};
 use crate::usage::Usage;
 
 /// The measurements of one cluster: a column of the table.
@@ -12,33 +13,26 @@ pub struct Results {
     pub restarts: Vec<Duration>,
     pub leaves: Vec<Duration>,
     pub kills: Vec<Duration>,
+    pub host_failures: Vec<Duration>,
     pub false_deaths: usize,
     pub idle: Usage,
 }
 
 /// Prints one column per cluster.
 pub fn print(columns: &[Results], pause: Duration, timeout: Duration) {
-    let row = |label: &str, cell: &dyn Fn(&Results) -> String| {
-        let cells: Vec<_> = columns.iter().map(cell).collect();
-        println!("| {label} | {} |", cells.join(" | "));
-    };
+    let row = |label: &str, cell: &dyn Fn(&Results) -> String| print_row(label, columns, cell);
     row("Median (worst)", &|it| it.title.clone());
     println!("|---|{}", "--:|".repeat(columns.len()));
-    row("Crash detected by all, s", &|it| {
+    row("Killed process no longer alive anywhere, s", &|it| {
         summary(&it.kills, timeout)
+    });
+    row("Failed host dead everywhere, s", &|it| {
+        summary(&it.host_failures, timeout)
     });
     row("Tag change seen by all, s", &|it| {
         summary(&it.tags, timeout)
     });
-    row("Idle traffic per agent, B/s", &|it| {
-        format!("{:.0}", it.idle.bytes_per_second)
-    });
-    row("Idle CPU per agent, ms/s", &|it| {
-        format!("{:.1}", it.idle.cpu_ms_per_second)
-    });
-    row("Resident memory per agent, MiB", &|it| {
-        format!("{:.1}", it.idle.resident_mib)
-    });
+    print_idle(columns, |it| &it.idle);
     row("Restart seen by all, s", &|it| {
         summary(&it.restarts, timeout)
     });
@@ -46,6 +40,50 @@ pub fn print(columns: &[Results], pause: Duration, timeout: Duration) {
     row("Cluster formed, s", &|it| seconds(it.join));
     let label = format!("False deaths after a {} s pause", pause.as_secs_f64());
     row(&label, &|it| it.false_deaths.to_string());
+}
+
+/// Prints one column per crowd.
+pub fn print_crowds(columns: &[CrowdResults]) {
+    let time =
+        |time: Option<Duration>| time.map_or(format!(">{}", seconds(crowd::TIMEOUT)), seconds);
+    let packets = |usage: &Usage| format!("{:.1}", usage.packets_per_second);
+    let incident = |label: &str, cell: &dyn Fn(&Incident) -> String| {
+        print_row(label, columns, |it| {
+            it.incident.as_ref().map_or("-".into(), cell)
+        });
+    };
+    print_row("Measure", columns, |it| it.title.clone());
+    println!("|---|{}", "--:|".repeat(columns.len()));
+    print_row("Formed after the last start, s", columns, |it| {
+        time(it.formed)
+    });
+    print_row("Packets per agent to form", columns, |it| {
+        format!("{:.0}", it.packets_to_form)
+    });
+    print_idle(columns, |it| &it.idle);
+    incident("Stopped quarter dead, s", &|it| time(it.detected));
+    incident("Packets/s per agent meanwhile", &|it| packets(&it.during));
+    incident("Resumed quarter alive, s", &|it| time(it.returned));
+    let label = format!("Packets/s per agent {} s later", crowd::RECOVERY.as_secs());
+    incident(&label, &|it| packets(&it.after));
+}
+
+fn print_idle<T>(columns: &[T], usage: impl Fn(&T) -> &Usage) {
+    let row = |label, decimals: usize, value: fn(&Usage) -> f64| {
+        print_row(label, columns, |it| {
+            format!("{:.decimals$}", value(usage(it)))
+        });
+    };
+    row("Idle packets/s per agent", 1, |it| it.packets_per_second);
+    row("Idle traffic per agent, B/s", 0, |it| it.bytes_per_second);
+    row("Idle CPU per agent, ms/s", 2, |it| it.cpu_ms_per_second);
+    row("Resident memory per agent, MiB", 1, |it| it.resident_mib);
+    row("Private memory per agent, MiB", 1, |it| it.private_mib);
+}
+
+fn print_row<T>(label: &str, columns: &[T], cell: impl Fn(&T) -> String) {
+    let cells: Vec<_> = columns.iter().map(cell).collect();
+    println!("| {label} | {} |", cells.join(" | "));
 }
 
 /// The median and, in parentheses, the maximum. Values that depend on a timed-out trial are

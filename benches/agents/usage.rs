@@ -1,29 +1,36 @@
 //! Resource use, read from `/proc`.
 
+use std::fs;
 use std::process::Child;
-use std::time::Duration;
-use std::{fs, thread};
+use std::time::Instant;
 
 /// Mean resource use per agent.
 pub struct Usage {
     pub cpu_ms_per_second: f64,
     pub resident_mib: f64,
+    pub private_mib: f64,
+    pub packets_per_second: f64,
     /// UDP and TCP, including headers.
     pub bytes_per_second: f64,
 }
 
 impl Usage {
-    /// Observes `agents` for `length`. They must be the only users of the loopback interface.
-    pub fn measure(agents: &[Child], length: Duration) -> Self {
+    /// Observes `agents` while `work` runs. They must be the only users of the loopback interface.
+    pub fn during<T>(agents: &[Child], work: impl FnOnce() -> T) -> (T, Self) {
         let count = agents.len() as f64;
         let mean = |of: fn(&Child) -> f64| agents.iter().map(of).sum::<f64>() / count;
-        let (cpu, bytes) = (mean(cpu_ms), loopback_bytes());
-        thread::sleep(length);
-        Usage {
-            cpu_ms_per_second: (mean(cpu_ms) - cpu) / length.as_secs_f64(),
-            bytes_per_second: (loopback_bytes() - bytes) / count / length.as_secs_f64(),
-            resident_mib: mean(resident_mib),
-        }
+        let (cpu, bytes, packets) = (mean(cpu_ms), loopback_bytes(), loopback_packets());
+        let start = Instant::now();
+        let result = work();
+        let seconds = start.elapsed().as_secs_f64();
+        let usage = Usage {
+            bytes_per_second: (loopback_bytes() - bytes) / count / seconds,
+            packets_per_second: (loopback_packets() - packets) / count / seconds,
+            cpu_ms_per_second: (mean(cpu_ms) - cpu) / seconds,
+            resident_mib: mean(|agent| memory_mib(agent, "VmRSS:")),
+            private_mib: mean(|agent| memory_mib(agent, "RssAnon:")),
+        };
+        (result, usage)
     }
 }
 
@@ -33,8 +40,13 @@ fn cpu_ms(agent: &Child) -> f64 {
     10.0 * (field(&path, ")", 11) + field(&path, ")", 12))
 }
 
-fn resident_mib(agent: &Child) -> f64 {
-    field(&format!("/proc/{}/status", agent.id()), "VmRSS:", 0) / 1024.0
+fn memory_mib(agent: &Child, label: &str) -> f64 {
+    field(&format!("/proc/{}/status", agent.id()), label, 0) / 1024.0
+}
+
+/// The UDP and TCP packets sent in this network namespace so far.
+pub fn loopback_packets() -> f64 {
+    field("/proc/self/net/dev", "lo:", 1)
 }
 
 fn loopback_bytes() -> f64 {

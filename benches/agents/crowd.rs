@@ -1,0 +1,169 @@
+//! Hundreds of agents on one machine: startup, a mass failure, CPU starvation and recovery.
+//!
+//! Reading every agent's log would be a large part of the load, so a sample is polled instead.
+
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+use std::{hint, thread};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::program::Program;
+use crate::usage::{Usage, loopback_packets};
+
+/// The number of agents whose tables are polled, and the interval.
+const OBSERVERS: usize = 8;
+const POLL: Duration = Duration::from_millis(250);
+/// The limit for the tables to agree after each step.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time after an incident at which traffic is measured.
+pub const RECOVERY: Duration = Duration::from_secs(30);
+/// Time for the gossip of startup to end.
+const DRAIN: Duration = Duration::from_secs(10);
+/// The number of busy threads that starve the agents.
+const BUSY_THREADS: usize = 32;
+
+/// The parameters of the scenario.
+pub struct Scenario {
+    /// The time between the starts of two agents.
+    pub gap: Duration,
+    /// The length of each traffic measurement.
+    pub idle: Duration,
+    /// The length of the CPU starvation, which may be zero.
+    pub starvation: Duration,
+    /// Whether the scenario ends before the incident.
+    pub idle_only: bool,
+}
+
+/// The measurements of one cluster. Times are `None` after [`TIMEOUT`].
+pub struct CrowdResults {
+    pub title: String,
+    pub formed: Option<Duration>,
+    pub packets_to_form: f64,
+    pub idle: Usage,
+    pub incident: Option<Incident>,
+}
+
+/// The measurements while a quarter of the agents is stopped, and afterwards.
+pub struct Incident {
+    pub detected: Option<Duration>,
+    pub during: Usage,
+    pub returned: Option<Duration>,
+    pub after: Usage,
+}
+
+impl Scenario {
+    /// Runs the scenario with `nodes` agents.
+    pub fn measure(&self, program: Program, nodes: usize, profile: &str) -> CrowdResults {
+        let title = format!("{program}, {nodes} agents");
+        eprintln!("measuring {title}");
+        let packets = loopback_packets();
+        let crowd = Crowd::start(program, nodes, profile, self.gap);
+        let formed = crowd.wait_for_active(nodes);
+        let packets_to_form = (loopback_packets() - packets) / nodes as f64;
+        thread::sleep(DRAIN);
+        CrowdResults {
+            title,
+            formed,
+            packets_to_form,
+            idle: crowd.observe(self.idle),
+            incident: (formed.is_some() && !self.idle_only).then(|| self.incident(&crowd)),
+        }
+    }
+
+    fn incident(&self, crowd: &Crowd) -> Incident {
+        let (detected, during) = Usage::during(&crowd.agents, || {
+            crowd.signal_last_quarter(Signal::STOP);
+            crowd.wait_for_active(crowd.survivors())
+        });
+        crowd.signal_last_quarter(Signal::CONT);
+        let returned = crowd.wait_for_active(crowd.agents.len());
+        occupy_cpus(self.starvation);
+        thread::sleep(RECOVERY);
+        Incident {
+            detected,
+            during,
+            returned,
+            after: crowd.observe(self.idle),
+        }
+    }
+}
+
+/// Running agents of one program. They are killed on drop.
+struct Crowd {
+    program: Program,
+    agents: Vec<Child>,
+}
+
+impl Crowd {
+    fn start(program: Program, nodes: usize, profile: &str, gap: Duration) -> Self {
+        let mut crowd = Crowd {
+            program,
+            agents: Vec::new(),
+        };
+        let start = Instant::now();
+        for index in 0..nodes {
+            thread::sleep((gap * index as u32).saturating_sub(start.elapsed()));
+            let mut command = program.quiet_command(index, profile);
+            command.stdin(Stdio::null()).stdout(Stdio::null());
+            crowd
+                .agents
+                .push(command.spawn().expect("the agent starts"));
+        }
+        crowd
+    }
+
+    fn survivors(&self) -> usize {
+        self.agents.len() * 3 / 4
+    }
+
+    fn signal_last_quarter(&self, signal: Signal) {
+        for agent in &self.agents[self.survivors()..] {
+            kill_process(Pid::from_child(agent), signal).expect("the agent is running");
+        }
+    }
+
+    fn observe(&self, length: Duration) -> Usage {
+        Usage::during(&self.agents, || thread::sleep(length)).1
+    }
+
+    /// The time until every observer has listed exactly the first `count` agents as active.
+    fn wait_for_active(&self, count: usize) -> Option<Duration> {
+        let start = Instant::now();
+        let expected = Some((0..count).collect());
+        for observer in (0..OBSERVERS).map(|n| n * self.survivors() / OBSERVERS) {
+            while self.program.active_members(observer) != expected {
+                if start.elapsed() > TIMEOUT {
+                    return None;
+                }
+                thread::sleep(POLL);
+            }
+        }
+        Some(start.elapsed())
+    }
+}
+
+impl Drop for Crowd {
+    fn drop(&mut self) {
+        // Kill all before reaping any, so that the rest have no time to react.
+        for agent in &mut self.agents {
+            let _ = agent.kill();
+        }
+        for agent in &mut self.agents {
+            let _ = agent.wait();
+        }
+    }
+}
+
+fn occupy_cpus(length: Duration) {
+    let start = Instant::now();
+    thread::scope(|scope| {
+        for _ in 0..BUSY_THREADS {
+            scope.spawn(|| {
+                while start.elapsed() < length {
+                    hint::spin_loop();
+                }
+            });
+        }
+    });
+}
