@@ -69,7 +69,7 @@ pub use outbox::{
     VerdictReport, WatchAction, WatchEnd, WitnessReport,
 };
 pub use stats::{
-    Counts, Direction, EventCount, ProbeKind, ProbeOutcome, Queue, Rejection, Stats,
+    Counts, Direction, EventCount, ProbeKind, ProbeLoad, ProbeOutcome, Queue, Rejection, Stats,
     SuspicionOutcome, Transport,
 };
 pub use table::{MEMBERS_MAX, Roster};

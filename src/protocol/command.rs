@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
-use super::{Input, MetadataOutcome, Outbox};
+use super::{Input, MetadataOutcome, Outbox, ProbeLoad};
 use crate::member::{
     Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply, ServiceChange,
     ServiceError, UserEvent,
@@ -119,6 +119,8 @@ pub enum Notification {
     QueryReceived(ReceivedQuery),
     /// The result of [`Command::ChangeServices`]. After an error nothing has changed.
     ServicesChanged(Result<MetadataOutcome, ServiceError>),
+    /// Probes were shed or the back-off factor has changed. Sent at most once per probe period.
+    ProbeLoad(ProbeLoad),
     /// A peer needs events from the store. Must be answered with [`Command::EventsRead`].
     ReadEvents {
         /// The stream on which the peer is waiting.

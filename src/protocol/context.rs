@@ -5,6 +5,7 @@
 //! in call order; nothing is queued for later.
 
 mod announcements;
+mod backoff;
 mod contacts;
 mod health;
 mod heartbeats;
@@ -38,6 +39,7 @@ use crate::sorted::SortedMap;
 use crate::time::{Instant, nanos};
 use crate::wire::{ClusterTag, PeriodPhase, VerdictOrigin};
 use announcements::DigestCache;
+use backoff::Backoff;
 use health::Health;
 use leases::Leases;
 use local::Local;
@@ -77,6 +79,7 @@ pub struct Context {
     pub rngs: Rngs,
     pub wall: WallClock,
     pub health: Health,
+    pub backoff: Backoff,
     pub loss: LossEstimate,
     pub stats: Stats,
     /// The sender of the message being handled.
@@ -122,7 +125,12 @@ impl Context {
             timers: Timers::with_timer(Timer::Period, now, first_period.since(now)),
             rngs,
             wall: WallClock::new(now, identity.generation),
-            health: Health::new(config.late_threshold, config.probe_period),
+            health: Health::new(
+                config.late_threshold,
+                config.probe_period,
+                config.pause_tolerance,
+            ),
+            backoff: Backoff::new(&config),
             loss: LossEstimate::default(),
             stats: Stats::default(),
             current_sender: None,

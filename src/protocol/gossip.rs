@@ -3,11 +3,12 @@
 //! A change is pushed at once in a few rounds ([`push`]) and also piggybacked on pings and acks
 //! ([`piggyback`]). The [`queue`] holds one entry per member and reads the content from the table
 //! when sending, so it always sends the latest state and cannot outgrow the table. Delivery is best
-//! effort; anti-entropy repairs the rest.
+//! effort; anti-entropy repairs the rest. During a storm of changes, [`pacing`] batches the pushes.
 //!
 //! Messages also carry heartbeats, [`reachability`] reports and [`convergence`] state.
 
 mod convergence;
+mod pacing;
 mod payload;
 mod piggyback;
 mod push;
@@ -21,6 +22,7 @@ use super::common::{HolderSet, TokenBucket};
 use super::context::Context;
 use crate::member::NameHash;
 use crate::time::Instant;
+use pacing::Pacer;
 use queue::UpdateQueue;
 use reach_reports::ReachReports;
 
@@ -36,7 +38,7 @@ pub use reachability::{Reach, ReachCause, UnreachedPair};
 pub struct Disseminator {
     queue: UpdateQueue,
     push_budget: TokenBucket,
-    pushed_at: Instant,
+    pacer: Pacer,
     /// The ring position at which the next message continues to pick heartbeats.
     heartbeat_cursor: NameHash,
     /// The members known to hold the same table as this node.
@@ -50,7 +52,7 @@ impl Disseminator {
         let mut gossip = Disseminator {
             queue: UpdateQueue::new(cx.config.spreading),
             push_budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
-            pushed_at: Instant::ORIGIN,
+            pacer: Pacer::default(),
             heartbeat_cursor: NameHash::MIN,
             holders: HolderSet::default(),
             reports: ReachReports::default(),

@@ -14,6 +14,7 @@
 //! | relay burst per member, then 128/s | 512 | request dropped | `relays` |
 //! | relay burst in total, then 2,000/s | 2,000 | request dropped | `relays` |
 //! | tracked relay requesters | 4,096 | idle ones are evicted, else dropped | `relays` |
+//! | probe burst, then 32/s | 704 | shed by priority | |
 //! | pending probes | 4,096 | the oldest is dropped | `probes` |
 //! | open streams before a TCP ping | 512 | ping skipped | `streams` |
 //! | accepted watches | 16 | refused; the watcher retries | `streams` |
@@ -77,6 +78,7 @@ mod tests {
             probe::TOTAL_BURST as u64,
         ),
         ("tracked relay requesters", probe::ASKERS_MAX as u64),
+        ("probe burst, then 32/s", probe::BURST as u64),
         ("pending probes", probe::PROBES_MAX as u64),
         ("open streams before a TCP ping", probe::STREAMS_MAX as u64),
         ("accepted watches", watch::WATCHERS_MAX as u64),

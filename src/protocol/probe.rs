@@ -8,9 +8,12 @@
 //! fires while this node itself is late is void. A missed probe counts as packet loss only once its
 //! target proves to be alive.
 //!
+//! Every probe passes the [`budget`], which sheds the least important ones under load.
+//!
 //! The prober also [`monitor`]s paths that block UDP, TCP or large datagrams, and runs a
 //! [`diagnosis`] of all paths on request.
 
+mod budget;
 mod diagnosis;
 mod early;
 mod findings;
@@ -31,10 +34,12 @@ mod timeout;
 
 use std::time::Duration;
 
+use super::command::Notification;
 use super::context::{Context, Timer};
 use super::outbox::Event;
-use super::stats::Queue;
+use super::stats::{ProbeLoad, Queue};
 use crate::wire::{Extension, Ping, ProbeSeq, Target};
+use budget::Budget;
 use early::EarlyProbes;
 use findings::Diagnosis;
 use paths::Paths;
@@ -45,6 +50,7 @@ use skew::Skew;
 use slots::Slots;
 use tcp_check::TcpCheck;
 
+pub use budget::Priority;
 pub use diagnosis::confirm_call_back;
 pub use indirect::{forward_ack, may_relay, send_nack};
 pub use pending::{Probe, Purpose};
@@ -55,7 +61,7 @@ pub use timeout::{ack_timeout, relay_timeout};
 // For the test of the table in `limits`.
 #[cfg(test)]
 pub use {
-    early::EARLY_PROBES_MAX, findings::CALL_BACKS_MAX, findings::DIAGNOSED_MAX,
+    budget::BURST, early::EARLY_PROBES_MAX, findings::CALL_BACKS_MAX, findings::DIAGNOSED_MAX,
     pending::PROBES_MAX, ping::STREAMS_MAX, relay_limiter::ASKER_BURST, relay_limiter::ASKERS_MAX,
     relay_limiter::RELAYING_MAX, relay_limiter::TOTAL_BURST,
 };
@@ -64,6 +70,9 @@ pub use {
 #[derive(Clone, Debug)]
 pub struct Prober {
     pending: PendingProbes,
+    budget: Budget,
+    /// The shed count and back-off factor that were last reported.
+    reported_load: (u64, u32),
     round_robin: RoundRobin,
     slots: Slots,
     early_probes: EarlyProbes,
@@ -79,6 +88,8 @@ impl Prober {
     pub fn new(cx: &mut Context) -> Self {
         Prober {
             pending: PendingProbes::new(cx.rngs.first_seq()),
+            budget: Budget::new(&cx.config),
+            reported_load: (0, 1),
             round_robin: RoundRobin::default(),
             slots: Slots::new(cx.local.hash, cx.config.probe_period, cx.now),
             early_probes: EarlyProbes::default(),
@@ -99,12 +110,42 @@ impl Prober {
         self.invalidate_slots(cx);
     }
 
-    /// Registers a probe. At the limit, the oldest pending probe is dropped.
-    fn open_probe(&mut self, cx: &mut Context, target: Target, purpose: Purpose) -> ProbeSeq {
+    /// Registers a probe, unless the budget sheds it. If too many are pending, the oldest is
+    /// dropped.
+    fn open_probe(
+        &mut self,
+        cx: &mut Context,
+        target: Target,
+        purpose: Purpose,
+        priority: Priority,
+    ) -> Option<ProbeSeq> {
+        let (kind, backoff) = (probe_kind(purpose), cx.backoff.factor());
+        if !self.budget.spend(cx.now, priority, kind, backoff) {
+            return None;
+        }
         if self.pending.is_full() {
             cx.count_dropped(Queue::Probes);
         }
-        self.pending.ask(target, cx.now, purpose)
+        Some(self.pending.ask(target, cx.now, purpose))
+    }
+
+    /// Whether the budget has room for probes of `priority`.
+    pub fn admits(&mut self, cx: &Context, priority: Priority) -> bool {
+        self.budget.admits(cx.now, priority)
+    }
+
+    /// Notifies the caller if the load has changed.
+    pub fn report_load(&mut self, cx: &mut Context) {
+        let load = self.load(cx);
+        let current = (load.shed, load.backoff);
+        if std::mem::replace(&mut self.reported_load, current) != current {
+            cx.notify(Notification::ProbeLoad(load));
+        }
+    }
+
+    /// The state of the budget.
+    pub fn load(&self, cx: &Context) -> ProbeLoad {
+        self.budget.load(cx.backoff.factor())
     }
 
     /// The pending probe with the sequence number `seq`.
@@ -123,8 +164,9 @@ impl Prober {
         self.pending.expire(cx.now, 2 * cx.config.pause_tolerance);
     }
 
-    /// Allocates a sequence number for a ping that is not tracked as a probe.
+    /// Allocates a sequence number for a ping that is neither tracked nor budgeted.
     pub fn next_seq(&mut self) -> ProbeSeq {
+        self.budget.count_exempt();
         self.pending.number()
     }
 

@@ -1,6 +1,7 @@
 //! Counters of the core: plain numbers under closed label sets, for any exporter to read.
 
 use std::marker::PhantomData;
+use std::time::Duration;
 
 use crate::wire::MessageKind;
 
@@ -357,6 +358,22 @@ pub struct Stats {
     pub metadata_conflicts: u64,
     /// Items dropped at a limit, by resource.
     pub dropped: Counts<Queue>,
+}
+
+/// The limits and counters of a node's probe budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProbeLoad {
+    /// The time in which the budget regains one ping.
+    pub interval: Duration,
+    /// The number of pings that may be sent at once.
+    pub burst: u32,
+    /// The probes and probe rounds skipped or postponed for lack of budget.
+    pub shed: u64,
+    /// The probes sent outside the budget, for an operator or another member.
+    pub exempt: u64,
+    /// The factor by which the node slows down because acks are late. It is normally 1.
+    pub backoff: u32,
 }
 
 #[cfg(test)]

@@ -146,7 +146,7 @@ impl AntiEntropy {
         }
         let (revision, changed_at) = (cx.table.revision(), cx.table.changed_at());
         if self.batch_check.count(revision) && cx.timers.deadline(Timer::BatchCheck).is_none() {
-            let due = changed_at + cx.config.quiet;
+            let due = changed_at + cx.quiet_period();
             cx.timers.set(Timer::BatchCheck, cx.now, due.since(cx.now));
         }
     }
@@ -158,7 +158,7 @@ impl AntiEntropy {
         piggyback: &mut Piggyback,
         prober: &mut Prober,
     ) {
-        let quiet = cx.config.quiet;
+        let quiet = cx.quiet_period();
         let over = cx.table.changed_at() + quiet;
         if cx.now < over {
             cx.timers.set(Timer::BatchCheck, cx.now, over.since(cx.now));

@@ -298,6 +298,12 @@ impl Node {
         &self.cx.stats
     }
 
+    /// The limits and counters of the probe budget.
+    #[must_use]
+    pub fn probe_load(&self) -> super::ProbeLoad {
+        self.subsystems.prober.load(&self.cx)
+    }
+
     /// The progress of the members towards holding this node's table.
     #[must_use]
     pub fn agreement(&self, now: Instant) -> AgreementState {

@@ -14,6 +14,7 @@ mod join;
 mod logging;
 mod membership;
 mod metadata;
+mod overload;
 mod query_handlers;
 mod reload;
 mod serf_handlers;

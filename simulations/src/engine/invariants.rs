@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rumord::member::{Generation, NameHash, NodeId, Record, Standing, Status};
-use rumord::protocol::{Config, Event, EventKind, MemberEvent};
+use rumord::protocol::{Config, Direction, Event, EventKind, MemberEvent, Transport};
 use rumord::time::Instant;
 use rumord::wire::{
-    self, Ack, Carrier, ClusterTag, Message, News, Ping, PingReq, SEALING_BYTES,
+    self, Ack, Carrier, ClusterTag, Message, MessageKind, News, Ping, PingReq, SEALING_BYTES,
     STREAM_FRAME_BYTES_MAX,
 };
 
@@ -53,6 +53,14 @@ struct Seen {
     standings: BTreeMap<NameHash, Standing>,
 }
 
+/// Meters the probes of one process against its budget.
+#[derive(Debug, Default)]
+struct ProbeMeter {
+    sent: u64,
+    /// The local time at which they would all have been sent at the sustained rate.
+    drained_at: Instant,
+}
+
 type Life = (NameHash, u64, NodeId);
 
 /// Everything that the invariants need to remember.
@@ -63,6 +71,7 @@ pub struct Checker {
     tables: BTreeMap<u64, u64>,
     held: BTreeMap<(NameHash, Generation), BTreeSet<u64>>,
     agreeing: BTreeMap<ProcessId, (u64, usize)>,
+    probes: BTreeMap<ProcessId, ProbeMeter>,
     damaged: u64,
     violations: Vec<Violation>,
 }
@@ -74,6 +83,7 @@ impl Checker {
     /// The first invariant that does not hold.
     pub fn inspect(&mut self, now: Instant, process: &Process) -> Result<(), Violation> {
         self.note_table(process);
+        self.invariant_probes_stay_within_budget(now, process)?;
         self.invariant_who_agrees_has_held_the_table(now, process)?;
         let revision = process.node.revision();
         let seen = self.seen.get(&process.id);
@@ -177,6 +187,30 @@ impl Checker {
     #[must_use]
     pub fn violations(&self) -> &[Violation] {
         &self.violations
+    }
+
+    /// In every interval, a node originates at most one burst of probes plus the sustained rate.
+    /// Otherwise failures could raise the load until it causes more failures.
+    fn invariant_probes_stay_within_budget(
+        &mut self,
+        now: Instant,
+        process: &Process,
+    ) -> Result<(), Violation> {
+        let (load, messages) = (process.node.probe_load(), &process.node.stats().messages);
+        // TCP pings are not metered, because watch handshakes look the same.
+        let count = |kind| messages.get((Direction::Sent, kind, Transport::Datagram));
+        let sent = count(MessageKind::Ping) + count(MessageKind::PingReq);
+        let sent = sent.saturating_sub(load.exempt);
+        let meter = self.probes.entry(process.id).or_default();
+        let added = sent.saturating_sub(std::mem::replace(&mut meter.sent, sent));
+        let local = process.clock.local(now);
+        meter.drained_at = meter.drained_at.max(local) + load.interval * added as u32;
+        let ahead = meter.drained_at.since(local);
+        if ahead > load.interval * load.burst {
+            let detail = format!("probes are {ahead:?} ahead of the sustained rate");
+            return broken("probes-stay-within-budget", now, process, detail);
+        }
+        Ok(())
     }
 
     /// A member's entry never moves backwards in precedence. Otherwise two nodes that received the

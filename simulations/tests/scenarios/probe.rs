@@ -4,5 +4,6 @@ mod clocks;
 mod hosts;
 mod links;
 mod loss;
+mod overload;
 mod reachability;
 mod reports;

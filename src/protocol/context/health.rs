@@ -39,14 +39,23 @@ pub struct Health {
 }
 
 impl Health {
-    /// Creates a healthy state. The threshold adapts between `late_threshold` and half a period.
-    /// After exceeding it, the node discounts its own misses for two periods.
+    /// Creates a healthy state. The threshold adapts between `late_threshold` and a third of the
+    /// pause tolerance, or half a period if that is longer. After exceeding it, the node discounts
+    /// its own misses for two periods.
     #[must_use]
-    pub fn new(late_threshold: Duration, probe_period: Duration) -> Self {
+    pub fn new(
+        late_threshold: Duration,
+        probe_period: Duration,
+        pause_tolerance: Duration,
+    ) -> Self {
         let discount = 2 * probe_period;
         Health {
             late_threshold: nanos(late_threshold),
-            usual_max: nanos((probe_period / 2).max(late_threshold)),
+            usual_max: nanos(
+                (pause_tolerance / 3)
+                    .max(probe_period / 2)
+                    .max(late_threshold),
+            ),
             usual: 0,
             discount,
             score: 0,
@@ -109,7 +118,7 @@ mod tests {
 
     #[test]
     fn lateness_stops_the_awake_clock_and_heals() {
-        let mut health = Health::new(20 * MS, 1000 * MS);
+        let mut health = Health::new(20 * MS, 1000 * MS, 6000 * MS);
         let now = Instant::ORIGIN + 10_000 * MS;
         assert_eq!(health.woke(now, 20 * MS), Punctuality::OnTime);
         assert_eq!(health.awake(now), now);
@@ -124,7 +133,7 @@ mod tests {
 
     #[test]
     fn the_score_saturates() {
-        let mut health = Health::new(20 * MS, 1000 * MS);
+        let mut health = Health::new(20 * MS, 1000 * MS, 6000 * MS);
         for _ in 0..20 {
             health.woke(Instant::ORIGIN, 3000 * MS);
         }
@@ -132,8 +141,8 @@ mod tests {
     }
 
     #[test]
-    fn the_threshold_adapts_up_to_half_a_period() {
-        let mut health = Health::new(20 * MS, 1000 * MS);
+    fn the_threshold_adapts_up_to_a_third_of_the_pause_tolerance() {
+        let mut health = Health::new(20 * MS, 1000 * MS, 6000 * MS);
         let now = Instant::ORIGIN + 10_000 * MS;
         for _ in 0..500 {
             health.woke(now, 100 * MS);
@@ -143,7 +152,8 @@ mod tests {
         for _ in 0..500 {
             health.woke(now, 3000 * MS);
         }
-        assert_eq!(health.woke(now, 501 * MS), Punctuality::Late);
+        assert_eq!(health.woke(now, 2000 * MS), Punctuality::OnTime);
+        assert_eq!(health.woke(now, 2001 * MS), Punctuality::Late);
         for _ in 0..500 {
             health.woke(now, MS);
         }

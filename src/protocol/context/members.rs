@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
@@ -103,7 +104,12 @@ impl Context {
     /// Whether the table has been stable for the quiet period.
     pub fn is_quiet(&self) -> bool {
         // A pending fetch already explains a fingerprint mismatch.
-        self.announced.is_idle() && self.now.since(self.table.changed_at()) >= self.config.quiet
+        self.announced.is_idle() && self.now.since(self.table.changed_at()) >= self.quiet_period()
+    }
+
+    /// The time within which an update normally reaches every member.
+    pub fn quiet_period(&self) -> Duration {
+        self.config.quiet * self.backoff.factor()
     }
 
     /// The push schedule for the current cluster size and packet loss.

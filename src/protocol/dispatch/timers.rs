@@ -113,6 +113,7 @@ impl Subsystems {
         cx.bump_version();
         cx.health.recover(cx.now);
         prober.expire_probes(cx);
+        prober.report_load(cx);
         lifecycle.probe_cached_peers(cx, prober);
         for forgotten in cx.sweep_table() {
             piggyback.events.forget_events_of(cx, forgotten);

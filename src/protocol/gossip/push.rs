@@ -19,7 +19,7 @@ impl Disseminator {
             cx.timers.cancel(Timer::Push);
             return;
         };
-        let window = self.pushed_at + cx.config.push_window;
+        let window = self.pacer.next_push(cx);
         let budget = cx.now + self.push_budget.wait(cx.now);
         let at = due.max(window).max(budget);
         if cx.timers.deadline(Timer::Push) != Some(at) {
@@ -29,7 +29,7 @@ impl Disseminator {
 
     /// Pushes the updates that are due, as one datagram per round.
     pub fn on_push(&mut self, cx: &mut Context) {
-        self.pushed_at = cx.now;
+        self.pacer.begin_push(cx.now);
         let until = cx.now + cx.config.push_window / 2;
         for _ in 0..common::ROUNDS_MAX {
             if cx.table.active().is_empty() || cx.is_silent() {
@@ -58,6 +58,7 @@ impl Disseminator {
         for &(member, form) in batch {
             let update = update_for(cx, member, form);
             if update.is_some_and(|update| !payload.put(cx, member, update)) {
+                self.pacer.record_overflow();
                 break;
             }
             done.push(member);
@@ -67,7 +68,7 @@ impl Disseminator {
             done.extend(batch.first().map(|&(member, _)| member));
         }
         self.queue
-            .pushed(&done, cx.now, cx.config.push_gap, rounds.len());
+            .pushed(&done, cx.now, self.pacer.repeat_gap(cx), rounds.len());
         let round = rounds.get(number).or(rounds.last());
         if let (Some(&round), false) = (round, payload.updates.is_empty()) {
             self.push_to_round(cx, round, payload);
@@ -87,6 +88,7 @@ impl Disseminator {
             if let Some(to) = cx.address_of(peer) {
                 let bytes = cx.send_measured(to, &message);
                 self.push_budget.take(cx.now, bytes);
+                self.pacer.record_datagram(cx);
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::protocol::context::{Context, Life, Punctuality, Timer, restated};
 use crate::protocol::gossip::{self, Disseminator, Piggyback};
 use crate::protocol::membership::Membership;
 use crate::protocol::outbox::{Event, EventKind, JoinOutcome, MemberEvent, RefusalReason};
-use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::probe::{self, Priority, Prober, Purpose};
 use crate::protocol::stats::Queue;
 use crate::sorted::SortedSet;
 use crate::time::Instant;
@@ -195,7 +195,7 @@ impl Lifecycle {
                 until,
             },
         );
-        prober.ping_over_tcp(cx, piggyback, member);
+        prober.ping_over_tcp(cx, piggyback, member, Priority::Exempt);
         probe_liveness(cx, piggyback, prober, member, patience);
     }
 
@@ -423,13 +423,13 @@ fn probe_liveness(
     member: NameHash,
     left: Duration,
 ) {
-    prober.ping(cx, piggyback, member, Purpose::Contact);
+    prober.ping_at_priority(cx, piggyback, member, Purpose::Contact, Priority::Exempt);
     let others = cx.table.active().iter().filter(|&&other| other != member);
     let others: Vec<NameHash> = others.copied().collect();
     let relays = others.sample(&mut cx.rngs.relays, ASK_RELAYS);
     let relays: Vec<NameHash> = relays.copied().collect();
     for relay in relays {
-        prober.ping_through(cx, piggyback, relay, member);
+        prober.ping_through(cx, piggyback, relay, member, Priority::Exempt);
     }
     cx.timers
         .set(Timer::Forget(member), cx.now, left.min(ASK_PAUSE));

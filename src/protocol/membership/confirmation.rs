@@ -1,4 +1,7 @@
 //! Schedules the direct and indirect probes that confirm or disprove a suspicion.
+//!
+//! A round either gets the probes that a safe verdict needs, or is postponed as a whole. Overload
+//! therefore delays a verdict and does not lower its thresholds.
 
 use std::time::Duration;
 
@@ -6,12 +9,12 @@ use rand::seq::IndexedRandom;
 
 use super::Membership;
 use super::relay_choice::{self, Candidate};
-use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion};
+use super::suspicion::{FEW, Phase, SMALL_CLUSTER, Suspicion, WITNESSES_FOR_DEATH};
 use crate::member::{NameHash, Status};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{self, Context, Punctuality, Timer};
 use crate::protocol::gossip::Piggyback;
-use crate::protocol::probe::{self, Prober, Purpose};
+use crate::protocol::probe::{self, Priority, Prober, Purpose};
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 
@@ -50,6 +53,8 @@ const HEARTBEAT_PHI_MAX: f64 = 2.0;
 const ZONE_RELAYS_MIN: usize = 3;
 /// Added to the pause tolerance, so that a pause of exactly that length is tolerated.
 const FINAL_MARGIN: Duration = Duration::from_millis(5);
+/// Under congestion, the pause tolerance grows by this many queueing delays.
+const DELAY_MARGIN: u32 = 4;
 /// The tag that names a member's zone.
 const ZONE_TAG: &str = "zone";
 
@@ -75,6 +80,9 @@ impl Membership {
         let phase = suspicion.phase;
         match phase {
             Phase::Open => self.escalate(cx, piggyback, prober, member),
+            _ if !self.admits_round(cx, prober, Priority::Detection) => {
+                self.postpone_round(cx, member)
+            }
             Phase::Suspect { since }
                 if cx.health.awake(cx.now) < self.final_at(cx, member, since) =>
             {
@@ -90,6 +98,26 @@ impl Membership {
         self.evaluate_isolated(cx, member);
     }
 
+    /// Whether the budget has room for a round. An isolated node cannot confirm anything, so it
+    /// saves its burst for the moment when contact returns.
+    fn admits_round(&self, cx: &Context, prober: &mut Prober, priority: Priority) -> bool {
+        let priority = if self.isolated {
+            Priority::Auxiliary
+        } else {
+            priority
+        };
+        prober.admits(cx, priority)
+    }
+
+    /// Retries a round for which the budget has no room.
+    fn postpone_round(&mut self, cx: &mut Context, member: NameHash) {
+        if let Some(suspicion) = self.suspicions.get_mut(&member) {
+            let delay = round_interval(cx);
+            suspicion.postpone(delay);
+            cx.timers.set(Timer::Suspicion(member), cx.now, delay);
+        }
+    }
+
     /// Runs the next stage before the member is suspect: more relays and another direct ping.
     pub(super) fn escalate(
         &mut self,
@@ -98,6 +126,9 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
     ) {
+        if !self.admits_round(cx, prober, Priority::Confirmation) {
+            return self.postpone_round(cx, member);
+        }
         let calm = cx.loss.share() < CALM;
         let Some(suspicion) = self.suspicions.get_mut(&member) else {
             return;
@@ -107,11 +138,17 @@ impl Membership {
         suspicion.stages += 1;
         let stages = suspicion.stages;
         let relays = (cx.config.relays * units / STAGE_UNIT).max(1);
-        self.ask_relays(cx, piggyback, prober, member, relays);
-        prober.ping(cx, piggyback, member, Purpose::Suspicion);
+        self.ask_relays(cx, piggyback, prober, member, relays, Priority::Reserved);
+        prober.ping_at_priority(
+            cx,
+            piggyback,
+            member,
+            Purpose::Suspicion,
+            Priority::Reserved,
+        );
         let blocked = prober.is_udp_blocked(member);
         if stages == if blocked { 1 } else { STREAM_STAGE } {
-            prober.ping_over_tcp(cx, piggyback, member);
+            prober.ping_over_tcp(cx, piggyback, member, Priority::Reserved);
         }
         let small = cx.table.size() <= SMALL_CLUSTER;
         let gap = if stages <= plan.len() && (!small || self.has_fresh_relays(cx, member)) {
@@ -139,12 +176,30 @@ impl Membership {
         };
         suspicion.rounds += 1;
         let (rounds, seconded) = (suspicion.rounds, suspicion.already_suspect);
-        prober.ping(cx, piggyback, member, Purpose::Suspicion);
+        prober.ping_at_priority(
+            cx,
+            piggyback,
+            member,
+            Purpose::Suspicion,
+            Priority::Reserved,
+        );
         if !seconded {
-            self.ask_relays(cx, piggyback, prober, member, ROUND_RELAYS);
+            self.ask_relays(
+                cx,
+                piggyback,
+                prober,
+                member,
+                ROUND_RELAYS,
+                Priority::Redundant,
+            );
         }
         if rounds.is_multiple_of(STREAM_ROUNDS) {
-            prober.ping_over_tcp(cx, piggyback, member);
+            let priority = if seconded {
+                Priority::Redundant
+            } else {
+                Priority::Reserved
+            };
+            prober.ping_over_tcp(cx, piggyback, member, priority);
         }
         let left = self
             .final_at(cx, member, since)
@@ -168,7 +223,13 @@ impl Membership {
         if let Some(suspicion) = self.suspicions.get_mut(&member) {
             suspicion.fall_back();
         }
-        prober.ping(cx, piggyback, member, Purpose::Suspicion);
+        prober.ping_at_priority(
+            cx,
+            piggyback,
+            member,
+            Purpose::Suspicion,
+            Priority::Reserved,
+        );
         let left = cx.lease_left(member);
         cx.timers.set(
             Timer::Suspicion(member),
@@ -205,8 +266,14 @@ impl Membership {
                 ..
             }
         );
-        prober.ping(cx, piggyback, member, Purpose::Suspicion);
-        self.ask_relays(cx, piggyback, prober, member, relays);
+        prober.ping_at_priority(
+            cx,
+            piggyback,
+            member,
+            Purpose::Suspicion,
+            Priority::Reserved,
+        );
+        self.ask_relays(cx, piggyback, prober, member, relays, Priority::Reserved);
         let gap = if quick {
             probe::relay_timeout(cx)
         } else {
@@ -215,7 +282,8 @@ impl Membership {
         cx.timers.set(Timer::Suspicion(member), cx.now, gap);
     }
 
-    /// Probes `member` through the `wanted` most suitable relays.
+    /// Probes `member` through the `wanted` most suitable relays. Those beyond the witnesses that
+    /// a verdict needs are at most auxiliary, as are all of them while nobody answers this node.
     pub(super) fn ask_relays(
         &mut self,
         cx: &mut Context,
@@ -223,12 +291,23 @@ impl Membership {
         prober: &mut Prober,
         member: NameHash,
         wanted: usize,
+        priority: Priority,
     ) {
-        for relay in self.choose_relays(cx, member, wanted) {
+        let connected = self.conditions(cx, member).reachable > 0;
+        let relays = self.choose_relays(cx, member, wanted);
+        for (index, relay) in relays.into_iter().enumerate() {
+            let priority = if connected && index < WITNESSES_FOR_DEATH {
+                priority
+            } else {
+                priority.min(Priority::Auxiliary)
+            };
+            if !prober.admits(cx, priority) {
+                break;
+            }
             if let Some(suspicion) = self.suspicions.get_mut(&member) {
                 suspicion.note_asked(relay);
             }
-            prober.ping_through(cx, piggyback, relay, member);
+            prober.ping_through(cx, piggyback, relay, member, priority);
         }
     }
 
@@ -252,12 +331,12 @@ impl Membership {
             beside.retain(stands_there);
         }
         if beside.len() < ZONE_RELAYS_MIN {
-            self.ask_relays(cx, piggyback, prober, member, wanted);
+            self.ask_relays(cx, piggyback, prober, member, wanted, Priority::Auxiliary);
             return;
         }
         let chosen = beside.sample(&mut cx.rngs.relays, wanted);
         for relay in chosen.copied().collect::<Vec<_>>() {
-            prober.ping_through(cx, piggyback, relay, member);
+            prober.ping_through(cx, piggyback, relay, member, Priority::Auxiliary);
         }
     }
 
@@ -303,7 +382,7 @@ impl Membership {
     }
 
     fn final_at(&self, cx: &Context, member: NameHash, since: Instant) -> Instant {
-        since + self.tolerance(cx, member) + FINAL_MARGIN
+        since + self.tolerance(cx, member) + FINAL_MARGIN + DELAY_MARGIN * cx.backoff.delay()
     }
 
     /// The pause tolerance for `member`.
@@ -330,11 +409,12 @@ fn excess_heartbeat_phi(cx: &Context, member: NameHash) -> f64 {
 
 /// The time between probe rounds.
 pub(super) fn round_interval(cx: &Context) -> Duration {
-    if cx.table.size() <= FEW {
+    let interval = if cx.table.size() <= FEW {
         ROUND_OF_FEW
     } else {
         ROUND
-    }
+    };
+    interval.max(cx.backoff.delay())
 }
 
 /// The zone that a member advertises.

@@ -12,7 +12,7 @@ use crate::member::{NameHash, Status};
 use crate::protocol::config::{Schedule, Spreading};
 use crate::protocol::context::{self, Context, Timer};
 use crate::protocol::gossip::{Disseminator, Piggyback};
-use crate::protocol::probe::{self, Probe, Prober, Purpose, RINGS};
+use crate::protocol::probe::{self, Priority, Probe, Prober, Purpose, RINGS};
 use crate::protocol::stats::{ProbeOutcome, Queue, SuspicionOutcome};
 use crate::time::Instant;
 use crate::wire::Nack;
@@ -25,8 +25,6 @@ pub const MAINTENANCE_SUSPICIONS_MAX: usize = 1024;
 const REACHABLE_ENOUGH: usize = 3;
 /// An ack slower than this may have been in flight since before the member failed.
 const STALE_PROOF: Duration = Duration::from_secs(1);
-/// With more open suspicions than this, the members that a suspect monitored are not probed early.
-const BUSY_SUSPICIONS: usize = 8;
 
 impl Membership {
     /// Handles a probe that was missed or void.
@@ -348,8 +346,7 @@ impl Membership {
         suspect: NameHash,
     ) {
         let active = cx.table.active();
-        let busy = self.suspicions.len() > BUSY_SUSPICIONS;
-        if cx.config.schedule != Schedule::Slots || active.len() <= usize::from(RINGS) || busy {
+        if cx.config.schedule != Schedule::Slots || active.len() <= usize::from(RINGS) {
             return;
         }
         let next = |ring| probe::successor(suspect, active, ring);
@@ -357,8 +354,15 @@ impl Membership {
         observed.sort_unstable();
         observed.dedup();
         observed.retain(|member| !self.suspicions.contains_key(member) && !cx.is_suspect(*member));
+        // They have other observers, unless most of the cluster is gone.
+        let suspicion = self.suspicions.get(&suspect);
+        let priority = if suspicion.is_some_and(Suspicion::most_relays_are_silent) {
+            Priority::Detection
+        } else {
+            Priority::Redundant
+        };
         for member in observed {
-            prober.ping(cx, piggyback, member, Purpose::Scheduled);
+            prober.ping_at_priority(cx, piggyback, member, Purpose::Scheduled, priority);
         }
     }
 
@@ -483,12 +487,14 @@ impl Membership {
         member: NameHash,
     ) {
         if cx.is_suspect(member) && !cx.is_silent() && !self.suspicions.contains_key(&member) {
-            prober.ping(cx, piggyback, member, Purpose::Scheduled);
-            cx.timers.set(
-                Timer::ForeignSuspicion(member),
-                cx.now,
-                cx.config.probe_period,
-            );
+            // Every node does this for every suspect, so it takes only spare budget.
+            let wait = if cx.backoff.factor() == 1 && prober.admits(cx, Priority::Redundant) {
+                prober.ping(cx, piggyback, member, Purpose::Scheduled);
+                cx.config.probe_period
+            } else {
+                cx.config.pause_tolerance
+            };
+            cx.timers.set(Timer::ForeignSuspicion(member), cx.now, wait);
         }
     }
 }

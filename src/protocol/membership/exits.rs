@@ -15,7 +15,7 @@ use crate::member::{NameHash, Status};
 use crate::protocol::context::{self, Context};
 use crate::protocol::gossip::{Disseminator, Piggyback};
 use crate::protocol::outbox::Evidence;
-use crate::protocol::probe::Prober;
+use crate::protocol::probe::{Priority, Prober};
 use crate::protocol::table::Change;
 use crate::sorted::SortedMap;
 use crate::time::Instant;
@@ -58,7 +58,14 @@ impl Membership {
             // Ask enough relays to reach the threshold in one round.
             let nacks = cx.config.phi_suspect / context::miss_phi(cx.loss.share());
             let relays = (nacks as usize).clamp(EXTRA_RELAYS_MIN, EXTRA_RELAYS_MAX);
-            self.ask_relays(cx, piggyback, prober, member, relays);
+            self.ask_relays(
+                cx,
+                piggyback,
+                prober,
+                member,
+                relays,
+                Priority::Confirmation,
+            );
         }
         let Some(suspicion) = self.suspicions.get(&member) else {
             return;

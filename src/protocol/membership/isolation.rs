@@ -7,7 +7,7 @@ use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::Context;
 use crate::protocol::gossip::Piggyback;
 use crate::protocol::outbox::{EventKind, Evidence};
-use crate::protocol::probe::{Prober, Purpose};
+use crate::protocol::probe::{Priority, Prober, Purpose};
 use crate::protocol::table::Entry;
 use crate::time::Instant;
 
@@ -68,7 +68,13 @@ impl Membership {
         if let Purpose::Relayed { relay, .. } = purpose
             && self.isolated
         {
-            prober.ping(cx, piggyback, relay, Purpose::Scheduled);
+            prober.ping_at_priority(
+                cx,
+                piggyback,
+                relay,
+                Purpose::Scheduled,
+                Priority::Confirmation,
+            );
         }
     }
 

@@ -92,10 +92,16 @@ impl LossTest {
     pub fn relays(&self, now: Instant, open: bool) -> usize {
         let answering = self.answered.back();
         match answering {
-            Some(&at) if now.since(at) <= MATURITY => RELAYS,
+            Some(&at) if now.since(at) <= MATURITY && self.has_failures() => RELAYS,
+            // A member that was only paused is cleared by one small round.
+            Some(&at) if now.since(at) <= MATURITY => RESULTS_MIN,
             _ if open => 0,
             _ => RELAYS_OF_SILENT,
         }
+    }
+
+    fn has_failures(&self) -> bool {
+        self.failures > 0 || self.pending.iter().any(|it| it.failed.is_some())
     }
 
     /// Records a timely ack.

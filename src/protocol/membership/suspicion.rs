@@ -13,7 +13,7 @@ use crate::sorted::{SortedMap, SortedSet};
 use crate::time::Instant;
 
 /// The witnesses required for a death, if that many are reachable.
-const WITNESSES_FOR_DEATH: usize = 3;
+pub const WITNESSES_FOR_DEATH: usize = 3;
 /// The witnesses required for the status suspect, if that many are reachable.
 const WITNESSES_FOR_SUSPICION: usize = 2;
 /// The late phi required in a cluster of two, which has no witnesses.
@@ -209,6 +209,12 @@ impl Suspicion {
         self.silent_relays += 1;
     }
 
+    /// Whether more than three quarters of the relays sent no reply.
+    #[must_use]
+    pub fn most_relays_are_silent(&self) -> bool {
+        self.silent_relays > 3 * self.nacks
+    }
+
     /// Discards the silent relays after isolation, since they say nothing about packet loss.
     pub fn reconnected(&mut self) {
         self.silent_relays = 0;
@@ -309,6 +315,13 @@ impl Suspicion {
     pub fn suspect(&mut self, now: Instant, awake: Instant) {
         self.suspected_at = Some(now);
         self.phase = Phase::Suspect { since: awake };
+    }
+
+    /// Extends the pause tolerance by a time in which the member is not probed.
+    pub fn postpone(&mut self, delay: Duration) {
+        if let Phase::Suspect { since } = &mut self.phase {
+            *since = *since + delay;
+        }
     }
 
     /// Starts the late window or its next round.

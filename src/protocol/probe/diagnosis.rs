@@ -67,7 +67,10 @@ impl Prober {
         else {
             return;
         };
-        let seq = self.open_probe(cx, target, Purpose::Diagnosis(asked));
+        let purpose = Purpose::Diagnosis(asked);
+        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority()) else {
+            return;
+        };
         cx.timers.set(Timer::Probe(seq), cx.now, relay_timeout(cx));
         let flags = Flags {
             quiet: cx.is_quiet(),
@@ -172,7 +175,14 @@ impl Prober {
         }
         let exchange = cx.new_exchange_id();
         let purpose = Purpose::CallBack { requester, seq };
-        self.open_tcp_ping(cx, piggyback, asker, purpose, (exchange, Exchange::Ping));
+        self.open_tcp_ping(
+            cx,
+            piggyback,
+            asker,
+            purpose,
+            purpose.priority(),
+            (exchange, Exchange::Ping),
+        );
     }
 
     /// Reports the diagnosis if it is complete or has timed out. Returns whether none is running

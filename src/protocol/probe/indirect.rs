@@ -5,11 +5,11 @@
 
 use std::net::SocketAddr;
 
-use super::Prober;
 use super::pending::{Probe, Purpose};
 use super::ping::build_ping;
 use super::relay_limiter::RELAYING_MAX;
 use super::timeout::{ack_timeout, relay_timeout};
+use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
@@ -27,6 +27,7 @@ impl Prober {
         piggyback: &mut Piggyback,
         relay: NameHash,
         member: NameHash,
+        priority: Priority,
     ) {
         let (Some(to), Some(target)) = (cx.address_of(relay), cx.target(member)) else {
             return;
@@ -35,7 +36,9 @@ impl Prober {
             relay,
             denied: false,
         };
-        let seq = self.open_probe(cx, target, purpose);
+        let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
+            return;
+        };
         cx.timers.set(Timer::Probe(seq), cx.now, relay_timeout(cx));
         let flags = Flags {
             quiet: cx.is_quiet(),
@@ -151,7 +154,9 @@ impl Prober {
             prolonged: false,
         };
         let timeout = ack_timeout(cx, target.member);
-        let seq = self.open_probe(cx, target, purpose);
+        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority()) else {
+            return;
+        };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
         let ping = build_ping(cx, piggyback, seq, target, purpose, budget);
         cx.send(to, &Message::Ping(ping));

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::Prober;
 use super::paths::{Blocked, PathProbe, Way};
 use super::pending::{Probe, Purpose};
+use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{self, Context};
@@ -116,7 +116,7 @@ impl Prober {
     pub fn check_tcp(&mut self, cx: &mut Context, piggyback: &mut Piggyback) {
         let due = self.tcp_check.take_due(cx.table.active(), cx.now);
         if let Some(member) = due {
-            self.ping_over_tcp(cx, piggyback, member);
+            self.ping_over_tcp(cx, piggyback, member, Priority::Auxiliary);
             self.try_large_datagram(cx, piggyback, member);
         }
     }
@@ -175,7 +175,7 @@ impl Prober {
             number,
         } = probe;
         match way {
-            Way::Streams => self.ping_over_tcp(cx, piggyback, member),
+            Way::Streams => self.ping_over_tcp(cx, piggyback, member, Priority::Auxiliary),
             Way::LargeDatagrams => {
                 self.ping(cx, piggyback, member, Purpose::Path { large: true });
                 self.ping(cx, piggyback, member, Purpose::Path { large: false });
@@ -183,8 +183,10 @@ impl Prober {
             Way::Datagrams => {
                 self.ping(cx, piggyback, member, Purpose::Path { large: false });
                 match control_relay(cx, member, number) {
-                    Some(relay) => self.ping_through(cx, piggyback, relay, member),
-                    None => self.ping_over_tcp(cx, piggyback, member),
+                    Some(relay) => {
+                        self.ping_through(cx, piggyback, relay, member, Priority::Auxiliary)
+                    }
+                    None => self.ping_over_tcp(cx, piggyback, member, Priority::Auxiliary),
                 }
             }
         }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::budget::Priority;
 use crate::member::NameHash;
 use crate::time::Instant;
 use crate::wire::{ProbeSeq, Sender, Target};
@@ -69,6 +70,28 @@ pub enum Purpose {
 }
 
 impl Purpose {
+    /// The priority of the probe in the budget, unless its sender chooses another.
+    pub const fn priority(self) -> Priority {
+        match self {
+            Purpose::Relayed { .. }
+            | Purpose::Stream(_)
+            | Purpose::Early
+            | Purpose::Check
+            | Purpose::Path { .. } => Priority::Auxiliary,
+            Purpose::Scheduled
+            | Purpose::Suspicion
+            | Purpose::Contact
+            | Purpose::Remembered { .. }
+            | Purpose::Recovery => Priority::Detection,
+            Purpose::Relay { .. }
+            | Purpose::CallBack { .. }
+            | Purpose::Admission(_)
+            | Purpose::Diagnosis(_)
+            | Purpose::Leave
+            | Purpose::Forget(_) => Priority::Exempt,
+        }
+    }
+
     /// Whether the probe is a ping-req, which a plain ack cannot answer.
     pub const fn is_indirect(self) -> bool {
         matches!(

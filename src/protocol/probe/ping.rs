@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Prober;
 use super::diagnosis::fill_ping;
 use super::monitor::{pad_ack, pad_ping};
 use super::pending::{Probe, Purpose};
 use super::timeout::ack_timeout;
+use super::{Priority, Prober};
 use crate::member::NameHash;
 use crate::protocol::context::{Context, Exchange, Timer};
 use crate::protocol::gossip::{Fill, Piggyback};
@@ -27,7 +27,8 @@ pub const STREAMS_MAX: usize = 512;
 const STREAM_PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Prober {
-    /// Pings `member` over UDP. Does nothing if its address is unknown.
+    /// Pings `member` over UDP. Does nothing if its address is unknown or the budget sheds the
+    /// probe.
     pub fn ping(
         &mut self,
         cx: &mut Context,
@@ -35,11 +36,25 @@ impl Prober {
         member: NameHash,
         purpose: Purpose,
     ) {
+        self.ping_at_priority(cx, piggyback, member, purpose, purpose.priority());
+    }
+
+    /// Like [`Self::ping`], with an explicit priority.
+    pub fn ping_at_priority(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        purpose: Purpose,
+        priority: Priority,
+    ) {
         let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
             return;
         };
         let timeout = ack_timeout(cx, member);
-        let seq = self.open_probe(cx, target, purpose);
+        let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
+            return;
+        };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
         let budget = match purpose {
             Purpose::Diagnosis(Inquiry::Sized(bytes)) => bytes.into(),
@@ -65,7 +80,9 @@ impl Prober {
         timeout: Duration,
         gossip: Gossip,
     ) {
-        let seq = self.open_probe(cx, target, purpose);
+        let Some(seq) = self.open_probe(cx, target, purpose, purpose.priority()) else {
+            return;
+        };
         cx.timers.set(Timer::Probe(seq), cx.now, timeout);
         let ping = Ping {
             sender: cx.sender(),
@@ -79,16 +96,24 @@ impl Prober {
 
     /// Pings `member` over TCP, which works where UDP is blocked. Skipped while too many streams
     /// are open.
-    pub fn ping_over_tcp(&mut self, cx: &mut Context, piggyback: &mut Piggyback, member: NameHash) {
+    pub fn ping_over_tcp(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        priority: Priority,
+    ) {
         if cx.exchange_count() >= STREAMS_MAX {
             return cx.count_dropped(Queue::Streams);
         }
         let exchange = cx.new_exchange_id();
+        let purpose = Purpose::Stream(exchange);
         self.open_tcp_ping(
             cx,
             piggyback,
             member,
-            Purpose::Stream(exchange),
+            purpose,
+            priority,
             (exchange, Exchange::Ping),
         );
     }
@@ -105,7 +130,14 @@ impl Prober {
             return cx.count_dropped(Queue::Streams);
         }
         let exchange = cx.new_exchange_id();
-        self.open_tcp_ping(cx, piggyback, member, purpose, (exchange, Exchange::Ping));
+        self.open_tcp_ping(
+            cx,
+            piggyback,
+            member,
+            purpose,
+            purpose.priority(),
+            (exchange, Exchange::Ping),
+        );
     }
 
     /// Pings the holder of a contested name over TCP. A host without the process refuses the
@@ -119,7 +151,14 @@ impl Prober {
     ) {
         let until = cx.now + STREAM_PING_TIMEOUT;
         let exchange = (cx.new_exchange_id(), Exchange::AskHolder { stream, until });
-        self.open_tcp_ping(cx, piggyback, member, Purpose::Admission(stream), exchange);
+        self.open_tcp_ping(
+            cx,
+            piggyback,
+            member,
+            Purpose::Admission(stream),
+            Priority::Exempt,
+            exchange,
+        );
     }
 
     /// Opens a stream and sends a ping on it.
@@ -129,12 +168,15 @@ impl Prober {
         piggyback: &mut Piggyback,
         member: NameHash,
         purpose: Purpose,
+        priority: Priority,
         (exchange, carried): (ExchangeId, Exchange),
     ) {
         let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
             return;
         };
-        let seq = self.open_probe(cx, target, purpose);
+        let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
+            return;
+        };
         cx.timers
             .set(Timer::Probe(seq), cx.now, STREAM_PING_TIMEOUT);
         let budget = cx.datagram_budget();
@@ -157,6 +199,7 @@ impl Prober {
             && kind == ProbeKind::Direct
         {
             contact.round_trip.record(round_trip);
+            cx.backoff.record(member, probe.sent_at, cx.now);
         }
         self.record_path_ack(cx, probe);
         if probe.timed_out {

@@ -118,7 +118,7 @@ impl Prober {
 
 /// The time to wait for an ack from `member`.
 pub fn ack_timeout(cx: &Context, member: NameHash) -> Duration {
-    let floor = scale_by_health(cx, cx.config.ack_timeout);
+    let floor = scale(cx, cx.config.ack_timeout);
     let ceiling = cx.config.probe_period / 2;
     let measured = cx.contact(member).filter(|contact| {
         let age = |at| cx.now.since(at);
@@ -130,12 +130,14 @@ pub fn ack_timeout(cx: &Context, member: NameHash) -> Duration {
 
 /// The time to wait for a relay before asking more relays.
 pub fn relay_timeout(cx: &Context) -> Duration {
-    scale_by_health(cx, cx.config.relay_timeout)
+    scale(cx, cx.config.relay_timeout)
 }
 
 /// Extends a timeout by the local health score (Dadgar, Phillips and Currey, "Lifeguard", DSN
-/// 2018, section IV-A). Otherwise retries would keep an overloaded host overloaded.
-fn scale_by_health(cx: &Context, timeout: Duration) -> Duration {
+/// 2018, section IV-A) or the back-off factor. Otherwise retries would sustain an overload.
+fn scale(cx: &Context, timeout: Duration) -> Duration {
     let slowed = timeout * (1 + cx.health.score());
-    slowed.min(cx.config.probe_period / 2).max(timeout)
+    slowed
+        .min(cx.config.probe_period / 2)
+        .max(timeout * cx.backoff.factor())
 }

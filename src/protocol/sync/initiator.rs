@@ -108,7 +108,7 @@ impl AntiEntropy {
         };
         let contact = cx.contact(session.member);
         let round_trip = contact.and_then(|contact| contact.round_trip.mean());
-        let patience = session.patience(round_trip);
+        let patience = session.patience(round_trip) + 2 * cx.backoff.delay();
         cx.timers.set(Timer::Exchange, cx.now, patience);
     }
 

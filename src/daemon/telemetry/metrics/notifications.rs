@@ -1,10 +1,12 @@
-//! Metrics of queries and network coordinates, derived from the core's notifications.
+//! Metrics derived from the core's notifications.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use crate::member::{Coordinate, QueryError, QueryOutcome};
 use crate::protocol::Notification;
 
+const PROBES_SHED: &str = "rumord_probes_shed_total";
+const PROBE_BACKOFF: &str = "rumord_probe_backoff_factor";
 const QUERIES: &str = "rumord_queries_total";
 const RATE_LIMITED: &str = "rumord_queries_rate_limited_total";
 const REPLIES: &str = "rumord_query_replies_total";
@@ -12,6 +14,16 @@ const COORDINATE_ERROR: &str = "rumord_coordinate_error_ratio";
 
 /// Registers every series in the current recorder.
 pub(super) fn register() {
+    describe_counter!(
+        PROBES_SHED,
+        "Probes and probe rounds skipped or postponed by the probe budget."
+    );
+    describe_gauge!(
+        PROBE_BACKOFF,
+        "Factor by which probing slows down because acks are late; normally 1."
+    );
+    counter!(PROBES_SHED).absolute(0);
+    gauge!(PROBE_BACKOFF).set(1.0);
     describe_counter!(QUERIES, "Queries sent and received, without retries.");
     describe_counter!(RATE_LIMITED, "Local queries refused by the rate limit.");
     describe_counter!(
@@ -42,6 +54,10 @@ pub(super) fn register() {
 /// Updates the current recorder.
 pub(super) fn record(notification: &Notification) {
     match notification {
+        Notification::ProbeLoad(load) => {
+            counter!(PROBES_SHED).absolute(load.shed);
+            gauge!(PROBE_BACKOFF).set(load.backoff);
+        }
         Notification::QueryStarted(Ok(_)) => counter!(QUERIES, "direction" => "sent").increment(1),
         Notification::QueryStarted(Err(QueryError::RateLimited)) => {
             counter!(RATE_LIMITED).increment(1)

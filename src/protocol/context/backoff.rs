@@ -1,0 +1,146 @@
+//! Congestion control: detects from late acks that hosts or links are overloaded.
+//!
+//! A lost ack calls for another probe, but a late one calls for fewer. Each back-off level doubles
+//! the probe timeouts, the cost of probes in the budget and the time over which updates are
+//! batched. Packet loss, dead members and a few slow members do not raise the level.
+
+use std::time::Duration;
+
+use crate::member::NameHash;
+use crate::protocol::config::Config;
+use crate::time::Instant;
+
+/// The number of different members whose late acks raise the level.
+const LATE_MEMBERS: usize = 3;
+/// The number of consecutive timely acks that cancel earlier late ones and may lower the level.
+const TIMELY_ACKS: u32 = 4;
+/// The highest level.
+const LEVEL_MAX: u32 = 6;
+
+/// Exponential back-off, driven by the round-trip times of direct probes.
+#[derive(Clone, Debug)]
+pub struct Backoff {
+    ack_timeout: Duration,
+    /// The limit of the scaled timeout, so that the pause tolerance spans several probes.
+    timeout_max: Duration,
+    level: u32,
+    raised_at: Instant,
+    late_members: Vec<NameHash>,
+    /// The number of consecutive timely acks, and the longest round trip among them.
+    timely_acks: u32,
+    slowest: Duration,
+}
+
+impl Backoff {
+    /// Creates the state of an uncongested node.
+    #[must_use]
+    pub fn new(config: &Config) -> Self {
+        Backoff {
+            ack_timeout: config.ack_timeout,
+            timeout_max: config.pause_tolerance / 2,
+            level: 0,
+            raised_at: Instant::ORIGIN,
+            late_members: Vec::new(),
+            timely_acks: 0,
+            slowest: Duration::ZERO,
+        }
+    }
+
+    /// Records the ack of `member` to a probe sent at `sent_at`.
+    pub fn record(&mut self, member: NameHash, sent_at: Instant, now: Instant) {
+        // As in TCP, one burst of delayed acks raises the level only once.
+        if sent_at < self.raised_at {
+            return;
+        }
+        let round_trip = now.since(sent_at);
+        if round_trip > self.timeout() {
+            self.record_late(member, now);
+        } else {
+            self.record_timely(round_trip);
+        }
+    }
+
+    fn record_late(&mut self, member: NameHash, now: Instant) {
+        if self.late_members.contains(&member) {
+            return;
+        }
+        self.timely_acks = 0;
+        self.late_members.push(member);
+        if self.late_members.len() == LATE_MEMBERS {
+            if self.level < LEVEL_MAX && 2 * self.timeout() <= self.timeout_max {
+                self.level += 1;
+                self.raised_at = now;
+            }
+            self.clear_samples();
+        }
+    }
+
+    fn record_timely(&mut self, round_trip: Duration) {
+        self.timely_acks += 1;
+        self.slowest = self.slowest.max(round_trip);
+        if self.timely_acks == TIMELY_ACKS {
+            if self.slowest <= self.timeout() / 2 {
+                self.level = self.level.saturating_sub(1);
+            }
+            self.clear_samples();
+        }
+    }
+
+    fn clear_samples(&mut self) {
+        self.late_members.clear();
+        self.timely_acks = 0;
+        self.slowest = Duration::ZERO;
+    }
+
+    /// The factor by which this node slows down: a power of two, and 1 without congestion.
+    #[must_use]
+    pub fn factor(&self) -> u32 {
+        1 << self.level
+    }
+
+    /// The estimated queueing delay of a round trip. It is zero without congestion.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        self.timeout() - self.ack_timeout
+    }
+
+    fn timeout(&self) -> Duration {
+        self.ack_timeout * self.factor()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(n: u8) -> NameHash {
+        NameHash::from_wire([n; 8])
+    }
+
+    #[test]
+    fn the_factor_follows_the_delay_of_many_members() {
+        let (mut backoff, mut now) = (Backoff::new(&Config::lan()), Instant::ORIGIN);
+        for (members, delay_ms, factor) in [
+            (2, 900, 1),
+            (8, 100, 8),
+            (8, 9000, 64),
+            (8, 30, 2),
+            (1, 1, 1),
+        ] {
+            for n in 0..40 {
+                let sent_at = now;
+                now = now + Duration::from_millis(delay_ms);
+                backoff.record(member(n % members), sent_at, now);
+            }
+            assert_eq!(backoff.factor(), factor, "{members} at {delay_ms} ms");
+        }
+    }
+
+    #[test]
+    fn one_burst_of_late_acks_counts_once() {
+        let mut backoff = Backoff::new(&Config::lan());
+        let now = Instant::ORIGIN + Duration::from_secs(4);
+        (0..100).for_each(|n| backoff.record(member(n), Instant::ORIGIN, now));
+        assert_eq!(backoff.factor(), 2);
+    }
+}

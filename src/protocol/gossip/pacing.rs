@@ -1,0 +1,82 @@
+//! Batches pushes during a storm of changes.
+//!
+//! Pushing one change costs every member ten datagrams. That is cheap for occasional changes, but a
+//! join storm or a mass failure would send thousands of nearly empty ones. Above a sustained packet
+//! rate, updates therefore wait longer and share datagrams.
+
+use std::time::Duration;
+
+use crate::protocol::context::Context;
+use crate::time::{Instant, nanos};
+
+/// The rate in datagrams per second, and the burst, above which pushes are batched.
+const PACKET_RATE: u32 = 20;
+const PACKET_BURST: u32 = 30;
+/// The factor by which batching widens the push window.
+const WINDOW_FACTOR: u32 = 8;
+/// The limit to which the window is widened.
+const WINDOW_MAX: Duration = Duration::from_secs(2);
+/// While batching, the repeat rounds of this many windows are sent together.
+const REPEAT_WINDOWS: u32 = 6;
+
+/// Decides when the next push may be sent.
+#[derive(Clone, Debug, Default)]
+pub struct Pacer {
+    pushed_at: Instant,
+    /// The time at which the datagrams so far would have been sent at the sustained rate.
+    drained_at: Instant,
+    /// Whether the latest push filled a datagram, so that waiting would save nothing.
+    full: bool,
+}
+
+impl Pacer {
+    /// Records the start of a push.
+    pub fn begin_push(&mut self, now: Instant) {
+        self.pushed_at = now;
+        self.full = false;
+    }
+
+    /// Records that the due updates did not fit into one datagram.
+    pub fn record_overflow(&mut self) {
+        self.full = true;
+    }
+
+    /// Records a sent datagram. The backlog is capped, so that batching ends soon after the storm.
+    pub fn record_datagram(&mut self, cx: &Context) {
+        let drained_at = self.drained_at.max(cx.now) + packet_time(cx.backoff.factor());
+        self.drained_at = drained_at.min(cx.now + packet_time(PACKET_BURST + PACKET_RATE / 2));
+    }
+
+    /// The earliest time of the next push.
+    pub fn next_push(&self, cx: &Context) -> Instant {
+        if self.is_batching() && !self.full {
+            self.pushed_at + wide_window(cx)
+        } else {
+            self.pushed_at + cx.config.push_window * cx.backoff.factor()
+        }
+    }
+
+    /// The delay until the next round of the updates that were just pushed.
+    pub fn repeat_gap(&self, cx: &Context) -> Duration {
+        if !self.is_batching() {
+            return cx.config.push_gap;
+        }
+        let grid = nanos(wide_window(cx) * REPEAT_WINDOWS).max(1);
+        let due = (cx.now + cx.config.push_gap).as_nanos();
+        Instant::from_nanos(due.div_ceil(grid).saturating_mul(grid)).since(cx.now)
+    }
+
+    fn is_batching(&self) -> bool {
+        self.drained_at.since(self.pushed_at) > packet_time(PACKET_BURST)
+    }
+}
+
+fn packet_time(datagrams: u32) -> Duration {
+    Duration::from_secs(1) * datagrams / PACKET_RATE
+}
+
+fn wide_window(cx: &Context) -> Duration {
+    let window = cx.config.push_window;
+    let widened = window * WINDOW_FACTOR * cx.backoff.factor();
+    widened.min(WINDOW_MAX).max(window)
+}
