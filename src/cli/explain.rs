@@ -216,10 +216,7 @@ fn facts(explanation: &Explanation, member: Option<&Member>) -> String {
                 explanation.rule_time.as_deref(),
             ),
         ),
-        fact(
-            "phi",
-            format!("{:.1} = {}", explanation.phi, sum(&explanation.parts)),
-        ),
+        fact("phi", current_phi(explanation)),
     ];
     if let Some(member) = member.filter(|member| member.display_name() != member.name) {
         rows.insert(0, fact("full name", member.display_name().into()));
@@ -283,6 +280,15 @@ fn at(what: &str, time: Option<&str>) -> String {
 
 fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
+}
+
+fn current_phi(explanation: &Explanation) -> String {
+    let Explanation { phi, parts, .. } = explanation;
+    if explanation.case.is_none() && parts.witnesses > 0.0 {
+        let (verdict, heartbeats) = (parts.witnesses, parts.heartbeats);
+        return format!("{phi:.1} = verdict {verdict:.1} + heartbeats {heartbeats:.1}");
+    }
+    format!("{phi:.1} = {}", sum(parts))
 }
 
 fn sum(parts: &Parts) -> String {

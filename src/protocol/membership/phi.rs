@@ -2,7 +2,7 @@
 //!
 //! Only a few observers probe a given member. While one of them holds a suspicion, it shows the
 //! phi that it has accrued. All other nodes have only forwarded heartbeats, which are weak
-//! evidence, and the observers' verdict, which proves that a threshold was reached.
+//! evidence, and the observers' verdict, which carries their phi or at least proves a threshold.
 
 use std::f64::consts::LOG10_E;
 
@@ -35,17 +35,19 @@ impl Membership {
             Status::Suspect => cx.config.phi_suspect,
             Status::Dead => death_threshold(cx),
         };
+        let decided = cx.verdict_origin(member).map_or(0.0, |origin| origin.phi());
+        let floor = decided.max(threshold);
         let phi = match self.suspicions.get(&member) {
-            Some(suspicion) => suspicion.phi().max(threshold),
+            Some(suspicion) => suspicion.phi().max(floor),
             None if status == Status::Dead => {
                 let per_heartbeat = miss_phi(cx.loss.share());
-                threshold
+                floor
                     + entry
                         .arrivals
                         .phi_far(now.since(entry.since), per_heartbeat)
             }
             // Missing heartbeats alone never make a member suspect.
-            None => threshold + silence_phi(cx, entry, now).min(cx.config.phi_suspect / 2.0),
+            None => floor + silence_phi(cx, entry, now).min(cx.config.phi_suspect / 2.0),
         };
         phi.min(PHI_MAX)
     }

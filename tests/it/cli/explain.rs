@@ -103,6 +103,15 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
         if explained["rule"] == "told" {
             assert!(explained["told_by"].is_string(), "{explained:#}");
             assert_eq!(explained["told_by"], death["evidence"]["told_by"]);
+            // A verdict that arrives through anti-entropy has no origin.
+            if let Some(decider) = death["evidence"]["decided_by"].as_str() {
+                assert!(
+                    summary.contains(&format!("{decider} decided this")),
+                    "{summary}"
+                );
+                assert_eq!(explained["decision"]["phi"], death["evidence"]["phi"]);
+                assert_eq!(explained["parts"]["witnesses"], death["evidence"]["phi"]);
+            }
             assert!(!items(&explained, "accusers").is_empty(), "{explained:#}");
             continue;
         }

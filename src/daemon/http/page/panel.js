@@ -157,7 +157,8 @@ function evidence(answer) {
     mark.style.left = part(at);
     return mark;
   });
-  const current = answer.case ? "" : " now, from heartbeats only";
+  const sources = shown.parts.witnesses ? "the verdict and heartbeats" : "heartbeats only";
+  const current = answer.case ? "" : ` now, from ${sources}`;
   const when = holds ? ` when this node declared it ${answer.status}` : current;
   return [
     el("p", { class: "figure" }, el("strong", {}, `phi ${phi(shown.phi)}`),

@@ -22,7 +22,7 @@ use crate::daemon::json::{
     EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, before, millis, probes, schema,
     text, thousandths, timestamp,
 };
-use crate::member::Standing;
+use crate::member::{Standing, Status};
 use crate::node::{Explained, MemberView, Snapshot};
 use crate::protocol::{
     Accusation, Decision, Explanation, HeartbeatReport, OwnReport, PhiSample, RefutationReport,
@@ -59,7 +59,7 @@ struct ExplainJson<'a> {
     /// When the evidence was collected. Null if there is none.
     #[schema(format = DateTime, required)]
     time: Option<String>,
-    /// The suspicion level, from `case` if present and otherwise from heartbeats.
+    /// The suspicion level, from `case` if present and otherwise from heartbeats and any verdict.
     phi: f64,
     parts: PartsJson,
     #[schema(required)]
@@ -262,12 +262,7 @@ impl<'a> ExplainJson<'a> {
             time: explained.map(|it| timestamp(it.at)),
             phi: thousandths(phi),
             parts: report.map_or_else(
-                // With no failed probes, phi comes from heartbeats alone.
-                || PartsJson {
-                    own_misses: 0.0,
-                    witnesses: 0.0,
-                    heartbeats: thousandths(phi),
-                },
+                || parts_without_probes(member, what, decision),
                 PartsJson::new,
             ),
             thresholds: what.map(|what| ThresholdsJson::new(&what.thresholds)),
@@ -284,6 +279,29 @@ impl<'a> ExplainJson<'a> {
                 .map(|heartbeats| HeartbeatsJson::new(heartbeats, at)),
             own: what.map(|what| OwnJson::new(&what.own, at)),
         }
+    }
+}
+
+/// Splits the phi of a member that this node is not probing. A verdict counts as peers' failed
+/// probes, and heartbeats account for the rest.
+fn parts_without_probes(
+    member: &MemberView,
+    what: Option<&Explanation>,
+    decision: Option<&Decision>,
+) -> PartsJson {
+    let threshold = match member.status {
+        Status::Alive | Status::Left => Some(0.0),
+        Status::Suspect => what.map(|it| it.thresholds.phi_suspect),
+        Status::Dead => what.map(|it| it.thresholds.phi_dead),
+    };
+    let verdict = decision
+        .map(|it| it.phi)
+        .or(threshold)
+        .map_or(member.phi, |phi| phi.min(member.phi));
+    PartsJson {
+        own_misses: 0.0,
+        witnesses: thousandths(verdict),
+        heartbeats: thousandths(member.phi - verdict),
     }
 }
 
