@@ -162,5 +162,6 @@ fn a_join_has_no_checksum_and_a_reply_follows_its_request() {
         checksums.note_request(StreamId(1), &request);
         checksums.protect_reply(StreamId(1), &mut reply);
         assert_eq!(wire::has_valid_checksum(cluster(), &reply[0]), expected);
+        checksums.forget_stream(StreamId(1));
     }
 }
