@@ -15,6 +15,7 @@
 //!
 //! [`merge`] exhaustively checks the merge function over a small set of claims.
 
+mod accusations;
 pub mod cluster;
 mod delivery;
 pub mod explore;
@@ -23,7 +24,10 @@ pub mod healing;
 pub mod invariants;
 pub mod merge;
 pub mod openings;
+mod snapshot;
 pub mod steps;
+mod transitions;
+mod violation;
 
 pub use explore::{Found, Search, search};
 pub use invariants::{INVARIANTS, Violation};

@@ -15,12 +15,13 @@ use rumord::protocol::{
 use rumord::time::Instant;
 
 use super::flights::{Connection, Flights};
-use super::invariants::{self, Owners, Seen, Violation};
+pub use super::snapshot::CLUSTER;
+use super::snapshot::{Owners, Seen};
+use super::transitions;
+use super::violation::Violation;
 use crate::engine::world::Tampering;
 use crate::engine::world::peer_cache::known_to;
 
-/// The cluster's name.
-pub const CLUSTER: &str = "default";
 /// The port of every node.
 const PORT: u16 = 7480;
 /// The initial wall clock.
@@ -267,7 +268,7 @@ impl Cluster {
         if let Some(own) = after.own().filter(|own| self.owners.lacks(own)) {
             Rc::make_mut(&mut self.owners).note(own);
         }
-        let checked = invariants::check(self, seat, &after, input, events);
+        let checked = check_step(self, seat, &after, input, events);
         self.seats[seat].seen = after;
         checked
     }
@@ -375,4 +376,47 @@ fn older(member: &Remembered, down: Duration) -> Remembered {
         silence: member.silence + down,
         ..member.clone()
     }
+}
+
+/// Checks the node at `seat` after it handled `input` and emitted `events`.
+///
+/// # Errors
+/// The first invariant that does not hold.
+pub fn check_step(
+    cluster: &Cluster,
+    seat: usize,
+    after: &Seen,
+    input: Input<'_>,
+    events: &[Event],
+) -> Result<(), Violation> {
+    let (before, name) = (&cluster.seats[seat].seen, &cluster.seats[seat].name);
+    let by = |violation: Violation| Violation {
+        detail: format!("{name} at {:?}: {}", cluster.clock(), violation.detail),
+        ..violation
+    };
+    transitions::check(before, after, cluster.owners(), input, events).map_err(by)?;
+    check_tables(cluster, seat, after).map_err(by)?;
+    transitions::check_events(name, events).map_err(by)?;
+    let node = cluster.seats[seat].node.as_deref();
+    match (input, node.map(Node::next_deadline)) {
+        (Input::Deadline, Some(next)) if next <= cluster.now => Err(by(Violation::new(
+            "what-is-sent-can-be-read",
+            format!("the next deadline is {next:?}"),
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn check_tables(cluster: &Cluster, seat: usize, after: &Seen) -> Result<(), Violation> {
+    for (other, held) in cluster.seats.iter().enumerate() {
+        let equal = held.node.is_some() && held.seen.fingerprint == after.fingerprint;
+        if other != seat && equal && held.seen.digest != after.digest {
+            let detail = format!("{:016x} as {} holds it", after.fingerprint, held.name);
+            return Err(Violation::new(
+                "equal-fingerprints-mean-equal-tables",
+                detail,
+            ));
+        }
+    }
+    Ok(())
 }

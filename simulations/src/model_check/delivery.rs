@@ -7,7 +7,8 @@ use rumord::wire::Carrier;
 
 use super::cluster::{CLUSTER, Cluster};
 use super::flights::{Connection, Content, Flight};
-use super::invariants::{self, Violation};
+use super::transitions;
+use super::violation::Violation;
 
 impl Cluster {
     pub(super) fn transmit(&mut self, seat: usize, transmit: Transmit) -> Result<(), Violation> {
@@ -56,10 +57,10 @@ impl Cluster {
 
     fn check_sent(&self, transmit: &Transmit) -> Result<(), Violation> {
         let most = self.config().datagram_bytes_max;
-        let check = |frame: &Vec<u8>| invariants::check_sent(frame, Carrier::Stream, most);
+        let check = |frame: &Vec<u8>| transitions::check_sent(frame, Carrier::Stream, most);
         match transmit {
             Transmit::Datagram { payload, .. } => {
-                invariants::check_sent(payload, Carrier::Datagram, most)
+                transitions::check_sent(payload, Carrier::Datagram, most)
             }
             Transmit::Open { frames, .. } | Transmit::Answer { frames, .. } => {
                 frames.iter().try_for_each(check)

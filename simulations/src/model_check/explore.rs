@@ -6,9 +6,9 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use super::cluster::Cluster;
-use super::invariants::Violation;
 use super::openings::Opening;
 use super::steps::{Budget, Step};
+use super::violation::Violation;
 use crate::engine::world::Tampering;
 
 /// Search parameters.

@@ -8,7 +8,7 @@ use rumord::time::Instant;
 
 use super::cluster::{Cluster, Seat};
 use super::flights::Flight;
-use super::invariants::Violation;
+use super::violation::Violation;
 
 /// The time limit for converging on a correct table.
 pub const HEALED_WITHIN: Duration = Duration::from_secs(600);

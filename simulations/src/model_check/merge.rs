@@ -7,7 +7,7 @@ use rumord::member::{
     Generation, Incarnation, Metadata, NodeId, Record, Standing, Status, Tags, WireRange,
 };
 
-use super::invariants::rank;
+use super::snapshot::rank;
 
 /// Statistics of a merge check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

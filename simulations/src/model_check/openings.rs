@@ -7,7 +7,7 @@ use rumord::protocol::Input;
 
 use super::cluster::{Again, Cluster};
 use super::flights::Flight;
-use super::invariants::Violation;
+use super::violation::Violation;
 use crate::engine::world::Tampering;
 
 /// Longer than anything takes that an opening waits for.

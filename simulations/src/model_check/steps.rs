@@ -9,7 +9,7 @@ use rumord::protocol::{Input, MetadataChange};
 
 use super::cluster::{Again, Cluster};
 use super::flights::Flight;
-use super::invariants::Violation;
+use super::violation::Violation;
 use crate::engine::world::datagrams::kind_of;
 
 /// How long a leaving node waits for acks.

@@ -4,8 +4,8 @@ use rumord::member::{NameHash, Standing, Status};
 use rumord::protocol::Input;
 use rumord::wire::{self, Carrier, ClusterTag, Gossip, Message, RecordUpdate, Update};
 
-use super::super::cluster::CLUSTER;
-use super::{Own, Seen, Violation, rank};
+use super::snapshot::{CLUSTER, Own, Seen, rank};
+use super::violation::Violation;
 
 /// Checks that the incarnation rises only to refute, in one step, and that no suspicion is ignored.
 pub fn check(before: &Seen, after: &Seen, input: Input<'_>) -> Result<(), Violation> {
