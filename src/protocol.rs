@@ -171,6 +171,12 @@ impl Node {
         self.subsystems.locator.coordinates()
     }
 
+    /// Fixes the number of peers in the first push round, which otherwise depends on the cluster
+    /// size and the packet loss. Simulators use this to study the effect of fanout.
+    pub fn set_push_fanout(&mut self, peers: std::num::NonZeroU8) {
+        self.cx.push_fanout = Some(peers);
+    }
+
     /// Adds the members of `roster` without gossip or events, and makes the node ready.
     ///
     /// Simulators use this to start a large cluster in its steady state. `misses` is the initial

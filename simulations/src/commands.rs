@@ -3,6 +3,7 @@
 mod arguments;
 mod check;
 mod compare;
+mod conditions;
 mod converge;
 mod detect;
 mod events;
@@ -12,6 +13,7 @@ mod interval;
 mod measurement;
 mod part;
 mod progress;
+mod report;
 mod scale;
 mod scenario;
 mod shard;
@@ -41,6 +43,8 @@ pub struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Write an HTML page with convergence, detection and bandwidth plots
+    Report(report::ReportArguments),
     /// Inject random faults into random clusters and check invariants
     Swarm(swarm::SwarmArguments),
     /// Replay one swarm run and print its trace
@@ -53,7 +57,7 @@ enum Command {
     Detect(detect::DetectArguments),
     /// Run Lifeguard's experiment: detect a crash while other members stall repeatedly
     Interval(interval::IntervalArguments),
-    /// Run one shard of swarm, converge, detect, interval or compare
+    /// Run one shard of a measuring command
     ///
     /// `sweep --shard 0/4 detect --nodes 128 --out DIR` executes every fourth run and writes the
     /// results to DIR/detect-0-of-4.jsonl. `merge DIR` combines the shards. The exit code shows
@@ -67,7 +71,7 @@ enum Command {
     Scale(scale::ScaleArguments),
     /// Measure the cost of an anti-entropy sync against a full table transfer
     Exchange(exchange::ExchangeArguments),
-    /// Run a named scenario and check its bounds, or list the scenarios
+    /// Run a scenario file or a built-in scenario, or list the built-in ones
     Scenario(scenario::ScenarioArguments),
     /// Model-check a small cluster and print the steps to any invariant violation
     Check(check::CheckArguments),
@@ -110,6 +114,7 @@ impl From<std::io::Error> for Trouble {
 /// A bound or invariant was violated, the arguments are invalid, or IO failed.
 pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Trouble> {
     match &command_line.command {
+        Command::Report(arguments) => perform(arguments, out),
         Command::Swarm(arguments) => perform(arguments, out),
         Command::Replay(arguments) => swarm::replay(arguments, out),
         Command::Converge(arguments) => perform(arguments, out),
@@ -119,7 +124,7 @@ pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Troub
         Command::Sweep(arguments) => sweep::sweep(arguments, out),
         Command::Merge(arguments) => sweep::merge(arguments, out),
         Command::Compare(arguments) => compare::compare(arguments, out),
-        Command::Scale(arguments) => scale::scale_one(arguments, out),
+        Command::Scale(arguments) => scale::scale(arguments, out),
         Command::Exchange(arguments) => exchange::exchange_tables(arguments, out),
         Command::Scenario(arguments) => scenario::scenario(arguments, out),
         Command::Check(arguments) => check::check(arguments, out),

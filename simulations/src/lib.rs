@@ -15,8 +15,9 @@
 //! | [`engine`] | the event loop, processes, invariant checks and traces |
 //! | [`model_check`] | exhaustive search of the states of a small cluster |
 //! | [`swarm`] | random faults in random clusters |
+//! | `environment` | protocol settings, zones and latencies from flags and files |
 //! | [`experiments`] | measurements, and comparisons with other protocols |
-//! | [`scenarios`] | named failure scenarios with bounds on their results |
+//! | [`scenarios`] | built-in scenarios and scenario files |
 //! | [`commands`] | the `rumord-sim` command line |
 //!
 //! ```
@@ -32,6 +33,7 @@
 
 pub mod commands;
 pub mod engine;
+mod environment;
 pub mod experiments;
 pub mod model_check;
 pub mod net;

@@ -4,3 +4,4 @@ pub mod bottleneck;
 pub mod link;
 pub mod network;
 pub mod rules;
+pub(crate) mod topology;

@@ -1,4 +1,5 @@
 //! Statistics and charts for experiment results.
 
 pub mod fit;
+pub(crate) mod html;
 pub mod svg;

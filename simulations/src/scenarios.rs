@@ -1,45 +1,28 @@
 //! Named failure scenarios that report measurements and check them against bounds.
+//!
+//! Plain timelines are files in `simulations/scenarios`. The others are written in Rust.
 
-mod blackout;
-mod blocked_io;
-mod churn;
 mod clock_step;
-mod clock_step_in_case;
 mod cold_start;
 mod convergence;
-mod cpu_starvation;
-mod crash;
 mod dead_origin;
-mod deaf;
 mod delivered;
 mod event_across_partition;
 mod event_flood;
 mod events_at_loss;
+pub(crate) mod file;
 mod flapping_links;
-mod halves;
 mod join_storm;
 mod joins_at_loss;
 mod key_rotation;
 mod large;
 mod large_event;
-mod late_timers;
 mod long_pauses;
-mod loss_jump;
-mod lossy_node;
-mod lossy_nodes;
-mod lossy_trunk;
 mod lost_acks;
-mod mass_crash;
-mod mass_restart;
 mod missed_update;
-mod one_way;
 mod one_way_cuts;
-mod partition;
-mod pause;
-mod quarter_crash;
 mod receiver_restarts;
 mod recycled_address;
-mod refutation;
 mod replayed_packets;
 mod restart_of_all;
 mod restart_when_accused;
@@ -51,11 +34,12 @@ mod stale_messages;
 mod steady_changes;
 mod steady_joins;
 mod two_clusters;
-mod unreachable_by_half;
 
 pub use stage::Stage;
 
+use self::file::{Overrides, Script};
 use crate::engine::digest::Digest;
+use crate::environment::input::Input;
 
 /// A named scenario.
 #[derive(Clone, Copy, Debug)]
@@ -82,58 +66,104 @@ impl Scenario {
 }
 
 /// All scenarios.
-pub const SCENARIOS: [Scenario; 53] = [
-    crash::SCENARIO,
-    mass_crash::SCENARIO,
-    refutation::SCENARIO,
-    partition::SCENARIO,
-    one_way::SCENARIO,
-    pause::SCENARIO,
-    lossy_node::SCENARIO,
-    stale_messages::SCENARIO,
-    mass_restart::SCENARIO,
-    join_storm::SCENARIO,
-    recycled_address::SCENARIO,
-    churn::SCENARIO,
-    convergence::SCENARIO,
-    slow_node::SCENARIO,
-    cpu_starvation::SCENARIO,
-    late_timers::SCENARIO,
-    deaf::DEAF,
-    deaf::MUTE,
-    deaf::CUT_OFF,
-    blocked_io::SCENARIO,
-    clock_step::SCENARIO,
-    two_clusters::SCENARIO,
-    rolling_deploy::SCENARIO,
-    restart_of_all::SCENARIO,
-    cold_start::SCENARIO,
-    steady_joins::SCENARIO,
-    missed_update::SCENARIO,
-    steady_changes::SCENARIO,
-    lossy_nodes::BOTH,
-    lossy_nodes::INCOMING,
-    lossy_nodes::OUTGOING,
-    joins_at_loss::SCENARIO,
-    quarter_crash::SCENARIO,
-    halves::SCENARIO,
-    one_way_cuts::SCENARIO,
-    unreachable_by_half::SCENARIO,
-    loss_jump::SCENARIO,
-    blackout::SCENARIO,
-    long_pauses::SCENARIO,
-    restart_when_accused::SCENARIO,
-    clock_step_in_case::SCENARIO,
-    flapping_links::SCENARIO,
-    lossy_trunk::SCENARIO,
-    events_at_loss::SCENARIO,
-    event_across_partition::SCENARIO,
-    sender_restarts::SCENARIO,
-    receiver_restarts::SCENARIO,
-    lost_acks::SCENARIO,
-    large_event::SCENARIO,
-    replayed_packets::SCENARIO,
-    dead_origin::SCENARIO,
-    event_flood::SCENARIO,
-    key_rotation::SCENARIO,
+pub const SCENARIOS: [Scenario; 53] = {
+    let mut scenarios = [CATALOG[0].0; CATALOG.len()];
+    let mut index = 0;
+    while index < CATALOG.len() {
+        scenarios[index] = CATALOG[index].0;
+        index += 1;
+    }
+    scenarios
+};
+
+/// The file of a built-in scenario, unless it is written in Rust.
+pub(crate) fn source(name: &str) -> Option<Input> {
+    let (_, text) = CATALOG.iter().find(|(scenario, _)| scenario.name == name)?;
+    Some(embedded(name, (*text)?))
+}
+
+fn embedded(name: &str, text: &str) -> Input {
+    Input {
+        name: format!("simulations/scenarios/{name}.toml"),
+        text: text.to_owned(),
+    }
+}
+
+/// Extracts the description from a file that starts with `about = "..."`.
+const fn about(text: &str) -> &str {
+    let rest = text.split_at("about = \"".len()).1;
+    let mut length = 0;
+    while rest.as_bytes()[length] != b'"' {
+        length += 1;
+    }
+    rest.split_at(length).0
+}
+
+macro_rules! from_file {
+    ($name:literal) => {{
+        const TEXT: &str = include_str!(concat!("../scenarios/", $name, ".toml"));
+        let scenario = Scenario {
+            name: $name,
+            story: about(TEXT),
+            play: |stage| Script::parse(&embedded($name, TEXT), Overrides::default())?.play(stage),
+        };
+        (scenario, Some(TEXT))
+    }};
+}
+
+/// The built-in scenarios and the text of their files.
+const CATALOG: &[(Scenario, Option<&str>)] = &[
+    from_file!("crash"),
+    from_file!("mass-crash"),
+    from_file!("refutation"),
+    from_file!("partition"),
+    from_file!("one-way"),
+    from_file!("pause"),
+    from_file!("lossy-node"),
+    (stale_messages::SCENARIO, None),
+    from_file!("mass-restart"),
+    (join_storm::SCENARIO, None),
+    (recycled_address::SCENARIO, None),
+    from_file!("churn"),
+    (convergence::SCENARIO, None),
+    (slow_node::SCENARIO, None),
+    from_file!("cpu-starvation"),
+    from_file!("late-timers"),
+    from_file!("deaf"),
+    from_file!("mute"),
+    from_file!("cut-off"),
+    from_file!("blocked-io"),
+    (clock_step::SCENARIO, None),
+    (two_clusters::SCENARIO, None),
+    (rolling_deploy::SCENARIO, None),
+    (restart_of_all::SCENARIO, None),
+    (cold_start::SCENARIO, None),
+    (steady_joins::SCENARIO, None),
+    (missed_update::SCENARIO, None),
+    (steady_changes::SCENARIO, None),
+    from_file!("lossy-nodes"),
+    from_file!("lossy-nodes-in"),
+    from_file!("lossy-nodes-out"),
+    (joins_at_loss::SCENARIO, None),
+    from_file!("quarter-crash"),
+    from_file!("halves"),
+    (one_way_cuts::SCENARIO, None),
+    from_file!("unreachable-by-half"),
+    from_file!("loss-jump"),
+    from_file!("blackout"),
+    (long_pauses::SCENARIO, None),
+    (restart_when_accused::SCENARIO, None),
+    from_file!("clock-step-in-case"),
+    (flapping_links::SCENARIO, None),
+    from_file!("lossy-trunk"),
+    (events_at_loss::SCENARIO, None),
+    (event_across_partition::SCENARIO, None),
+    (sender_restarts::SCENARIO, None),
+    (receiver_restarts::SCENARIO, None),
+    (lost_acks::SCENARIO, None),
+    (large_event::SCENARIO, None),
+    (replayed_packets::SCENARIO, None),
+    (dead_origin::SCENARIO, None),
+    (event_flood::SCENARIO, None),
+    (key_rotation::SCENARIO, None),
 ];

@@ -25,6 +25,7 @@ mod timers;
 mod transport;
 mod wall_clock;
 
+use std::num::NonZeroU8;
 use std::time::Duration;
 
 use super::accrual::ArrivalWindow;
@@ -81,6 +82,8 @@ pub struct Context {
     pub health: Health,
     pub backoff: Backoff,
     pub loss: LossEstimate,
+    /// Overrides the number of peers in the first push round.
+    pub push_fanout: Option<NonZeroU8>,
     pub stats: Stats,
     /// The sender of the message being handled.
     pub current_sender: Option<NameHash>,
@@ -132,6 +135,7 @@ impl Context {
             ),
             backoff: Backoff::new(&config),
             loss: LossEstimate::default(),
+            push_fanout: None,
             stats: Stats::default(),
             current_sender: None,
             origins: SortedMap::new(),

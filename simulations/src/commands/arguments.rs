@@ -22,7 +22,7 @@ pub struct Running {
     /// Number of threads, at most 256; does not affect the results
     #[arg(long, default_value_t = 2)]
     pub threads: usize,
-    /// Directory for JSON Lines results and SVG charts
+    /// Directory for results (JSON Lines and CSV) and charts
     #[arg(long)]
     pub out: Option<PathBuf>,
 }
@@ -106,7 +106,8 @@ impl FromStr for Span {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let number = |part: &str| {
-            part.parse()
+            part.trim()
+                .parse()
                 .map_err(|_| format!("{part:?} is not a number; give A..B, or one number"))
         };
         let (first, last) = match text.split_once("..") {
@@ -139,22 +140,6 @@ impl TryFrom<String> for Span {
 
     fn try_from(text: String) -> Result<Self, String> {
         text.parse()
-    }
-}
-
-/// Cluster sizes: `2,3,20`, or `16..4096` to double from 16 up to 4096.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Sizes(pub Vec<usize>);
-
-impl FromStr for Sizes {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut sizes = Vec::new();
-        for part in text.split(',') {
-            sizes.extend(clusters(part)?.doubles());
-        }
-        Ok(Sizes(sizes))
     }
 }
 
@@ -228,35 +213,27 @@ pub fn profile(word: &str) -> Result<String, String> {
     }
 }
 
-/// A share between 0 and 0.9.
+/// Parses a loss rate from 0 to 0.9, or a percentage.
 pub fn loss(text: &str) -> Result<f64, String> {
-    let share: f64 = text
+    let (number, scale) = text
+        .strip_suffix('%')
+        .map_or((text, 1.0), |number| (number, 100.0));
+    let number: f64 = number
+        .trim()
         .parse()
         .map_err(|_| format!("{text:?} is not a number"))?;
+    let share = number / scale;
     if (0.0..=0.9).contains(&share) {
         Ok(share)
     } else {
-        Err(format!("{share} is out of range; loss is 0 to 0.9"))
+        Err(format!(
+            "{share} is out of range; loss is 0 to 0.9, or 0% to 90%"
+        ))
     }
 }
 
-/// Parses a cluster size that is large enough to split into quarters.
-pub fn members(text: &str) -> Result<usize, String> {
-    let count: usize = text
-        .parse()
-        .map_err(|_| format!("{text:?} is not a number"))?;
-    match count {
-        4..=MEMBERS_MAX => Ok(count),
-        ..4 => Err(format!("{count} members are too few; give 4 or more")),
-        _ => Err(too_many(count)),
-    }
-}
-
-/// Parses a cluster size.
-pub fn cluster(text: &str) -> Result<usize, String> {
-    let count: usize = text
-        .parse()
-        .map_err(|_| format!("{text:?} is not a number"))?;
+/// Validates a cluster size.
+pub fn cluster(count: usize) -> Result<usize, String> {
     if count > MEMBERS_MAX {
         return Err(too_many(count));
     }
@@ -314,10 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_to_compare_has_halves_and_quarters() {
-        assert_eq!(members("4"), Ok(4));
-        let few = members("3").expect_err("too few");
-        assert!(few.contains("give 4 or more"), "{few}");
+    fn an_unknown_measure_lists_the_known_ones() {
         assert_eq!(measure("crash"), Ok("crash".to_owned()));
         let unknown = measure("crush").expect_err("no measure");
         assert!(unknown.contains("mass-crash"), "{unknown}");

@@ -11,16 +11,19 @@ use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::arguments::{Running, Seeded, loss, measure, members};
+use super::arguments::{Running, Seeded, measure};
+use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output, perform};
 use super::{Trouble, files};
-use crate::experiments::compare::measure::{Measure, Protocol, Trial, Values};
+use crate::experiments::compare::measure::{Measure, Protocol, Stage, Trial, Values};
 use crate::experiments::compare::measures;
 use outcome::Outcome;
 
+const TOO_FEW: &str = "the cluster is too small to split into quarters";
+
 /// The method, printed with the results.
 const NOTES: &str = "\
-All protocols run on the same simulated LAN. rumord uses Config::lan. foca 2.0 uses
+All protocols run on the same network. Protocol settings apply to rumord only. foca 2.0 uses
 Config::new_lan(members), auto-renewing identities and the postcard codec. Lifeguard uses
 memberlist's settings and SWIM follows its paper; both omit TCP pings, and their bytes are estimated.
 The last column is computed from the SWIM paper's formulas, with Lifeguard's timeout.
@@ -31,13 +34,8 @@ T_D is detection time, T_MR the time between mistakes, T_M their duration and P_
 ";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
+#[command(mut_args(defaults("10,100", "0,0.1")))]
 pub struct CompareArguments {
-    /// Cluster sizes of 4 or more, such as 10,100,1000
-    #[arg(long, value_parser = members, value_delimiter = ',', default_value = "10,100")]
-    nodes: Vec<usize>,
-    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
-    #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0,0.1")]
-    loss: Vec<f64>,
     /// Measures to take, such as change,crash [default: all]
     #[arg(long, value_parser = measure, value_delimiter = ',')]
     measures: Vec<String>,
@@ -51,12 +49,27 @@ pub struct CompareArguments {
     #[arg(long)]
     #[serde(skip)]
     speed: bool,
+    #[command(flatten)]
+    #[serde(flatten)]
+    conditions: Conditions,
 }
 
 /// Measures every protocol and prints the results side by side.
 pub fn compare(arguments: &CompareArguments, out: &mut impl Write) -> Result<(), Trouble> {
     if arguments.speed {
-        return speed::print(&arguments.nodes, arguments.runs, arguments.seeded.seed, out);
+        let conditions = &arguments.conditions;
+        if !conditions.environment.is_default() {
+            let text = "--speed simulates the default LAN; give only --nodes, --runs and --seed";
+            return Err(Trouble::Usage(text.to_owned()));
+        }
+        conditions.require_nodes(4, TOO_FEW)?;
+        conditions.concurrency(0)?;
+        return speed::print(
+            &conditions.nodes,
+            arguments.runs,
+            arguments.seeded.seed,
+            out,
+        );
     }
     perform(arguments, out)
 }
@@ -78,13 +91,24 @@ impl Measurement for CompareArguments {
         &self.seeded.running
     }
 
+    fn conditions(&self) -> Option<&Conditions> {
+        Some(&self.conditions)
+    }
+
+    fn changing(&self) -> usize {
+        usize::MAX
+    }
+
     fn runs(&self) -> Result<Vec<Job>, Trouble> {
-        let kinds =
-            self.nodes.len() * self.loss.len() * self.measures().len() * Protocol::ALL.len();
+        self.conditions.require_nodes(4, TOO_FEW)?;
+        let kinds = self.conditions.nodes.len()
+            * self.conditions.loss.len()
+            * self.measures().len()
+            * Protocol::ALL.len();
         let seeds = self.seeded.seeds(self.runs, kinds)?;
         let mut jobs = Vec::new();
-        for &nodes in &self.nodes {
-            for &loss in &self.loss {
+        for &nodes in &self.conditions.nodes {
+            for &loss in &self.conditions.loss {
                 for measure in self.measures() {
                     for protocol in Protocol::ALL {
                         jobs.extend(seeds.iter().map(|&seed| Job {
@@ -100,7 +124,8 @@ impl Measurement for CompareArguments {
     }
 
     fn measure(&self, job: &Job) -> Values {
-        job.measure.of(job.protocol, &job.trial)
+        let mut stage = Stage::settled(&self.conditions.environment, job.protocol, &job.trial);
+        (job.measure.take)(&mut stage)
     }
 
     /// A table for each size and loss.
@@ -113,15 +138,16 @@ impl Measurement for CompareArguments {
         };
         let outcomes: Vec<Outcome> = found.iter().map(outcome).collect();
         write!(output.text, "{NOTES}")?;
-        for &nodes in &self.nodes {
-            for &loss in &self.loss {
+        for &nodes in &self.conditions.nodes {
+            for &loss in &self.conditions.loss {
                 let (place, measures) = ((nodes, loss), self.measures());
                 table::print(place, self.runs, &measures, &outcomes, output.text)?;
             }
         }
         let records: Vec<Value> = outcomes.iter().map(Outcome::record).collect();
-        files::write(output.directory, "compare.jsonl", &files::lines(&records))?;
-        let picture = chart::chart(&self.nodes, self.loss[0], &outcomes).draw();
+        files::export(output.directory, "compare", &records)?;
+        let picture =
+            chart::chart(&self.conditions.nodes, self.conditions.loss[0], &outcomes).draw();
         files::write(output.directory, "compare.svg", &picture)
     }
 

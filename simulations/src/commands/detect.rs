@@ -12,30 +12,21 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::cell::Cell;
-use super::arguments::{
-    Running, Seeded, Sizes, detector, detectors, loss, positive_seconds, profile,
-};
+use super::arguments::{Running, Seeded, detector, detectors, positive_seconds};
+use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::compare::contender::Profile;
-use crate::experiments::detect::{Course, Finding, Watchfulness, detect};
+use crate::experiments::detect::{Course, Finding, Watchfulness, detect_in};
 use crate::net::link::LOSS_GOOD;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
+#[command(mut_args(defaults("128", "0")))]
 pub struct DetectArguments {
-    /// Cluster sizes, such as 2,20,128, or 16..4096 to double from 16
-    #[arg(long, default_value = "128")]
-    nodes: Sizes,
-    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
-    #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0")]
-    loss: Vec<f64>,
     /// Mean length of loss bursts in seconds; each link direction loses 90 % of packets during a
     /// burst and 1 % otherwise [default: independent loss]
     #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
     burst: Option<f64>,
-    /// Protocol settings and link latency: local, lan or wan
-    #[arg(long, value_parser = profile, default_value = "lan")]
-    profile: String,
     /// Number of runs, each with a new cluster
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
@@ -58,6 +49,9 @@ pub struct DetectArguments {
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
+    #[command(flatten)]
+    #[serde(flatten)]
+    conditions: Conditions,
 }
 
 impl Measurement for DetectArguments {
@@ -69,17 +63,25 @@ impl Measurement for DetectArguments {
         &self.seeded.running
     }
 
+    fn conditions(&self) -> Option<&Conditions> {
+        Some(&self.conditions)
+    }
+
+    fn changing(&self) -> usize {
+        (self.crashes as usize).saturating_mul(self.together as usize)
+    }
+
     fn runs(&self) -> Result<Vec<Watchfulness>, Trouble> {
         self.check()?;
-        let kinds = self.nodes.0.len() * self.loss.len() * self.detector.len();
+        let kinds = self.conditions.nodes.len() * self.conditions.loss.len() * self.detector.len();
         let seeds = self.seeded.seeds(self.runs, kinds)?;
         let mut runs = Vec::new();
-        for &nodes in &self.nodes.0 {
-            for &loss in &self.loss {
+        for &nodes in &self.conditions.nodes {
+            for &loss in &self.conditions.loss {
                 for protocol in detectors(&self.detector) {
                     runs.extend(seeds.iter().map(|&seed| Watchfulness {
                         protocol,
-                        profile: self.profile(),
+                        profile: Profile::of(&self.conditions.environment),
                         nodes,
                         loss,
                         burst: self.burst.map(Duration::from_secs_f64),
@@ -93,7 +95,7 @@ impl Measurement for DetectArguments {
     }
 
     fn measure(&self, what: &Watchfulness) -> Finding {
-        detect(what)
+        detect_in(&self.conditions.environment, what)
     }
 
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
@@ -102,10 +104,9 @@ impl Measurement for DetectArguments {
             table::print(cell, output.text)?;
         }
         let records: Vec<Value> = found.iter().map(cell::run_record).collect();
-        files::write(output.directory, "detect.jsonl", &files::lines(&records))?;
+        files::export(output.directory, "detect", &records)?;
         let records: Vec<Value> = cells.iter().map(Cell::record).collect();
-        let lines = files::lines(&records);
-        files::write(output.directory, "detect-cells.jsonl", &lines)?;
+        files::export(output.directory, "detect-cells", &records)?;
         for (name, chart) in chart::charts(&cells) {
             files::write(output.directory, name, &chart.draw())?;
         }
@@ -114,7 +115,10 @@ impl Measurement for DetectArguments {
 
     fn broken(&self, found: &[Run]) -> Vec<String> {
         let cells = self.cells(found);
-        cells.iter().flat_map(bounds::broken).collect()
+        cells
+            .iter()
+            .flat_map(|cell| bounds::broken(cell, &self.conditions.environment))
+            .collect()
     }
 }
 
@@ -123,16 +127,11 @@ pub type Run = (Watchfulness, Finding);
 
 impl DetectArguments {
     fn check(&self) -> Result<(), Trouble> {
-        let together = self.together as usize;
-        if self.nodes.0.iter().any(|&nodes| nodes <= together) {
-            let least = together + 1;
-            let text = format!(
-                "no member would survive to detect the crash; give --nodes {least} or more"
-            );
-            return Err(Trouble::Usage(text));
-        }
+        let reason = "no member would survive to detect the crash";
+        self.conditions
+            .require_nodes(self.together as usize + 1, reason)?;
         let mild = |&&loss: &&f64| loss > 0.0 && loss <= LOSS_GOOD;
-        if let (Some(_), Some(loss)) = (self.burst, self.loss.iter().find(mild)) {
+        if let (Some(_), Some(loss)) = (self.burst, self.conditions.loss.iter().find(mild)) {
             let text = format!(
                 "loss {loss} is too low for bursts, which lose {LOSS_GOOD} in between; give \
                  a higher --loss, or no --burst"
@@ -140,10 +139,6 @@ impl DetectArguments {
             return Err(Trouble::Usage(text));
         }
         Ok(())
-    }
-
-    fn profile(&self) -> Profile {
-        Profile::from_word(&self.profile).unwrap_or(Profile::Lan)
     }
 
     fn course(&self) -> Course {

@@ -4,10 +4,11 @@ use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::arguments::{Running, Seeded, loss};
+use super::arguments::{Running, Seeded};
+use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
-use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread};
+use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread_in};
 use crate::report::fit::Sample;
 
 /// Bounds on the median latency in milliseconds, by maximum loss rate.
@@ -18,19 +19,17 @@ const BYTES_MEAN_MAX: f64 = 10_000.0;
 const PROMISED_NODES: usize = 1000;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
+#[command(mut_args(defaults("1000", "0,0.1,0.3")))]
 pub struct EventsArguments {
-    /// Cluster size, 2 to 100000
-    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(2..=100_000))]
-    nodes: u32,
-    /// Packet loss rates from 0 to 0.9, such as 0,0.1,0.3
-    #[arg(long, value_parser = loss, value_delimiter = ',', default_value = "0,0.1,0.3")]
-    loss: Vec<f64>,
-    /// Runs per loss rate, each with a new cluster
+    /// Runs per size and loss rate, each with a new cluster
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u64).range(1..))]
     runs: u64,
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
+    #[command(flatten)]
+    #[serde(flatten)]
+    conditions: Conditions,
 }
 
 impl Measurement for EventsArguments {
@@ -42,10 +41,17 @@ impl Measurement for EventsArguments {
         &self.seeded.running
     }
 
+    fn conditions(&self) -> Option<&Conditions> {
+        Some(&self.conditions)
+    }
+
     fn runs(&self) -> Result<Vec<Trial>, Trouble> {
-        let seeds = self.seeded.seeds(self.runs, self.loss.len())?;
-        let nodes = self.nodes as usize;
-        let trials = self.loss.iter().flat_map(|&loss| {
+        self.conditions
+            .require_nodes(2, "an event needs a receiver")?;
+        let seeds = self
+            .seeded
+            .seeds(self.runs, self.conditions.grid().count())?;
+        let trials = self.conditions.grid().flat_map(|(nodes, loss)| {
             let trial = move |&seed: &u64| Trial { nodes, loss, seed };
             seeds.iter().map(trial)
         });
@@ -53,42 +59,44 @@ impl Measurement for EventsArguments {
     }
 
     fn measure(&self, trial: &Trial) -> Spread {
-        spread(trial)
+        spread_in(&self.conditions.environment, trial)
     }
 
     fn report(&self, found: &[(Trial, Spread)], output: &mut Output) -> Result<(), Trouble> {
         let cells = self.cells(found);
-        writeln!(
-            output.text,
-            "time until all {} members acknowledge one event\n\
-             {:>6} {:>5} {:>9} {:>9} {:>7} {:>7} {:>10} {:>10} {:>6}",
-            self.nodes,
-            "loss",
-            "runs",
-            "p50 ms",
-            "max ms",
-            "asked",
-            "acks",
-            "B/node",
-            "busiest",
-            "failed"
-        )?;
-        for cell in &cells {
-            let [half, most] = [0.5, 1.0].map(|share| cell.times.quantile(share));
+        for cells in cells.chunk_by(|one, other| one.nodes == other.nodes) {
             writeln!(
                 output.text,
-                "{:>5}% {:>5} {half:>9.1} {most:>9.1} {:>7.1} {:>7.1} {:>10.0} {:>10} {:>6}",
-                cell.loss * 100.0,
-                cell.runs,
-                cell.asked,
-                cell.acks,
-                cell.bytes_mean,
-                cell.bytes_busiest,
-                cell.failed
+                "time until all {} members acknowledge one event\n\
+             {:>6} {:>5} {:>9} {:>9} {:>7} {:>7} {:>10} {:>10} {:>6}",
+                cells[0].nodes,
+                "loss",
+                "runs",
+                "p50 ms",
+                "max ms",
+                "asked",
+                "acks",
+                "B/node",
+                "busiest",
+                "failed"
             )?;
+            for cell in cells {
+                let [half, most] = [0.5, 1.0].map(|share| cell.times.quantile(share));
+                writeln!(
+                    output.text,
+                    "{:>5}% {:>5} {half:>9.1} {most:>9.1} {:>7.1} {:>7.1} {:>10.0} {:>10} {:>6}",
+                    cell.loss * 100.0,
+                    cell.runs,
+                    cell.asked,
+                    cell.acks,
+                    cell.bytes_mean,
+                    cell.bytes_busiest,
+                    cell.failed
+                )?;
+            }
         }
         let records: Vec<Value> = cells.iter().map(|cell| self.record(cell)).collect();
-        files::write(output.directory, "events.jsonl", &files::lines(&records))
+        files::export(output.directory, "events", &records)
     }
 
     fn broken(&self, found: &[(Trial, Spread)]) -> Vec<String> {
@@ -97,8 +105,9 @@ impl Measurement for EventsArguments {
     }
 }
 
-/// All runs at one loss.
+/// All runs of one size and loss.
 struct Cell {
+    nodes: usize,
     loss: f64,
     runs: usize,
     times: Sample,
@@ -111,16 +120,18 @@ struct Cell {
 
 impl EventsArguments {
     fn cells(&self, found: &[(Trial, Spread)]) -> Vec<Cell> {
-        let at = |&loss: &f64| {
-            let of_loss = found.iter().filter(|(trial, _)| trial.loss == loss);
+        let at = |(nodes, loss)| {
+            let of_loss = found
+                .iter()
+                .filter(|(trial, _)| (trial.nodes, trial.loss) == (nodes, loss));
             let runs: Vec<&Spread> = of_loss.map(|(_, spread)| spread).collect();
-            (!runs.is_empty()).then(|| cell(loss, &runs))
+            (!runs.is_empty()).then(|| cell(nodes, loss, &runs))
         };
-        self.loss.iter().filter_map(at).collect()
+        self.conditions.grid().filter_map(at).collect()
     }
 
     fn broken_in(&self, cell: &Cell) -> Vec<String> {
-        let (nodes, percent) = (self.nodes, cell.loss * 100.0);
+        let (nodes, percent) = (cell.nodes, cell.loss * 100.0);
         let mut broken = Vec::new();
         if cell.failed > 0 {
             broken.push(format!(
@@ -129,7 +140,7 @@ impl EventsArguments {
                 KNOWN_LATEST.as_secs()
             ));
         }
-        if nodes as usize > PROMISED_NODES {
+        if nodes > PROMISED_NODES || !self.conditions.environment.is_default() {
             return broken;
         }
         let median = cell.times.quantile(0.5);
@@ -151,7 +162,7 @@ impl EventsArguments {
 
     fn record(&self, cell: &Cell) -> Value {
         json!({
-            "nodes": self.nodes,
+            "nodes": cell.nodes,
             "loss": cell.loss,
             "seed": self.seeded.seed,
             "runs": cell.runs,
@@ -166,11 +177,12 @@ impl EventsArguments {
     }
 }
 
-fn cell(loss: f64, runs: &[&Spread]) -> Cell {
+fn cell(nodes: usize, loss: f64, runs: &[&Spread]) -> Cell {
     let count = runs.len() as f64;
     let mean = |of: &dyn Fn(&Spread) -> f64| runs.iter().map(|it| of(it)).sum::<f64>() / count;
     let times: Vec<f64> = runs.iter().filter_map(|it| it.milliseconds).collect();
     Cell {
+        nodes,
         loss,
         runs: runs.len(),
         failed: runs.len() - times.len(),

@@ -28,7 +28,10 @@ pub struct ExchangeArguments {
 /// Syncs two differing tables and prints the traffic.
 pub fn exchange_tables(arguments: &ExchangeArguments, out: &mut impl Write) -> Result<(), Trouble> {
     let members = arguments.members as usize;
-    writeln!(out, "two members with {members} records each")?;
+    writeln!(
+        out,
+        "two members with {members} records each, profile lan, 250µs one way, no loss"
+    )?;
     writeln!(
         out,
         "{:>9} {:>8} {:>8} {:>10} {:>8} {:>8} {:>9} {:>10}",

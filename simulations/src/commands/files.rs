@@ -1,14 +1,33 @@
 //! Files that commands write into the directory of `--out`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+
+use serde_json::Value;
 
 use super::Trouble;
 
 /// Creates `directory` up front, so that a permission error does not waste a long run.
 pub fn prepare(directory: Option<&Path>) -> Result<(), Trouble> {
-    directory.map_or(Ok(()), |path| fs::create_dir_all(path).map_err(told(path)))
+    let directory = directory.and_then(|path| {
+        if is_page(path) {
+            path.parent()
+        } else {
+            Some(path)
+        }
+    });
+    directory.map_or(Ok(()), |path| {
+        fs::create_dir_all(path).map_err(file_error(path))
+    })
+}
+
+/// Whether `--out` names an HTML file instead of a directory.
+pub fn is_page(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension == "html")
+        && !path.is_dir()
 }
 
 /// Atomically writes the file `name` in `directory`. Does nothing without a directory.
@@ -16,10 +35,10 @@ pub fn write(directory: Option<&Path>, name: &str, text: &str) -> Result<(), Tro
     let Some(directory) = directory else {
         return Ok(());
     };
-    fs::create_dir_all(directory).map_err(told(directory))?;
+    fs::create_dir_all(directory).map_err(file_error(directory))?;
     let (path, part) = (directory.join(name), directory.join(format!("{name}.part")));
-    write_through(&part, text).map_err(told(&part))?;
-    fs::rename(&part, &path).map_err(told(&path))
+    write_through(&part, text).map_err(file_error(&part))?;
+    fs::rename(&part, &path).map_err(file_error(&path))
 }
 
 /// Writes and syncs a file, so that a later rename cannot overtake the data.
@@ -29,26 +48,77 @@ fn write_through(path: &Path, text: &str) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn told(path: &Path) -> impl FnOnce(std::io::Error) -> Trouble {
+fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> Trouble {
     let path = path.to_owned();
     move |error| Trouble::File(path, error)
 }
 
 /// One value per line.
-pub fn lines(values: &[serde_json::Value]) -> String {
+pub fn lines(values: &[Value]) -> String {
     values.iter().map(|value| format!("{value}\n")).collect()
+}
+
+/// Writes `records` to `{stem}.jsonl` and `{stem}.csv`.
+pub fn export(directory: Option<&Path>, stem: &str, records: &[Value]) -> Result<(), Trouble> {
+    if directory.is_none() {
+        return Ok(());
+    }
+    write(directory, &format!("{stem}.jsonl"), &lines(records))?;
+    write(directory, &format!("{stem}.csv"), &csv(records)?)
+}
+
+/// Formats records as CSV. Nested objects become columns such as `deaths.mistakes`.
+pub fn csv(records: &[Value]) -> std::io::Result<String> {
+    let rows: Vec<BTreeMap<String, String>> = records
+        .iter()
+        .map(|record| cells("", record).into_iter().collect())
+        .collect();
+    let columns: BTreeSet<&String> = rows.iter().flat_map(BTreeMap::keys).collect();
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    if !columns.is_empty() {
+        writer.write_record(&columns)?;
+    }
+    for row in &rows {
+        writer.write_record(
+            columns
+                .iter()
+                .map(|&name| row.get(name).map_or("", String::as_str)),
+        )?;
+    }
+    writer.flush()?;
+    Ok(String::from_utf8_lossy(writer.get_ref()).into_owned())
+}
+
+fn cells(column: &str, value: &Value) -> Vec<(String, String)> {
+    let text = match value {
+        Value::Object(fields) => {
+            let dot = if column.is_empty() { "" } else { "." };
+            return fields
+                .iter()
+                .flat_map(|(key, value)| cells(&format!("{column}{dot}{key}"), value))
+                .collect();
+        }
+        Value::Null => String::new(),
+        // A spreadsheet would evaluate such text as a formula.
+        Value::String(text) if text.starts_with(['=', '+', '-', '@']) => format!("'{text}"),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    vec![(column.to_owned(), text)]
 }
 
 /// Reads a file.
 pub fn read(path: &Path) -> Result<String, Trouble> {
-    fs::read_to_string(path).map_err(told(path))
+    fs::read_to_string(path).map_err(file_error(path))
 }
 
 /// The sorted entries of a directory.
 pub fn list(directory: &Path) -> Result<Vec<PathBuf>, Trouble> {
-    let entries = fs::read_dir(directory).map_err(told(directory))?;
+    let entries = fs::read_dir(directory).map_err(file_error(directory))?;
     let paths = entries.map(|entry| Ok(entry?.path()));
-    let mut paths: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(told(directory))?;
+    let mut paths: Vec<PathBuf> = paths
+        .collect::<Result<_, _>>()
+        .map_err(file_error(directory))?;
     paths.sort();
     Ok(paths)
 }

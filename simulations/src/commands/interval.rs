@@ -7,12 +7,13 @@ use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::arguments::{Running, Seeded, anomaly, cluster, detector, detectors};
+use super::arguments::{Running, Seeded, anomaly, detector, detectors};
+use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
-use crate::experiments::interval::{Anomaly, Experiment, Finding, interval};
+use crate::experiments::interval::{Anomaly, Experiment, Finding, interval_in};
 use crate::report::fit::Sample;
 use crate::report::svg::{Chart, Series, Shape};
 
@@ -31,10 +32,8 @@ and 25, with 110.6 % of SWIM's messages and 98.0 % of its bytes
 ";
 
 #[derive(Debug, Args, Serialize, Deserialize)]
+#[command(mut_args(defaults("128", "0")))]
 pub struct IntervalArguments {
-    /// Cluster size
-    #[arg(long, value_parser = cluster, default_value_t = 128)]
-    nodes: usize,
     /// Numbers of slow members (C in the paper), such as 1,4
     #[arg(long, value_delimiter = ',', default_value = "1,4,8,16,32")]
     slow: Vec<usize>,
@@ -65,29 +64,78 @@ pub struct IntervalArguments {
     #[command(flatten)]
     #[serde(flatten)]
     seeded: Seeded,
+    #[command(flatten)]
+    #[serde(flatten)]
+    conditions: Conditions,
 }
 
-type Run = (Experiment, Finding);
+/// An experiment and its loss rate.
+type Trial = (Experiment, f64);
+type Run = (Trial, Finding);
 
 impl Measurement for IntervalArguments {
     const NAME: &'static str = "interval";
-    type Run = Experiment;
+    type Run = Trial;
     type Finding = Finding;
 
     fn running(&self) -> &Running {
         &self.seeded.running
     }
 
-    fn runs(&self) -> Result<Vec<Experiment>, Trouble> {
-        if let Some(slow) = self.slow.iter().find(|&&slow| slow + 2 > self.nodes) {
+    fn conditions(&self) -> Option<&Conditions> {
+        Some(&self.conditions)
+    }
+
+    fn changing(&self) -> usize {
+        self.slow.iter().copied().max().unwrap_or(0)
+    }
+
+    fn runs(&self) -> Result<Vec<Trial>, Trouble> {
+        let mut trials = Vec::new();
+        for (nodes, loss) in self.conditions.grid() {
+            trials.extend(self.experiments(nodes)?.into_iter().map(|it| (it, loss)));
+        }
+        Ok(trials)
+    }
+
+    fn measure(&self, (experiment, loss): &Trial) -> Finding {
+        interval_in(&self.conditions.environment, *loss, experiment)
+    }
+
+    fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
+        let cells = cells(found);
+        for group in cells.chunk_by(|a, b| (a.what.nodes, a.loss) == (b.what.nodes, b.loss)) {
+            self.print(group, output)?;
+        }
+        write!(output.text, "{PAPER}")?;
+        let records: Vec<Value> = found.iter().map(record).collect();
+        files::export(output.directory, "interval", &records)?;
+        files::write(
+            output.directory,
+            "interval.svg",
+            &chart(&self.slow, &cells).draw(),
+        )
+    }
+
+    fn broken(&self, found: &[Run]) -> Vec<String> {
+        let default = self.conditions.environment.is_default();
+        cells(found)
+            .iter()
+            .flat_map(|cell| cell.broken(default))
+            .collect()
+    }
+}
+
+impl IntervalArguments {
+    fn experiments(&self, nodes: usize) -> Result<Vec<Experiment>, Trouble> {
+        if let Some(slow) = self.slow.iter().find(|slow| slow.saturating_add(2) > nodes) {
             let text = format!(
-                "{slow} of {} members cannot be slow: two must be left; give a smaller --slow",
-                self.nodes
+                "{slow} of {nodes} members cannot be slow: two must be left; give a smaller --slow"
             );
             return Err(Trouble::Usage(text));
         }
         let grid = self.length.len() * self.between.len() * self.slow.len();
-        let repeats = self.anomaly.len() * self.detector.len();
+        let repeats = self.anomaly.len() * self.detector.len() * self.conditions.grid().count();
         // Each combination has seeds of its own, and every detector the same ones.
         let count = self.runs.saturating_mul(grid as u64);
         let seeds = self.seeded.seeds(count, repeats)?;
@@ -107,7 +155,7 @@ impl Measurement for IntervalArguments {
                             .map(|&seed| Experiment {
                                 protocol,
                                 anomaly,
-                                nodes: self.nodes,
+                                nodes,
                                 slow,
                                 length: Duration::from_millis(length),
                                 between: Duration::from_millis(between),
@@ -122,11 +170,8 @@ impl Measurement for IntervalArguments {
         Ok(runs)
     }
 
-    fn measure(&self, what: &Experiment) -> Finding {
-        interval(what)
-    }
-
-    fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
+    /// Prints the table of one size and loss.
+    fn print(&self, cells: &[Cell], output: &mut Output) -> Result<(), Trouble> {
         let together = if self.apart {
             "independently"
         } else {
@@ -134,9 +179,11 @@ impl Measurement for IntervalArguments {
         };
         writeln!(
             output.text,
-            "some of {} members stall {together} for {} s; FP: false deaths, FP-: false \
+            "some of {} members stall {together} for {} s, loss {} %; FP: false deaths, FP-: false \
              deaths of members that never stalled",
-            self.nodes, self.lasting
+            cells[0].what.nodes,
+            self.lasting,
+            cells[0].loss * 100.0
         )?;
         writeln!(
             output.text,
@@ -156,22 +203,9 @@ impl Measurement for IntervalArguments {
             "datagrams",
             "bytes"
         )?;
-        for cell in cells(found) {
-            cell.print(output.text)?;
-        }
-        write!(output.text, "{PAPER}")?;
-        let records: Vec<Value> = found.iter().map(record).collect();
-        files::write(output.directory, "interval.jsonl", &files::lines(&records))?;
-        let picture = chart(self.nodes, &self.slow, &cells(found)).draw();
-        files::write(output.directory, "interval.svg", &picture)
+        cells.iter().try_for_each(|cell| cell.print(output.text))
     }
 
-    fn broken(&self, found: &[Run]) -> Vec<String> {
-        cells(found).iter().flat_map(Cell::broken).collect()
-    }
-}
-
-impl IntervalArguments {
     /// Every combination of C, D and I.
     fn grid(&self) -> impl Iterator<Item = (usize, u64, u64)> {
         let of_length = |&slow: &usize, &length: &u64| {
@@ -186,22 +220,20 @@ impl IntervalArguments {
     }
 }
 
-/// Runs with the same detector, anomaly and number of slow members.
+/// Runs with the same size, loss, detector, anomaly and number of slow members.
 struct Cell<'a> {
     what: Experiment,
+    loss: f64,
     runs: &'a [Run],
 }
 
 fn cells(found: &[Run]) -> Vec<Cell<'_>> {
-    let kind = |what: &Experiment| (what.anomaly, what.protocol, what.slow);
+    let kind = |&(what, loss): &Trial| (what.nodes, loss, what.anomaly, what.protocol, what.slow);
     let chunks = found.chunk_by(|(one, _), (other, _)| kind(one) == kind(other));
-    let cell = |runs: &'_ [Run]| runs.first().map(|(what, _)| *what);
     chunks
-        .filter_map(|runs| {
-            Some(Cell {
-                what: cell(runs)?,
-                runs,
-            })
+        .map(|runs| {
+            let ((what, loss), _) = runs[0];
+            Cell { what, loss, runs }
         })
         .collect()
 }
@@ -248,8 +280,8 @@ impl Cell<'_> {
         Ok(())
     }
 
-    /// Describes every violated bound.
-    fn broken(&self) -> Vec<String> {
+    /// Describes every violated bound. The time bound applies to the lossless default LAN.
+    fn broken(&self, default_lan: bool) -> Vec<String> {
         if self.what.protocol != Protocol::Rumord {
             return Vec::new();
         }
@@ -263,16 +295,14 @@ impl Cell<'_> {
         if self.missed() > 0 {
             broken.push(format!("{} crashes were missed", self.missed()));
         }
-        broken.extend(self.late());
+        broken.extend(self.late().filter(|_| default_lan && self.loss == 0.0));
         let place = format!("{} slow by {}", self.what.slow, self.what.anomaly.as_str());
         broken
             .iter()
             .map(|what| format!("{place}: {what}"))
             .collect()
     }
-}
 
-impl Cell<'_> {
     /// Checks the time to the first verdict.
     fn late(&self) -> Option<String> {
         let (declared, config) = (self.declared(), Profile::Lan.config());
@@ -284,11 +314,12 @@ impl Cell<'_> {
     }
 }
 
-fn record((what, finding): &Run) -> Value {
+fn record(((what, loss), finding): &Run) -> Value {
     json!({
         "detector": what.protocol.word(),
         "anomaly": what.anomaly.as_str(),
         "nodes": what.nodes,
+        "loss": loss,
         "slow": what.slow,
         "length_seconds": what.length.as_secs_f64(),
         "between_seconds": what.between.as_secs_f64(),
@@ -307,11 +338,13 @@ fn record((what, finding): &Run) -> Value {
 }
 
 /// FP- against the number of slow members.
-fn chart(nodes: usize, slow: &[usize], cells: &[Cell]) -> Chart {
+fn chart(slow: &[usize], cells: &[Cell]) -> Chart {
     let mut lines: Vec<(String, Vec<(f64, f64)>)> = Vec::new();
     for cell in cells {
         let name = format!(
-            "{}, {}",
+            "{} members, loss {} %, {}, {}",
+            cell.what.nodes,
+            cell.loss * 100.0,
             cell.what.protocol.word(),
             cell.what.anomaly.as_str()
         );
@@ -330,7 +363,7 @@ fn chart(nodes: usize, slow: &[usize], cells: &[Cell]) -> Chart {
         shape: Shape::Line(points),
     });
     Chart {
-        title: format!("False deaths of healthy members, cluster of {nodes}"),
+        title: "False deaths of healthy members".to_owned(),
         across: "slow members".to_owned(),
         up: "per run".to_owned(),
         marks: slow.iter().map(mark).collect(),

@@ -9,8 +9,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::arguments::Running;
+use super::conditions::Conditions;
 use super::progress::Progress;
 use super::{Trouble, files};
+use crate::environment::Environment;
 use crate::parallel::in_order;
 
 /// Where a report goes.
@@ -19,6 +21,18 @@ pub struct Output<'a> {
     pub text: &'a mut dyn Write,
     /// The directory for files; none are written without one.
     pub directory: Option<&'a Path>,
+}
+
+impl Output<'_> {
+    /// Prints the assumptions behind the results, and saves them beside the exported data.
+    pub fn state_assumptions(&mut self, environment: &Environment) -> Result<(), Trouble> {
+        let mut text = "assumptions\n".to_owned();
+        for (topic, statement) in environment.assumptions() {
+            text += &format!("  {topic:<9} {statement}\n");
+        }
+        self.text.write_all(text.as_bytes())?;
+        files::write(self.directory, "assumptions.txt", &text)
+    }
 }
 
 /// A measuring command. Its arguments determine all runs, and the report depends only on the
@@ -33,6 +47,16 @@ pub trait Measurement: Serialize + DeserializeOwned + Sync {
 
     /// Execution options, which never affect results.
     fn running(&self) -> &Running;
+
+    /// The simulated conditions; `None` if each run draws its own.
+    fn conditions(&self) -> Option<&Conditions> {
+        None
+    }
+
+    /// The number of members that change status in one run, for the memory estimate.
+    fn changing(&self) -> usize {
+        1
+    }
 
     /// All runs, in the order of the report.
     ///
@@ -75,20 +99,38 @@ pub fn perform<M: Measurement>(measurement: &M, text: &mut dyn Write) -> Result<
     let found = measure(measurement, measurement.runs()?, |run, finding| {
         measurement.show(run, finding, &mut output)
     })?;
-    measurement.report(&found, &mut output)?;
-    judge(measurement, &found)
+    conclude(measurement, &found, &mut output)
+}
+
+/// Prints the report and its assumptions, and checks the bounds.
+///
+/// # Errors
+/// A bound was violated, or IO failed.
+pub fn conclude<M: Measurement>(
+    measurement: &M,
+    found: &[Found<M>],
+    output: &mut Output,
+) -> Result<(), Trouble> {
+    measurement.report(found, output)?;
+    if let Some(conditions) = measurement.conditions() {
+        output.state_assumptions(&conditions.environment)?;
+    }
+    judge(measurement, found)
 }
 
 /// Executes `runs` and passes each result to `show` in order.
 ///
 /// # Errors
-/// The first error from `show`.
+/// A run would not fit in memory, or `show` failed.
 pub fn measure<M: Measurement>(
     measurement: &M,
     runs: Vec<M::Run>,
     mut show: impl FnMut(&M::Run, &M::Finding) -> Result<(), Trouble>,
 ) -> Result<Vec<Found<M>>, Trouble> {
-    let threads = measurement.running().threads;
+    let mut threads = measurement.running().threads;
+    if let Some(conditions) = measurement.conditions() {
+        threads = threads.min(conditions.concurrency(measurement.changing())?);
+    }
     let progress = Progress::of(M::NAME, runs.len());
     let mut findings = Vec::with_capacity(runs.len());
     let mut shown = Ok(());

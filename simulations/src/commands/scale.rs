@@ -1,22 +1,24 @@
 //! The `scale` command.
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use serde_json::json;
 
-use super::Trouble;
-use super::arguments::{cluster, gibibytes};
-use crate::experiments::scale::{Scale, scale};
+use super::arguments::gibibytes;
+use super::conditions::{Conditions, defaults};
+use super::measurement::Output;
+use super::{Trouble, files};
+use crate::experiments::scale::{Scale, detection_time, scale_in};
 
 const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 
 #[derive(Debug, Args)]
+#[command(mut_args(defaults("16384", "0")))]
 pub struct ScaleArguments {
-    /// Cluster size; all members start with a full table
-    #[arg(long, value_parser = cluster, default_value_t = 16_384)]
-    nodes: usize,
-    /// Virtual seconds; a member crashes 15 seconds before the end
+    /// Virtual seconds; a member crashes shortly before the end
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(16..=1_000_000))]
     seconds: u64,
     /// Random seed
@@ -25,23 +27,62 @@ pub struct ScaleArguments {
     /// Fail if peak memory exceeds this many GiB
     #[arg(long, value_parser = gibibytes)]
     memory_max: Option<f64>,
+    /// Directory for results (JSON Lines and CSV)
+    #[arg(long)]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    conditions: Conditions,
 }
 
-/// Runs one large cluster and prints its machine-dependent time and memory use.
-pub fn scale_one(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Trouble> {
-    let ScaleArguments { nodes, seconds, .. } = *arguments;
-    if nodes < 3 {
-        let text = "two members must survive the crash; give --nodes 3 or more".to_owned();
-        return Err(Trouble::Usage(text));
+/// Runs one cluster at a time and prints its machine-dependent time and memory use.
+pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Trouble> {
+    let (conditions, directory) = (&arguments.conditions, arguments.out.as_deref());
+    let environment = &conditions.environment;
+    conditions.require_nodes(3, "two members must survive the crash")?;
+    conditions.concurrency(1)?;
+    files::prepare(directory)?;
+    let seconds = arguments
+        .seconds
+        .max(detection_time(environment).as_secs() + 1);
+    // Peak memory is per process, so smaller clusters must run first.
+    let mut grid: Vec<_> = conditions.grid().collect();
+    grid.sort_by_key(|&(nodes, _)| nodes);
+    let (mut records, mut verdict) = (Vec::new(), Ok(()));
+    for (nodes, loss) in grid {
+        let found = scale_in(
+            environment,
+            nodes,
+            loss,
+            Duration::from_secs(seconds),
+            arguments.seed,
+        );
+        let percent = loss * 100.0;
+        writeln!(
+            out,
+            "{nodes} members, {seconds} virtual seconds, one crash, loss {percent} %"
+        )?;
+        print(nodes, seconds, &found, out)?;
+        records.push(json!({
+            "nodes": nodes,
+            "loss": loss,
+            "setup_seconds": found.setup,
+            "run_seconds": found.wall,
+            "events": found.events,
+            "peak_bytes": found.peak,
+            "detected_seconds": found.buried,
+        }));
+        verdict = verdict.and(judge(arguments, &found));
     }
-    let found = scale(nodes, Duration::from_secs(seconds), arguments.seed);
-    print(arguments, &found, out)?;
-    judge(arguments, &found)
+    files::export(directory, "scale", &records)?;
+    Output {
+        text: out,
+        directory,
+    }
+    .state_assumptions(environment)?;
+    verdict
 }
 
-fn print(arguments: &ScaleArguments, found: &Scale, out: &mut impl Write) -> Result<(), Trouble> {
-    let ScaleArguments { nodes, seconds, .. } = *arguments;
-    writeln!(out, "{nodes} members, {seconds} virtual seconds, one crash")?;
+fn print(nodes: usize, seconds: u64, found: &Scale, out: &mut impl Write) -> Result<(), Trouble> {
     let mut line = |what: &str, figure: String| writeln!(out, "  {what:<34} {figure}");
     line("setup time", format!("{:.1} s", found.setup))?;
     line("run time", format!("{:.1} s", found.wall))?;

@@ -1,24 +1,37 @@
 //! The `scenario` command.
 
 use std::io::Write;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
-use std::path::PathBuf;
 
+use super::conditions::Flags;
+use super::measurement::Output;
 use super::{Trouble, files};
-use crate::scenarios::{SCENARIOS, Scenario, Stage};
+use crate::environment::Environment;
+use crate::environment::input::Input;
+use crate::scenarios::file::{Overrides, Script};
+use crate::scenarios::{SCENARIOS, Scenario, Stage, source};
 
 #[derive(Debug, Args)]
 pub struct ScenarioArguments {
-    /// Scenario name, or `all`; omit it to list the scenarios
+    /// A TOML file, a built-in scenario, or `all`; omit it to list the built-in scenarios
     name: Option<String>,
     /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Directory for scenario.jsonl
+    /// Directory for scenario.jsonl and scenario.csv
     #[arg(long)]
     out: Option<PathBuf>,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+/// A scenario that is ready to run.
+enum Selected {
+    File(Box<Script>),
+    Coded(Scenario),
 }
 
 /// Runs one scenario, or all.
@@ -29,65 +42,95 @@ pub fn scenario(arguments: &ScenarioArguments, out: &mut impl Write) -> Result<(
         }
         return Ok(());
     };
-    let chosen: Vec<_> = SCENARIOS
-        .iter()
-        .filter(|scenario| name == "all" || scenario.name == name)
-        .collect();
-    if chosen.is_empty() {
-        let text = format!("there is no scenario {name:?}; `rumord-sim scenario` lists them");
-        return Err(Trouble::Usage(text));
-    }
+    let selected = select(name, &arguments.flags).map_err(Trouble::Usage)?;
+    let directory = arguments.out.as_deref();
+    files::prepare(directory)?;
     let (mut records, mut failed) = (Vec::new(), Vec::new());
-    for scenario in chosen {
-        let (figures, result) = play(scenario, arguments.seed);
-        print(scenario, &figures, &result, out)?;
-        let shown: serde_json::Map<_, _> = figures
-            .into_iter()
-            .map(|(what, figure)| (what, figure.into()))
-            .collect();
-        records.push(json!({
-            "scenario": scenario.name,
-            "seed": arguments.seed,
-            "figures": shown,
-            "failure": result.as_ref().err(),
-        }));
-        if let Err(reason) = result {
-            failed.push(format!("{}: {reason}", scenario.name));
+    for (name, scenario) in selected {
+        let mut stage = Stage::new(arguments.seed);
+        let (about, environment, result) = match &scenario {
+            Selected::File(script) => (
+                &*script.about,
+                script.environment.clone(),
+                script.play(&mut stage),
+            ),
+            Selected::Coded(scenario) => (
+                scenario.story,
+                Environment::default(),
+                (scenario.play)(&mut stage),
+            ),
+        };
+        let violation = stage.world.violations().first().map(ToString::to_string);
+        let failure = violation.or(result.err());
+        writeln!(out, "{name}: {about}")?;
+        for (label, figure) in &stage.figures {
+            writeln!(out, "  {label:<40} {figure}")?;
         }
+        match &failure {
+            None => writeln!(out, "  holds")?,
+            Some(reason) => writeln!(out, "  FAILED {reason}")?,
+        }
+        Output {
+            text: out,
+            directory,
+        }
+        .state_assumptions(&environment)?;
+        let figures: serde_json::Value = stage.figures.into_iter().collect();
+        records.push(json!({
+            "scenario": name,
+            "seed": arguments.seed,
+            "figures": figures,
+            "failure": failure,
+        }));
+        failed.extend(failure.map(|reason| format!("{name}: {reason}")));
     }
-    files::write(
-        arguments.out.as_deref(),
-        "scenario.jsonl",
-        &files::lines(&records),
-    )?;
+    files::export(directory, "scenario", &records)?;
     match failed.is_empty() {
         true => Ok(()),
         false => Err(Trouble::Broken(failed.join("; "))),
     }
 }
 
-type Figures = Vec<(String, String)>;
-
-fn play(scenario: &Scenario, seed: u64) -> (Figures, Result<(), String>) {
-    let mut stage = Stage::new(seed);
-    let result = (scenario.play)(&mut stage);
-    let violation = stage.world.violations().first().map(ToString::to_string);
-    (stage.figures, violation.map_or(result, Err))
-}
-
-fn print(
-    scenario: &Scenario,
-    figures: &Figures,
-    result: &Result<(), String>,
-    out: &mut impl Write,
-) -> Result<(), Trouble> {
-    writeln!(out, "{}: {}", scenario.name, scenario.story)?;
-    for (what, figure) in figures {
-        writeln!(out, "  {what:<40} {figure}")?;
+/// Finds and validates the scenarios that `name` stands for. Built-in names take precedence.
+fn select<'a>(name: &'a str, flags: &Flags) -> Result<Vec<(&'a str, Selected)>, String> {
+    let overrides = Overrides {
+        nodes: flags.sizes(),
+        loss: flags.losses(),
+        spec: flags.spec()?,
+    };
+    let parse = |input| {
+        Script::parse(&input, overrides.clone())
+            .map(Box::new)
+            .map(Selected::File)
+    };
+    let mut selected = Vec::new();
+    for scenario in SCENARIOS
+        .into_iter()
+        .filter(|it| name == "all" || name == it.name)
+    {
+        let name = scenario.name;
+        selected.push(match source(name) {
+            Some(input) => (name, parse(input)?),
+            None if *flags == Flags::default() => (name, Selected::Coded(scenario)),
+            None => {
+                return Err(format!(
+                    "{name} has a fixed cluster and network; give only --seed and --out"
+                ));
+            }
+        });
     }
-    match result {
-        Ok(()) => writeln!(out, "  holds")?,
-        Err(reason) => writeln!(out, "  FAILED {reason}")?,
+    if selected.is_empty() {
+        let path = Path::new(name);
+        if !path.exists() && path.extension().is_none() {
+            return Err(format!(
+                "there is no scenario {name:?}; `rumord-sim scenario` lists them"
+            ));
+        }
+        let stem = path
+            .file_stem()
+            .and_then(|stem| stem.to_str())
+            .unwrap_or(name);
+        selected.push((stem, parse(Input::read(path)?)?));
     }
-    Ok(())
+    Ok(selected)
 }

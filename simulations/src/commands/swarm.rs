@@ -114,7 +114,7 @@ impl Measurement for SwarmArguments {
             "{runs} runs, {failed} failed; slowest convergence {slowest:.1} s"
         )?;
         let records: Vec<Value> = found.iter().map(record).collect();
-        files::write(output.directory, "swarm.jsonl", &files::lines(&records))
+        files::export(output.directory, "swarm", &records)
     }
 
     fn broken(&self, found: &[(u64, Finding)]) -> Vec<String> {

@@ -9,9 +9,11 @@ use serde_json::{Map, Value, json};
 use super::compare::CompareArguments;
 use super::converge::ConvergeArguments;
 use super::detect::DetectArguments;
+use super::events::EventsArguments;
 use super::interval::IntervalArguments;
-use super::measurement::{Found, Measurement, Output, judge, measure};
+use super::measurement::{Found, Measurement, Output, conclude, judge, measure};
 use super::part::{self, Part};
+use super::report::ReportArguments;
 use super::shard::Shard;
 use super::swarm::SwarmArguments;
 use super::{Trouble, files};
@@ -41,6 +43,10 @@ enum Swept {
     Interval(IntervalArguments),
     /// Compare rumord with foca 2.0, Lifeguard and SWIM on the same simulated network
     Compare(CompareArguments),
+    /// Measure the latency and cost of acknowledged event delivery
+    Events(EventsArguments),
+    /// Take the measurements of the HTML report
+    Report(ReportArguments),
 }
 
 #[derive(Debug, Args)]
@@ -48,7 +54,7 @@ pub struct MergeArguments {
     /// Files written by `sweep`, or directories that contain them
     #[arg(required = true, value_name = "DIR")]
     parts: Vec<PathBuf>,
-    /// Directory for JSON Lines results and SVG charts
+    /// Directory for results (JSON Lines and CSV) and charts
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -67,6 +73,8 @@ pub fn sweep(arguments: &SweepArguments, text: &mut impl Write) -> Result<(), Tr
         Swept::Converge(command) => sweep_part(command, shard, text),
         Swept::Detect(command) => sweep_part(command, shard, text),
         Swept::Interval(command) => sweep_part(command, shard, text),
+        Swept::Events(command) => sweep_part(command, shard, text),
+        Swept::Report(command) => sweep_part(command, shard, text),
         Swept::Compare(command) => {
             command.refuse_speed()?;
             sweep_part(command, shard, text)
@@ -131,6 +139,8 @@ pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Tr
         DetectArguments::NAME => merge_parts::<DetectArguments>(&parts, &mut output),
         IntervalArguments::NAME => merge_parts::<IntervalArguments>(&parts, &mut output),
         CompareArguments::NAME => merge_parts::<CompareArguments>(&parts, &mut output),
+        EventsArguments::NAME => merge_parts::<EventsArguments>(&parts, &mut output),
+        ReportArguments::NAME => merge_parts::<ReportArguments>(&parts, &mut output),
         other => {
             let text = format!("the command {other:?} cannot be sharded; see sweep --help");
             Err(part::at(&first.path, 1, &text))
@@ -223,16 +233,19 @@ fn merge_parts<M: Measurement>(parts: &[Part], output: &mut Output) -> Result<()
     for (run, finding) in &found {
         measurement.show(run, finding, output)?;
     }
-    measurement.report(&found, output)?;
-    judge(&measurement, &found)
+    conclude(&measurement, &found, output)
 }
 
 /// Reconstructs the command from a shard's header.
 fn measurement<M: Measurement>(part: &Part) -> Result<M, Trouble> {
     let arguments = &part.header.arguments;
     let measurement = serde_json::from_value(arguments.clone()).ok();
-    // Unknown arguments show up as a difference after a round trip.
-    let known = measurement.filter(|measurement| json!(measurement) == *arguments);
+    // Unknown arguments are missing after a round trip.
+    let known = measurement.filter(|measurement| {
+        let understood = json!(measurement);
+        let mut given = arguments.as_object().into_iter().flatten();
+        given.all(|(key, _)| understood.get(key).is_some())
+    });
     known.ok_or_else(|| {
         let text = format!(
             "{arguments} are not valid arguments of {}; merge with the version that wrote them",

@@ -10,6 +10,7 @@ mod hosts;
 mod lifecycle;
 mod metadata;
 pub(crate) mod peer_cache;
+mod presets;
 mod queries;
 mod reports;
 mod restart;
@@ -149,7 +150,8 @@ pub struct World {
     /// When the clock of each process that runs reaches its deadline.
     deadlines: Deadlines,
     scheduler: cpu::Scheduler,
-    network: Network,
+    pub(crate) network: Network,
+    pub(crate) presets: presets::Presets,
     connections: Connections,
     exits: exits::Sockets,
     processes: Vec<Process>,
@@ -183,6 +185,7 @@ impl World {
             deadlines: Deadlines::default(),
             scheduler: cpu::Scheduler::default(),
             network: Network::new(options.seed, options.link),
+            presets: presets::Presets::default(),
             connections: Connections::default(),
             exits: exits::Sockets::new(options.seed),
             processes: Vec::new(),
@@ -313,6 +316,7 @@ impl World {
 
     fn execute(&mut self, id: ProcessId, command: Command<'_>) {
         let process = &mut self.processes[id.0];
+        let source = watch::Source::of(&command);
         let revision = process.node.revision();
         let acks = acks_of(&process.node);
         let local = process.clock.local(self.now);
@@ -344,7 +348,7 @@ impl World {
             self.changes += 1;
         }
         if changed {
-            self.update_watches(id);
+            self.update_watches(id, source);
         }
         if self.options.checking == Checking::Everything {
             let sound = self.checker.inspect(self.now, &self.processes[id.0]);

@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::process::ProcessId;
 use crate::engine::world::{WatchId, World};
+use crate::environment::Environment;
 use crate::experiments::settled::Settled;
+use crate::experiments::traffic::Traffic;
 
 /// Time between the end of a change and the next one: all its rounds are over.
 const GAP: Duration = Duration::from_millis(500);
@@ -19,6 +21,9 @@ pub const KNOWN_LATEST: Duration = Duration::from_secs(60);
 const POLL_MIN: Duration = Duration::from_millis(10);
 /// See [`POLL_MIN`].
 const POLL_MAX: Duration = Duration::from_millis(640);
+
+/// Rounds for which the informed members are counted.
+const ROUNDS_MAX: usize = 40;
 
 /// The dissemination mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,13 +35,21 @@ pub enum Spreader {
 }
 
 impl Spreader {
-    fn config(self) -> Config {
+    /// The length of one gossip round: the time in which a member passes a change on.
+    pub(crate) fn round(self, environment: &Environment) -> Duration {
         match self {
-            Spreader::Product => Config::lan(),
+            Spreader::Product => environment.config.push_delay + environment.typical_latency(),
+            Spreader::Infection => environment.config.probe_period,
+        }
+    }
+
+    fn config(self, base: Config) -> Config {
+        match self {
+            Spreader::Product => base,
             Spreader::Infection => Config {
                 schedule: Schedule::RoundRobin,
                 spreading: Spreading::Infection,
-                ..Config::lan()
+                ..base
             },
         }
     }
@@ -71,30 +84,69 @@ pub struct Times {
     pub datagrams: u64,
 }
 
+/// The result of one run, with the paths that the changes took.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Dissemination {
+    /// The latencies.
+    #[serde(flatten)]
+    pub times: Times,
+    /// The longest forwarding chain of each change that reached all members.
+    #[serde(default)]
+    pub hops: Vec<u32>,
+    /// The members first informed in each round, summed over the changes. Round 0 has the origins.
+    #[serde(default)]
+    pub informed: Vec<u64>,
+    /// Total bytes sent during the changes, including probes and headers.
+    pub bytes: Option<u64>,
+}
+
+/// The time after which a change counts as lost.
+pub(crate) fn timeout(environment: &Environment) -> Duration {
+    KNOWN_LATEST.max(60 * environment.config.probe_period)
+}
+
 /// Runs one trial. Members start with full tables, and each change is a random member's refutation.
 #[must_use]
 pub fn converge(trial: &Trial) -> Times {
-    let config = trial.spreader.config();
+    converge_in(&Environment::default(), trial).times
+}
+
+pub(crate) fn converge_in(environment: &Environment, trial: &Trial) -> Dissemination {
+    let config = trial.spreader.config(environment.config.clone());
+    let gap = GAP.max(3 * config.push_gap);
     let Settled {
         mut world,
         nodes,
         mut rng,
-    } = Settled::new(config, trial.nodes, trial.loss, trial.seed);
-    let before = world.tally().sent;
-    let mut times = Times::default();
+    } = Settled::new(environment, config, trial.nodes, trial.loss, trial.seed);
+    let before = Traffic::of(&world);
+    let mut result = Dissemination {
+        informed: vec![0; ROUNDS_MAX + 1],
+        ..Dissemination::default()
+    };
     let mut left = trial.changes;
     loop {
         let count = left.min(trial.together).min(nodes.len() / 2).max(1);
         let watches = change(&mut world, &nodes, count, &mut rng);
-        times.take(&mut world, &watches);
+        wait_for(&mut world, &watches, timeout(environment));
+        for watch in watches {
+            result.record(&mut world, watch, trial.spreader.round(environment));
+        }
         left = left.saturating_sub(count);
         if left == 0 {
             break;
         }
-        world.run_for(GAP + Duration::from_micros(rng.random_range(0..1_000_000)));
+        world.run_for(gap + Duration::from_micros(rng.random_range(0..1_000_000)));
     }
-    times.datagrams = world.tally().sent - before;
-    times
+    if trial.spreader == Spreader::Product {
+        // The retransmissions of the last changes are part of their cost.
+        world.run_for(gap);
+    }
+    let sent = Traffic::of(&world).since(before);
+    result.times.datagrams = sent.datagrams;
+    result.bytes = Some(sent.bytes);
+    result
 }
 
 /// Starts `count` changes, each at a member of its own.
@@ -107,26 +159,39 @@ fn change(
     let subjects = rand::seq::index::sample(rng, nodes.len(), count);
     let watched = subjects.iter().filter_map(|subject| {
         let accuser = (subject + rng.random_range(1..nodes.len())) % nodes.len();
-        world.accuse(nodes[accuser], nodes[subject])
+        let watch = world.accuse(nodes[accuser], nodes[subject])?;
+        world.record_receipts(watch);
+        Some(watch)
     });
     watched.collect()
 }
 
-impl Times {
-    /// Waits for all changes to spread and records their latencies.
-    fn take(&mut self, world: &mut World, watches: &[WatchId]) {
-        let end = world.now() + KNOWN_LATEST;
-        let missing = |world: &World| watches.iter().any(|&id| world.known_after(id).is_none());
-        let mut look = POLL_MIN;
-        while missing(world) && world.now() < end {
-            world.run_for(look);
-            look = (2 * look).min(POLL_MAX);
-        }
-        for &watch in watches {
-            match world.known_after(watch) {
-                Some(length) => self.milliseconds.push(length.as_secs_f64() * 1000.0),
-                None => self.lost += 1,
+/// Runs until all changes have spread, or for `timeout`.
+fn wait_for(world: &mut World, watches: &[WatchId], timeout: Duration) {
+    let end = world.now() + timeout;
+    let missing = |world: &World| watches.iter().any(|&id| world.known_after(id).is_none());
+    let mut interval = POLL_MIN;
+    while missing(world) && world.now() < end {
+        world.run_for(interval);
+        interval = (2 * interval).min(POLL_MAX);
+    }
+}
+
+impl Dissemination {
+    fn record(&mut self, world: &mut World, watch: WatchId, round: Duration) {
+        let receipts = world.take_receipts(watch);
+        for receipt in &receipts {
+            let round = receipt.after.as_nanos().div_ceil(round.as_nanos().max(1));
+            if let Some(count) = self.informed.get_mut(round as usize) {
+                *count += 1;
             }
+        }
+        match world.known_after(watch) {
+            Some(length) => {
+                self.times.milliseconds.push(length.as_secs_f64() * 1000.0);
+                self.hops.extend(receipts.iter().map(|it| it.hops).max());
+            }
+            None => self.times.lost += 1,
         }
     }
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use self::mistakes::Ledger;
 pub use self::mistakes::{Mistakes, Wrong};
+use crate::environment::Environment;
 use crate::experiments::compare::contender::{Change, Contender, Member, Profile, Setting, View};
 use crate::experiments::compare::measure::Protocol;
 pub use crate::experiments::compare::mistakes;
@@ -70,7 +71,7 @@ pub struct Watchfulness {
 }
 
 impl Watchfulness {
-    fn link(&self) -> Link {
+    fn link(&self, environment: &Environment) -> Link {
         let loss = match self.burst {
             Some(bad_mean) if self.loss > 0.0 => Loss::Bursty(Bursts {
                 share: self.loss,
@@ -80,19 +81,22 @@ impl Watchfulness {
         };
         Link {
             loss,
-            ..self.profile.link()
+            ..environment.link(self.loss)
         }
     }
 
-    fn settled(&self) -> Box<dyn Contender> {
-        self.protocol.empty(&Setting {
-            nodes: self.nodes,
-            profile: self.profile,
-            link: self.link(),
-            seed: self.seed,
-            keeping: true,
-            checked: self.nodes <= CHECKED_MAX,
-        })
+    fn settled(&self, environment: &Environment) -> Box<dyn Contender> {
+        self.protocol.empty_in(
+            environment,
+            &Setting {
+                nodes: self.nodes,
+                profile: self.profile,
+                link: self.link(environment),
+                seed: self.seed,
+                keeping: true,
+                checked: self.nodes <= CHECKED_MAX,
+            },
+        )
     }
 }
 
@@ -131,7 +135,11 @@ pub struct Finding {
 /// One run of a cluster of members that know each other.
 #[must_use]
 pub fn detect(what: &Watchfulness) -> Finding {
-    let mut watch = Watch::begin(what);
+    detect_in(&what.profile.environment(), what)
+}
+
+pub(crate) fn detect_in(environment: &Environment, what: &Watchfulness) -> Finding {
+    let mut watch = Watch::begin(environment, what);
     match what.course {
         Course::Healthy(length) => watch.gather_for(length),
         Course::Crashes { times, together } => watch.crashes(times, together),
@@ -160,12 +168,15 @@ struct Watch {
 }
 
 impl Watch {
-    fn begin(what: &Watchfulness) -> Self {
-        let mut contender = what.settled();
+    fn begin(environment: &Environment, what: &Watchfulness) -> Self {
+        let mut contender = what.settled(environment);
         Watch {
             members: contender.start_full(what.nodes),
             contender,
-            tolerance: what.profile.config().pause_tolerance,
+            tolerance: match what.protocol {
+                Protocol::Rumord | Protocol::RoundRobin => environment.config.pause_tolerance,
+                _ => what.profile.config().pause_tolerance,
+            },
             rng: fork(what.seed, Consumer::Scenario),
             ledger: Ledger::default(),
             crashes: Vec::new(),

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rumord::member::Delivery;
-use rumord::protocol::{Config, Direction, EventCount, Stats, Transport};
+use rumord::protocol::{Direction, EventCount, Stats, Transport};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::process::ProcessId;
 use crate::engine::world::World;
+use crate::environment::Environment;
 use crate::experiments::settled::Settled;
 
 /// Extra time for counting traffic that is still in flight.
@@ -50,7 +51,17 @@ pub struct Spread {
 /// Runs one trial: an at-least-once event in a cluster with full tables.
 #[must_use]
 pub fn spread(trial: &Trial) -> Spread {
-    let settled = Settled::new(Config::lan(), trial.nodes, trial.loss, trial.seed);
+    spread_in(&Environment::default(), trial)
+}
+
+pub(crate) fn spread_in(environment: &Environment, trial: &Trial) -> Spread {
+    let settled = Settled::new(
+        environment,
+        environment.config.clone(),
+        trial.nodes,
+        trial.loss,
+        trial.seed,
+    );
     let Settled {
         mut world,
         nodes,

@@ -9,6 +9,7 @@ use rand::RngExt;
 use rumord::time::Instant;
 use serde::{Deserialize, Serialize};
 
+use crate::environment::Environment;
 use crate::experiments::compare::contender::{Change, Contender, Member, Setting, View};
 use crate::experiments::compare::measure::Protocol;
 use crate::rng::{Consumer, fork};
@@ -98,9 +99,13 @@ pub struct Finding {
 /// Fewer than two members are left that are not slow.
 #[must_use]
 pub fn interval(what: &Experiment) -> Finding {
+    interval_in(&Environment::default(), 0.0, what)
+}
+
+pub(crate) fn interval_in(environment: &Environment, loss: f64, what: &Experiment) -> Finding {
     assert!(what.slow + 2 <= what.nodes, "{} are slow", what.slow);
-    let setting = Setting::lan(what.nodes, 0.0, what.seed);
-    let mut contender = what.protocol.empty(&setting);
+    let setting = Setting::of(environment, what.nodes, loss, what.seed);
+    let mut contender = what.protocol.empty_in(environment, &setting);
     let members = contender.start_full(what.nodes);
     contender.run_for(WARM_UP);
     contender.take_changes();
@@ -132,7 +137,7 @@ pub fn interval(what: &Experiment) -> Finding {
     let crashed = crashed.unwrap_or_else(|| crash(contender.as_mut(), victim, since + crash_after));
     run_to(contender.as_mut(), since + what.lasting);
     let load = contender.sent();
-    contender.run_for(AFTERWARDS);
+    contender.run_for(AFTERWARDS.max(4 * environment.config.pause_tolerance));
     let changes = contender.take_changes();
     Finding {
         member_seconds: what.nodes as f64 * what.lasting.as_secs_f64(),

@@ -2,10 +2,13 @@
 
 use std::time::{Duration, Instant as WallInstant};
 
-use crate::engine::world::{Checking, Keeping, Options, World};
+use crate::engine::world::{Checking, Keeping, Options};
+use crate::environment::{Environment, memory};
 
 /// A member crashes this long before the end, leaving time for detection.
-const CRASH_BEFORE_END: Duration = Duration::from_secs(15);
+pub(crate) fn detection_time(environment: &Environment) -> Duration {
+    environment.config.pause_tolerance + 10 * environment.config.probe_period
+}
 
 /// The result of a run. Wall-clock times and memory depend on the machine.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -29,20 +32,34 @@ pub struct Scale {
 /// Runs `nodes` members with full tables for `length`, and crashes one of them on the way.
 #[must_use]
 pub fn scale(nodes: usize, length: Duration, seed: u64) -> Scale {
+    scale_in(&Environment::default(), nodes, 0.0, length, seed)
+}
+
+pub(crate) fn scale_in(
+    environment: &Environment,
+    nodes: usize,
+    loss: f64,
+    length: Duration,
+    seed: u64,
+) -> Scale {
+    let detection = detection_time(environment);
     let empty = memory("VmRSS:");
     let started = WallInstant::now();
-    let mut world = World::new(Options {
-        keeping: Keeping::Nothing,
-        checking: Checking::Nothing,
-        ..Options::seeded(seed)
-    });
+    let mut world = environment.world(
+        nodes,
+        Options {
+            keeping: Keeping::Nothing,
+            checking: Checking::Nothing,
+            ..environment.options(loss, seed)
+        },
+    );
     let members = world.start_full(nodes);
     let setup = started.elapsed().as_secs_f64();
     let started = WallInstant::now();
-    world.run_for(length.saturating_sub(CRASH_BEFORE_END));
+    world.run_for(length.saturating_sub(detection));
     let crashed = world.now();
     world.crash(members[0]);
-    let end = crashed + length.min(CRASH_BEFORE_END);
+    let end = crashed + length.min(detection);
     let found = world.run_until(end.since(crashed), |world| {
         world.everyone_buries(members[0])
     });
@@ -62,8 +79,5 @@ pub fn scale(nodes: usize, length: Duration, seed: u64) -> Scale {
 
 /// Reads a memory statistic of this process from `/proc`, in bytes.
 fn memory(figure: &str) -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix(figure))?;
-    let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse().ok()?;
-    Some(kibibytes * 1024)
+    memory::number("/proc/self/status", figure).map(|kibibytes| kibibytes * 1024)
 }

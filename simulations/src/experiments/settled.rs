@@ -1,17 +1,12 @@
 //! Warmed-up clusters for experiments.
 
-use std::time::Duration;
-
 use rand::rngs::Xoshiro256PlusPlus;
 use rumord::protocol::Config;
 
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Checking, Keeping, Options, World};
-use crate::net::link::Link;
+use crate::environment::Environment;
 use crate::rng::{Consumer, fork};
-
-/// Warm-up time, long enough for every member to be probed.
-const WARM_UP: Duration = Duration::from_secs(1);
 
 /// A cluster whose members have known each other from the start.
 pub(crate) struct Settled {
@@ -23,17 +18,27 @@ pub(crate) struct Settled {
 
 impl Settled {
     /// Creates a cluster. Each combination of seed, size and loss gives a different one.
-    pub(crate) fn new(config: Config, nodes: usize, loss: f64, seed: u64) -> Self {
+    pub(crate) fn new(
+        environment: &Environment,
+        config: Config,
+        nodes: usize,
+        loss: f64,
+        seed: u64,
+    ) -> Self {
         let seed = seed ^ (nodes as u64).rotate_left(32) ^ loss.to_bits();
-        let mut world = World::new(Options {
-            config,
-            link: Link::LAN.losing(loss),
-            keeping: Keeping::Nothing,
-            checking: Checking::Nothing,
-            ..Options::seeded(seed)
-        });
+        // Long enough for every member to be probed.
+        let warm_up = config.probe_period;
+        let mut world = environment.world(
+            nodes,
+            Options {
+                config,
+                keeping: Keeping::Nothing,
+                checking: Checking::Nothing,
+                ..environment.options(loss, seed)
+            },
+        );
         let nodes = world.start_full(nodes);
-        world.run_for(WARM_UP);
+        world.run_for(warm_up);
         let rng = fork(seed, Consumer::Scenario);
         Settled { world, nodes, rng }
     }

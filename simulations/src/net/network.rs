@@ -11,6 +11,7 @@ use rumord::time::Instant;
 use crate::net::bottleneck::Bottleneck;
 use crate::net::link::{BurstState, Link, Loss};
 use crate::net::rules::{Carried, Hosts, Rule, RuleId, Rules, Ruling};
+use crate::net::topology::Topology;
 use crate::rng::{Consumer, fork};
 
 /// The retransmission timeout of a stream.
@@ -131,6 +132,7 @@ impl Tally {
 /// The network between all addresses.
 pub struct Network {
     usual: Link,
+    pub(crate) topology: Topology,
     special: Vec<(Hosts, Hosts, Link)>,
     bottlenecks: Vec<Bottleneck>,
     rules: Rules,
@@ -154,6 +156,7 @@ impl Network {
     pub fn new(seed: u64, usual: Link) -> Self {
         Network {
             usual,
+            topology: Topology::default(),
             special: Vec::new(),
             bottlenecks: Vec::new(),
             rules: Rules::default(),
@@ -279,7 +282,8 @@ impl Network {
             .iter()
             .rev()
             .find(|(sender, receiver, _)| sender.contain(from) && receiver.contain(to));
-        special.map_or(self.usual, |(_, _, link)| *link)
+        let link = special.map_or(self.usual, |(_, _, link)| *link);
+        self.topology.adjust(link, from, to)
     }
 
     fn is_lost(&mut self, link: &Link, packet: &Packet, now: Instant) -> bool {

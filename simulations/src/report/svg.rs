@@ -1,17 +1,31 @@
-//! Simple SVG charts with points, lines, bands and bars.
+//! SVG charts with points, lines, bands and bars, drawn with `plotters`.
 
-use std::fmt::Write;
+use std::error::Error;
+use std::ops::Range;
 
-const WIDTH: f64 = 720.0;
-const HEIGHT: f64 = 440.0;
-const LEFT: f64 = 70.0;
-const RIGHT: f64 = 24.0;
-const TOP: f64 = 48.0;
-const BOTTOM: f64 = 56.0;
-/// Approximate number of ticks on the y axis.
-const MARKS: f64 = 6.0;
+use plotters::coord::types::RangedCoordf64;
+use plotters::prelude::*;
+use plotters::style::text_anchor::{HPos, Pos, VPos};
+
+const WIDTH: u32 = 720;
+/// The height without the legend.
+const HEIGHT: u32 = 400;
+const LEGEND_ROW: u32 = 20;
+/// Minimum distance between labels on the x axis, in pixels.
+const LABEL_GAP: i32 = 36;
+const FONT: (&str, u32) = ("sans-serif", 17);
 /// Colours that most colour-blind readers can tell apart.
-const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#555555"];
+const COLOURS: [RGBColor; 7] = [
+    RGBColor(0x00, 0x72, 0xb2),
+    RGBColor(0xd5, 0x5e, 0x00),
+    RGBColor(0x00, 0x9e, 0x73),
+    RGBColor(0xcc, 0x79, 0xa7),
+    RGBColor(0x55, 0x55, 0x55),
+    RGBColor(0xe6, 0x9f, 0x00),
+    RGBColor(0x56, 0xb4, 0xe9),
+];
+
+type Plot<'a> = DrawingArea<SVGBackend<'a>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
 
 /// The data and its style.
 #[derive(Clone, Debug)]
@@ -69,187 +83,148 @@ impl Shape {
     }
 }
 
-/// Maps data to chart coordinates.
-struct Scale {
-    x: (f64, f64),
-    top: f64,
-}
-
-impl Scale {
-    fn of(chart: &Chart) -> Self {
-        let corners = || {
-            chart
-                .series
-                .iter()
-                .flat_map(|series| series.shape.corners())
-        };
-        let marks = chart.marks.iter().map(|(x, _)| *x);
-        let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
-        for x in corners().map(|(x, _)| x).chain(marks) {
-            (low, high) = (low.min(x), high.max(x));
-        }
-        let top = corners().map(|(_, y)| y).fold(0.0, f64::max);
-        let wide = if high > low { high - low } else { 1.0 };
-        let low = if low.is_finite() { low } else { 0.0 };
-        Scale {
-            x: (low, wide),
-            top: if top > 0.0 { top * 1.05 } else { 1.0 },
-        }
-    }
-
-    fn place(&self, (x, y): (f64, f64)) -> (f64, f64) {
-        let across = (x - self.x.0) / self.x.1;
-        let up = (y / self.top).clamp(0.0, 1.0);
-        (
-            LEFT + across * (WIDTH - LEFT - RIGHT),
-            HEIGHT - BOTTOM - up * (HEIGHT - TOP - BOTTOM),
-        )
-    }
-
-    /// A round distance between marks.
-    fn step(&self) -> f64 {
-        let rough = self.top / MARKS;
-        let power = libm::pow(10.0, libm::floor(libm::log10(rough)));
-        let steps = [1.0, 2.0, 5.0, 10.0].map(|step| step * power);
-        steps
-            .into_iter()
-            .find(|&step| step >= rough)
-            .unwrap_or(rough)
-    }
-}
-
 impl Chart {
     /// Renders the chart as SVG.
     #[must_use]
     pub fn draw(&self) -> String {
-        let scale = Scale::of(self);
-        let mut svg = format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" \
-             font-family=\"sans-serif\" font-size=\"13\">\n\
-             <rect width=\"{WIDTH}\" height=\"{HEIGHT}\" fill=\"white\"/>\n"
-        );
-        self.draw_axes(&scale, &mut svg);
-        for series in &self.series {
-            draw_series(series, &scale, &mut svg);
-        }
-        self.draw_legend(&mut svg);
-        svg.push_str("</svg>\n");
+        let mut svg = String::new();
+        self.render(&mut svg)
+            .expect("drawing into a string cannot fail");
         svg
     }
 
-    fn draw_axes(&self, scale: &Scale, svg: &mut String) {
-        let (ground, right) = (HEIGHT - BOTTOM, WIDTH - RIGHT);
-        let step = scale.step();
-        let mut height = 0.0;
-        while height <= scale.top {
-            let (_, y) = scale.place((scale.x.0, height));
-            line(svg, (LEFT, y), (right, y), "#dddddd");
-            text(svg, (LEFT - 8.0, y + 4.0), "end", &short(height));
-            height += step;
-        }
-        for (x, label) in &self.marks {
-            let (x, _) = scale.place((*x, 0.0));
-            line(svg, (x, ground), (x, ground + 5.0), "#333333");
-            text(svg, (x, ground + 20.0), "middle", label);
-        }
-        line(svg, (LEFT, ground), (right, ground), "#333333");
-        let middle = (LEFT + right) / 2.0;
-        text(svg, (middle, 22.0), "middle", &self.title);
-        text(svg, (middle, HEIGHT - 12.0), "middle", &self.across);
-        let beside = (TOP + ground) / 2.0;
-        // Writing to a string cannot fail.
-        let _ = writeln!(
-            svg,
-            "<text transform=\"translate(18 {beside:.1}) rotate(-90)\" \
-             text-anchor=\"middle\">{}</text>",
-            escaped(&self.up)
-        );
+    /// The ranges of both axes, with some padding. The y axis starts at zero.
+    fn ranges(&self) -> (Range<f64>, Range<f64>) {
+        let corners = self.series.iter().flat_map(|series| series.shape.corners());
+        let points = corners.chain(self.marks.iter().map(|&(x, _)| (x, 0.0)));
+        let (xs, ys): (Vec<f64>, Vec<f64>) = points
+            .filter(|(x, y)| x.is_finite() && y.is_finite())
+            .unzip();
+        let low = xs.iter().copied().reduce(f64::min).unwrap_or(0.0);
+        let high = xs.into_iter().fold(low, f64::max);
+        let padding = if high > low { (high - low) * 0.02 } else { 1.0 };
+        let top = ys.into_iter().fold(0.0, f64::max);
+        (
+            low - padding..high + padding,
+            0.0..if top > 0.0 { top * 1.05 } else { 1.0 },
+        )
     }
 
-    fn draw_legend(&self, svg: &mut String) {
-        let named = self.series.iter().filter(|series| !series.name.is_empty());
-        for (place, series) in named.enumerate() {
-            let y = TOP + 6.0 + 18.0 * place as f64;
-            let colour = colour(series);
-            let _ = writeln!(
-                svg,
-                "<rect x=\"{:.1}\" y=\"{:.1}\" width=\"12\" height=\"12\" fill=\"{colour}\"/>",
-                LEFT + 12.0,
-                y - 10.0
-            );
-            text(svg, (LEFT + 30.0, y), "start", &series.name);
+    fn render(&self, svg: &mut String) -> Result<(), Box<dyn Error>> {
+        let named: Vec<&Series> = self
+            .series
+            .iter()
+            .filter(|it| !it.name.is_empty())
+            .collect();
+        let legend_height = LEGEND_ROW * named.len().div_ceil(2) as u32 + 8;
+        let root =
+            SVGBackend::with_string(svg, (WIDTH, HEIGHT + legend_height)).into_drawing_area();
+        root.fill(&WHITE)?;
+        let (upper, legend) = root.split_vertically(HEIGHT);
+        let (xs, ys) = self.ranges();
+        let mut chart = ChartBuilder::on(&upper)
+            .caption(&self.title, (FONT.0, 21))
+            .margin(12)
+            .margin_right(24)
+            .x_label_area_size(44)
+            .y_label_area_size(64)
+            .build_cartesian_2d(xs, ys)?;
+        chart
+            .configure_mesh()
+            .x_labels(0)
+            .y_labels(8)
+            .y_label_formatter(&|y| short(*y))
+            .max_light_lines(0)
+            .bold_line_style(BLACK.mix(0.12))
+            .label_style(FONT)
+            .x_desc(&self.across)
+            .y_desc(&self.up)
+            .draw()?;
+        let centred = TextStyle::from(FONT).pos(Pos::new(HPos::Center, VPos::Top));
+        let mut previous = -LABEL_GAP;
+        for (position, label) in &self.marks {
+            let (x, y) = chart.backend_coord(&(*position, 0.0));
+            root.draw(&PathElement::new([(x, y), (x, y + 5)], BLACK))?;
+            if (x - previous).abs() >= LABEL_GAP {
+                root.draw_text(label, &centred, (x, y + 10))?;
+                previous = x;
+            }
+        }
+        for series in &self.series {
+            series.draw(chart.plotting_area())?;
+        }
+        for (series, index) in named.iter().zip(0..) {
+            let (x, y) = (76 + 320 * (index % 2), LEGEND_ROW as i32 * (index / 2));
+            legend.draw(&Rectangle::new(
+                [(x, y), (x + 12, y + 12)],
+                series.rgb().filled(),
+            ))?;
+            legend.draw_text(&series.name, &FONT.into(), (x + 18, y + 1))?;
+        }
+        Ok(root.present()?)
+    }
+
+    /// A chart over cluster sizes, whose x values are their base 2 logarithms.
+    pub(crate) fn by_size(title: &str, unit: &str, sizes: &[usize], series: Vec<Series>) -> Self {
+        let mark = |&nodes: &usize| (libm::log2(nodes as f64), nodes.to_string());
+        Chart {
+            title: title.to_owned(),
+            across: "members".to_owned(),
+            up: unit.to_owned(),
+            marks: sizes.iter().map(mark).collect(),
+            series,
         }
     }
 }
 
-fn colour(series: &Series) -> &'static str {
-    COLOURS[series.colour % COLOURS.len()]
-}
+impl Series {
+    /// Dots connected by a line.
+    pub(crate) fn curve(name: String, colour: usize, points: Vec<(f64, f64)>) -> [Series; 2] {
+        [
+            (String::new(), Shape::Line(points.clone())),
+            (name, Shape::Points(points)),
+        ]
+        .map(|(name, shape)| Series {
+            name,
+            colour,
+            shape,
+        })
+    }
 
-fn draw_series(series: &Series, scale: &Scale, svg: &mut String) {
-    let colour = colour(series);
-    let path = |points: &mut dyn Iterator<Item = (f64, f64)>| {
-        let places = points.map(|point| scale.place(point));
-        let places: Vec<_> = places.map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
-        places.join(" ")
-    };
-    let _ = match &series.shape {
-        Shape::Points(points) => points.iter().try_for_each(|&point| {
-            let (x, y) = scale.place(point);
-            writeln!(
-                svg,
-                "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"{colour}\"/>"
-            )
-        }),
-        Shape::Line(points) => writeln!(
-            svg,
-            "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"2\"/>",
-            path(&mut points.iter().copied())
-        ),
-        Shape::Band(band) => {
-            let forth = band.iter().map(|&(x, low, _)| (x, low));
-            let back = band.iter().rev().map(|&(x, _, high)| (x, high));
-            writeln!(
-                svg,
-                "<polygon points=\"{}\" fill=\"{colour}\" fill-opacity=\"0.15\"/>",
-                path(&mut forth.chain(back))
-            )
+    fn rgb(&self) -> RGBColor {
+        COLOURS[self.colour % COLOURS.len()]
+    }
+
+    fn draw(&self, plot: &Plot<'_>) -> Result<(), Box<dyn Error>> {
+        let colour = self.rgb();
+        match &self.shape {
+            Shape::Points(points) => {
+                for &point in points {
+                    plot.draw(&Circle::new(point, 4, colour.filled()))?;
+                }
+            }
+            Shape::Line(points) => {
+                plot.draw(&PathElement::new(points.clone(), colour.stroke_width(2)))?
+            }
+            Shape::Band(band) => {
+                let lower = band.iter().map(|&(x, low, _)| (x, low));
+                let upper = band.iter().rev().map(|&(x, _, high)| (x, high));
+                plot.draw(&Polygon::new(
+                    lower.chain(upper).collect::<Vec<_>>(),
+                    colour.mix(0.15),
+                ))?;
+            }
+            Shape::Bars(bars) => {
+                for &(x, width, height) in bars {
+                    plot.draw(&Rectangle::new(
+                        [(x, height), (x + width, 0.0)],
+                        colour.mix(0.8).filled(),
+                    ))?;
+                }
+            }
         }
-        Shape::Bars(bars) => bars.iter().try_for_each(|&(x, width, height)| {
-            let (left, top) = scale.place((x, height));
-            let (right, ground) = scale.place((x + width, 0.0));
-            writeln!(
-                svg,
-                "<rect x=\"{left:.1}\" y=\"{top:.1}\" width=\"{:.1}\" height=\"{:.1}\" \
-                 fill=\"{colour}\" fill-opacity=\"0.8\" stroke=\"white\"/>",
-                right - left,
-                ground - top
-            )
-        }),
-    };
-}
-
-fn line(svg: &mut String, from: (f64, f64), to: (f64, f64), colour: &str) {
-    let _ = writeln!(
-        svg,
-        "<line x1=\"{:.1}\" y1=\"{:.1}\" x2=\"{:.1}\" y2=\"{:.1}\" stroke=\"{colour}\"/>",
-        from.0, from.1, to.0, to.1
-    );
-}
-
-fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, content: &str) {
-    let content = escaped(content);
-    let _ = writeln!(
-        svg,
-        "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{content}</text>"
-    );
-}
-
-fn escaped(content: &str) -> String {
-    content
-        .replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
+        Ok(())
+    }
 }
 
 /// Formats a number with at most three decimals and no trailing zeros.

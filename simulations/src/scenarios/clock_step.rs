@@ -37,9 +37,9 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     })?;
     let wrong = set_and_restart(stage, far, &LARGE)?;
     stage.world.run_for(seconds(60));
-    stage.nobody_else_dies(since, &wrong)?;
+    stage.no_deaths_except(since, &wrong)?;
     let ahead = wrong[2];
-    stage.tell(
+    stage.record(
         "a year ahead, refused and told so",
         told_why(&stage.world, ahead)?,
     );
@@ -52,7 +52,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         seconds(45),
         World::all_alive,
     )?;
-    stage.nobody_else_dies(since, &wrong)
+    stage.no_deaths_except(since, &wrong)
 }
 
 /// Sets the clocks of `nodes`, lets a minute pass, and restarts the nodes.
@@ -66,7 +66,7 @@ fn set_and_restart(
         stage.world.step_wall_clock(node, step);
     }
     stage.world.run_for(seconds(60));
-    stage.nobody_else_dies(since, &[])?;
+    stage.no_deaths_except(since, &[])?;
     let restarted = nodes.iter().map(|&node| restart(&mut stage.world, node));
     Ok(restarted.collect())
 }

@@ -37,8 +37,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let equal = until_equal(&mut stage.world, seconds(60));
         let equal = equal.ok_or_else(|| apart(&stage.world))?;
         let what = format!("one cluster after, {}", percent(loss));
-        stage.tell(&what, format!("{:.2} s", equal.as_secs_f64()));
-        stage.tell_exchanges();
+        stage.record(&what, format!("{:.2} s", equal.as_secs_f64()));
+        stage.record_exchanges();
         if equal > EQUAL_LATEST {
             return Err(format!("{what}: {equal:?}, more than {EQUAL_LATEST:?}"));
         }

@@ -31,15 +31,15 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         slowest = slowest.max(known.ok_or("a change is not known after a second")?);
     }
     let sent = (stage.world.tally().sent - before) as f64 / (MEMBERS * CHANGES) as f64;
-    stage.tell(
+    stage.record(
         "slowest known to all after",
         format!("{:.3} ms", millis(slowest)),
     );
-    stage.tell("datagrams per member and second", format!("{sent:.1}"));
+    stage.record("datagrams per member and second", format!("{sent:.1}"));
     if slowest > KNOWN_LATEST {
         return Err(format!("it took {slowest:?}, more than {KNOWN_LATEST:?}"));
     }
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }
 
 fn millis(length: Duration) -> f64 {

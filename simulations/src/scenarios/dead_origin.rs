@@ -31,7 +31,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         having.count()
     };
     let figure = format!("{}, {}", have(1), have(EVENTS));
-    stage.tell("have some, all at its death", figure);
+    stage.record("have some, all at its death", figure);
     stage.within("all have all after", seconds(20), |world| {
         world.everyone_has(&last)
     })?;

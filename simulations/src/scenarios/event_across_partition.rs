@@ -25,7 +25,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     }
     let owed = stage.world.process(left[3]).node.delivery(&early);
     let owed = owed.map_or(0, |state| state.owed.len());
-    stage.tell("members owed an event across", owed);
+    stage.record("members owed an event across", owed);
     if owed != right.len() {
         return Err(format!(
             "{owed} acks are pending, but {} members lack the event",

@@ -52,9 +52,9 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         }
     }
     let rate = (bytes(stage) - before) / SECONDS as u64;
-    stage.tell("bytes a second of the busiest member", rate);
-    stage.tell("most events that waited for their first round", backlog);
-    stage.tell(
+    stage.record("bytes a second of the busiest member", rate);
+    stage.record("most events that waited for their first round", backlog);
+    stage.record(
         "slowest change of tags meanwhile",
         format!("{slowest:.3} s"),
     );
@@ -66,9 +66,9 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         counts.all(|count| count == all)
     };
     stage.within("all have all after", seconds(2), has_all)?;
-    stage.tell("members asked directly", total(stage, EventCount::Asked));
+    stage.record("members asked directly", total(stage, EventCount::Asked));
     if rate > u64::from(Config::lan().event_rate) + 65_536 {
         return Err(format!("{rate} bytes a second"));
     }
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }

@@ -36,7 +36,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let (asked, bytes) = (mean(|run| run.asked as f64), mean(|run| run.bytes_mean));
         let median = Sample::new(times).quantile(0.5);
         let text = format!("{median:.1} ms, {asked:.1} asked, {bytes:.0} bytes each");
-        stage.tell(&format!("{percent} % loss"), text);
+        stage.record(&format!("{percent} % loss"), text);
         if median > latest || asked > asked_max || bytes > BYTES_MAX {
             return Err(format!(
                 "{percent} %: above {latest} ms or {asked_max} asked"

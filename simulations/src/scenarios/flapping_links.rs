@@ -74,12 +74,12 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         }
         world.run_for(STEP);
     }
-    stage.tell("failures", failures);
+    stage.record("failures", failures);
     for rules in cuts.into_values().chain(uplinks.into_values()) {
         repair(&mut stage.world, rules);
     }
     stage.within("all alive after the repair", seconds(10), World::all_alive)?;
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }
 
 fn repair(world: &mut World, rules: [RuleId; 2]) {

@@ -31,8 +31,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         }
     }
     let all = all.ok_or("not converged after 30 s")?;
-    stage.tell("all know all after", format!("{:.2} s", all.as_secs_f64()));
+    stage.record("all know all after", format!("{:.2} s", all.as_secs_f64()));
     let ready = |world: &World| world.up().all(|process| process.node.state().ready);
     stage.within("all ready after another", seconds(5), ready)?;
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }

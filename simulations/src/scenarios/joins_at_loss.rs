@@ -48,7 +48,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         if let Some(violation) = violation {
             return Err(violation.to_string());
         }
-        stage.nobody_else_dies(rumord::time::Instant::ORIGIN, &[])?;
+        stage.no_deaths_except(rumord::time::Instant::ORIGIN, &[])?;
         let what = format!("loss {percent} %: all alive in the end");
         stage.within(&what, seconds(5), World::all_alive)?;
     }

@@ -47,7 +47,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let returned = stage.world.restart(away, Restart::default());
     let follows = |world: &World| uses(world, returned) == Some(ring_key(1).id());
     let after = until(stage, "the returned member has the new key", follows)?;
-    stage.tell("new key at the returned member after", format!("{after:?}"));
+    stage.record("new key at the returned member after", format!("{after:?}"));
     let whole = |world: &World| world.all_alive();
     until(stage, "all are alive again", whole)?;
     let running = [&nodes[..4], &[returned]].concat();
@@ -60,7 +60,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let late = stage.world.restart(returned, Restart::default());
     stage.world.run_for(seconds(30));
     let unopened = stage.world.unopened(nodes[0]) + stage.world.unopened(nodes[1]);
-    stage.tell(
+    stage.record(
         "frames of the late member that two others could not open",
         unopened,
     );

@@ -22,7 +22,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let what = format!("{} %", loss * 100.0);
         within(stage, &what, (nodes[7], &event), seconds(bound))?;
         let pulled = total(stage, EventCount::Pulled) - before;
-        stage.tell(&format!("{what}: pulled"), pulled);
+        stage.record(&format!("{what}: pulled"), pulled);
         let needed = 2 * 49;
         if pulled < needed || pulled > needed * 5 / 4 {
             return Err(format!("{pulled} pulled, {needed} needed"));

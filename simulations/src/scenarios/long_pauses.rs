@@ -49,8 +49,8 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         }
         stage.world.run_for(seconds(20));
         let percent = loss * 100.0;
-        stage.tell(&format!("loss {percent} %: pauses"), pauses.len());
-        stage.nobody_else_dies(since, &[])?;
+        stage.record(&format!("loss {percent} %: pauses"), pauses.len());
+        stage.no_deaths_except(since, &[])?;
         stage.within("all alive in the end", seconds(10), World::all_alive)?;
     }
     Ok(())

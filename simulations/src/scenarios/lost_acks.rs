@@ -39,7 +39,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         cuts.into_iter().for_each(|cut| stage.world.lift(cut));
         stage.world.run_for(milliseconds(3000));
     }
-    stage.tell("members asked directly, at most", worst);
+    stage.record("members asked directly, at most", worst);
     match worst > ASKED_MAX {
         true => Err(format!("{worst} were asked directly")),
         false => Ok(()),

@@ -42,14 +42,14 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 median.as_secs_f64(),
                 worst.as_secs_f64()
             );
-            stage.tell(&what, text);
+            stage.record(&what, text);
             let after = counts(stage);
             let text = format!(
                 "{:.1} ({:.1})",
                 (after.0 - before.0) as f64 / MISSES as f64,
                 (after.1 - before.1) as f64 / MISSES as f64
             );
-            stage.tell("exchanges for each (needless)", text);
+            stage.record("exchanges for each (needless)", text);
             if worst > latest || (median > MEDIAN_LATEST) {
                 return Err(format!("{what}: median {median:?}, worst {worst:?}"));
             }

@@ -35,10 +35,10 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         .news()
         .filter(|news| news.event.kind == EventKind::MemberSuspect && news.at >= since);
     let count = suspicions.count();
-    stage.tell("suspicions said, by all", count);
+    stage.record("suspicions said, by all", count);
     for rule in rules {
         stage.world.lift(rule);
     }
     stage.within("all alive after the repair", seconds(10), World::all_alive)?;
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }

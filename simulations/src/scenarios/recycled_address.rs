@@ -31,11 +31,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     })?;
     stage.world.run_for(seconds(60));
     let strangers = strangers(&stage.world);
-    stage.tell("members listed by the other cluster", strangers);
+    stage.record("members listed by the other cluster", strangers);
     if strangers > 0 || !stage.world.all_alive() {
         return Err("the clusters have merged, or lost somebody".to_owned());
     }
-    stage.nobody_else_dies(since, &[blue[3]])
+    stage.no_deaths_except(since, &[blue[3]])
 }
 
 /// Members that a node lists and that are of the other cluster, added up over all nodes.

@@ -30,7 +30,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         stage.within(&what, seconds(5), |world| world.everyone_sees_life(one))?;
         stage.world.run_for(seconds(30));
         not_accused(&stage.world, one, since)?;
-        stage.nobody_else_dies(start, &[one])?;
+        stage.no_deaths_except(start, &[one])?;
         stage.within("  and all are alive", seconds(1), World::all_alive)?;
     }
     Ok(())
@@ -42,7 +42,7 @@ fn not_accused(world: &World, one: ProcessId, since: Instant) -> Result<(), Stri
     for kind in [EventKind::MemberSuspect, EventKind::MemberDead] {
         let mut news = world.news_of(one, kind, since);
         if let Some(news) = news.find(|news| news.event.generation >= generation) {
-            return Err(format!("{} said {:?}", news.observer, news.event));
+            return Err(format!("{} reported {:?}", news.observer, news.event));
         }
     }
     Ok(())

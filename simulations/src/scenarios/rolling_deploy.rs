@@ -33,7 +33,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         slowest = slowest.max(seen.ok_or("a successor is not known after a second")?);
         stage.world.run_for(seconds(1));
     }
-    stage.tell(
+    stage.record(
         "slowest successor known after",
         format!("{:.3} s", slowest.as_secs_f64()),
     );
@@ -49,7 +49,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             .news()
             .filter(|news| news.at >= since && news.event.kind == kind);
         let said = said.count();
-        stage.tell(&format!("announced as {}", kind.as_str()), said);
+        stage.record(&format!("announced as {}", kind.as_str()), said);
     }
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }

@@ -42,7 +42,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
                 let after = declared.map_or("never".to_owned(), |after| format!("{after:.3} s"));
                 let (wrong, healthy) = (found.wrong, found.held_healthy);
                 let figure = format!("{wrong} wrong, {healthy} about others; crash: {after}");
-                stage.tell(&what, figure);
+                stage.record(&what, figure);
                 let bound = (tolerance() + VERDICT).as_secs_f64();
                 if protocol == Protocol::Rumord && healthy > 0 {
                     broken = Some("a member that never stalled was declared dead".to_owned());

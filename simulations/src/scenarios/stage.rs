@@ -82,17 +82,17 @@ impl Stage {
     }
 
     /// Records a result.
-    pub(super) fn tell(&mut self, what: &str, figure: impl ToString) {
+    pub(super) fn record(&mut self, what: &str, figure: impl ToString) {
         self.figures.push((what.to_owned(), figure.to_string()));
     }
 
     /// Records the number of anti-entropy syncs.
-    pub(super) fn tell_exchanges(&mut self) {
+    pub(super) fn record_exchanges(&mut self) {
         let all = self.world.total(|stats| stats.exchanges);
         let needless = self.world.total(|stats| stats.exchanges_needless);
         let failed = self.world.total(|stats| stats.exchanges_failed);
         let text = format!("{all}, {needless} needless, {failed} failed");
-        self.tell("exchanges", text);
+        self.record("exchanges", text);
     }
 
     /// Runs until `holds` and records the time taken.
@@ -104,7 +104,7 @@ impl Stage {
     ) -> Result<Duration, String> {
         match self.world.run_until(bound, holds) {
             Some(length) => {
-                self.tell(what, format!("{:.3} s", length.as_secs_f64()));
+                self.record(what, format!("{:.3} s", length.as_secs_f64()));
                 Ok(length)
             }
             None => Err(format!("{what}: not within {bound:?}")),
@@ -112,7 +112,7 @@ impl Stage {
     }
 
     /// Demands that since `since` nobody was declared dead but `except`.
-    pub(super) fn nobody_else_dies(
+    pub(super) fn no_deaths_except(
         &mut self,
         since: Instant,
         except: &[ProcessId],
@@ -127,10 +127,10 @@ impl Stage {
                 && !names.contains(&&news.event.member)
         });
         if let Some(news) = dead.next() {
-            return Err(format!("{} said {:?}", news.observer, news.event));
+            return Err(format!("{} reported {:?}", news.observer, news.event));
         }
         drop(dead);
-        self.tell("others declared dead", 0);
+        self.record("others declared dead", 0);
         Ok(())
     }
 
@@ -142,7 +142,7 @@ impl Stage {
         bound: Duration,
         (subjects, kind, since): (&[ProcessId], EventKind, Instant),
     ) -> Result<(), String> {
-        let first = first_said(&self.world, kind, since);
+        let first = first_events(&self.world, kind, since);
         let mut lengths = Vec::new();
         for &subject in subjects {
             let name = &self.world.process(subject).name;
@@ -153,32 +153,13 @@ impl Stage {
         }
         let lengths = Sample::new(lengths);
         let (mean, longest) = (lengths.mean(), lengths.quantile(1.0));
-        self.tell(what, format!("{mean:.3} s mean, {longest:.3} s longest"));
+        self.record(what, format!("{mean:.3} s mean, {longest:.3} s longest"));
         Ok(())
-    }
-
-    /// Records the time from `since` to the first `kind` event about `subject`.
-    pub(super) fn first(
-        &mut self,
-        what: &str,
-        subject: ProcessId,
-        kind: EventKind,
-        since: Instant,
-    ) {
-        let first = self
-            .world
-            .news_of(subject, kind, since)
-            .map(|news| news.at)
-            .min();
-        let text = first.map_or("never".to_owned(), |at| {
-            format!("{:.3} s", at.since(since).as_secs_f64())
-        });
-        self.tell(what, text);
     }
 }
 
 /// The time of the first `kind` event about each member, at or after `since`.
-fn first_said(world: &World, kind: EventKind, since: Instant) -> BTreeMap<&NodeName, Instant> {
+fn first_events(world: &World, kind: EventKind, since: Instant) -> BTreeMap<&NodeName, Instant> {
     let mut first = BTreeMap::new();
     let news = world.news().filter(|news| news.event.kind == kind);
     for news in news.filter(|news| news.at >= since) {

@@ -38,11 +38,11 @@ fn after_a_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), String>
         world.everyone_sees_life(back)
     })?;
     stage.world.run_for(seconds(10));
-    stage.tell("datagrams kept back", stage.world.held());
+    stage.record("datagrams kept back", stage.world.held());
     stage.world.lift(rule);
     stage.world.run_for(seconds(5));
     stage.within("all alive after they came", seconds(1), World::all_alive)?;
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }
 
 /// What `victim` sent to half of the others arrives so many seconds after its crash.
@@ -59,7 +59,7 @@ fn after_a_crash(
     stage.world.crash(victim);
     stage.world.run_for(seconds(after));
     let what = format!("kept back until {after} s after a crash");
-    stage.tell(&what, stage.world.held());
+    stage.record(&what, stage.world.held());
     stage.world.lift(rule);
     stage.world.run_for(seconds(20));
     let dead = (&[victim][..], EventKind::MemberDead, since);

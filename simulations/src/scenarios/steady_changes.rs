@@ -51,11 +51,11 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let ms = |length: Duration| length.as_secs_f64() * 1000.0;
         let (median, worst) = (known[changes / 2], known[changes - 1]);
         let text = format!("{:.0} ms, worst {:.0} ms", ms(median), ms(worst));
-        stage.tell(&format!("known to all after, {loss}"), text);
-        stage.tell("bytes sent by each per second", format!("{bytes:.0}"));
+        stage.record(&format!("known to all after, {loss}"), text);
+        stage.record("bytes sent by each per second", format!("{bytes:.0}"));
         let what = format!("all tables equal after the last, {loss}");
-        stage.tell(&what, format!("{:.2} s", equal.as_secs_f64()));
-        stage.tell_exchanges();
+        stage.record(&what, format!("{:.2} s", equal.as_secs_f64()));
+        stage.record_exchanges();
         let budget = f64::from(Config::lan().push_rate) + OTHER_BYTES_PER_SECOND;
         let burst = f64::from(Config::lan().push_burst) / LENGTH.as_secs_f64();
         if bytes > budget + burst {

@@ -37,12 +37,12 @@ fn play(stage: &mut Stage) -> Result<(), String> {
         let equal = until_equal(&mut stage.world, seconds(30));
         let equal = equal.ok_or_else(|| apart(&stage.world))?;
         let what = format!("all tables equal after, {}", percent(loss));
-        stage.tell(&what, format!("{:.2} s", equal.as_secs_f64()));
+        stage.record(&what, format!("{:.2} s", equal.as_secs_f64()));
         let stats = stage.world.process(first).node.stats();
         let sent = stats.bytes.get((Direction::Sent, Transport::Stream)) / 1000;
         let redirected = stats.busy;
-        stage.tell("sent by the one over streams", format!("{sent} KB"));
-        stage.tell("sent elsewhere by the one", redirected);
+        stage.record("sent by the one over streams", format!("{sent} KB"));
+        stage.record("sent elsewhere by the one", redirected);
         if equal > latest {
             return Err(format!("{what}: {equal:?}, more than {latest:?}"));
         }

@@ -37,14 +37,14 @@ fn play(stage: &mut Stage) -> Result<(), String> {
             ));
         }
     }
-    stage.tell("members listed by the other cluster", 0);
+    stage.record("members listed by the other cluster", 0);
     stage.within("all alive after the last", seconds(10), World::all_alive)?;
     stage.world.run_for(seconds(60));
-    stage.tell("strangers a minute later", strangers(&stage.world));
+    stage.record("strangers a minute later", strangers(&stage.world));
     if strangers(&stage.world) > 0 || !stage.world.all_alive() {
         return Err("the clusters have merged, or lost somebody".to_owned());
     }
-    stage.nobody_else_dies(since, &[])
+    stage.no_deaths_except(since, &[])
 }
 
 /// One of each ends, and a second later starts again where the other was.

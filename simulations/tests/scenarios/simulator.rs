@@ -4,5 +4,26 @@ mod commands;
 mod compare;
 mod determinism;
 mod digests;
+mod docs;
 mod manifest;
+mod options;
+mod report;
+mod scenario_files;
 mod sweep;
+mod workspace;
+
+/// Scenarios that take minutes unless they are built with `--release`.
+const LARGE: [&str; 12] = [
+    "restart-of-all",
+    "cold-start",
+    "steady-joins",
+    "missed-update",
+    "steady-changes",
+    "lossy-nodes",
+    "lossy-nodes-in",
+    "lossy-nodes-out",
+    "loss-jump",
+    "long-pauses",
+    "quarter-crash",
+    "halves",
+];

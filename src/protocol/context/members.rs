@@ -119,7 +119,12 @@ impl Context {
 
     /// Chooses the peers of a push round: ring successors beyond those of earlier rounds, plus
     /// random members. In a small cluster that is everybody.
-    pub fn push_peers(&mut self, round: Round) -> Vec<NameHash> {
+    pub fn push_peers(&mut self, mut round: Round) -> Vec<NameHash> {
+        if let Some(fanout) = self.push_fanout.filter(|_| round.ring_offset == 0) {
+            let fanout = usize::from(fanout.get());
+            round.random = (fanout / 2).max(1);
+            round.ring = fanout - round.random;
+        }
         let active = self.table.active();
         if active.len() <= round.random + round.ring {
             return active.to_vec();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::cell::Cell;
+use crate::environment::Environment;
 use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::report::fit::Sample;
@@ -17,8 +18,8 @@ const MANY: usize = 20;
 /// mean and 99.9th percentile, in probe periods.
 const VERDICTS: [(f64, f64, f64); 2] = [(0.1, 0.62, 1.2), (0.3, 0.75, 2.0)];
 
-/// Describes every violated bound.
-pub fn broken(cell: &Cell) -> Vec<String> {
+/// Describes every violated bound. Time bounds apply only to unmodified profiles.
+pub fn broken(cell: &Cell, environment: &Environment) -> Vec<String> {
     let periods = match (cell.what.protocol, cell.what.profile) {
         // Each round of probes takes a large part of a period.
         (Protocol::Rumord, Profile::Wan) => 3,
@@ -44,11 +45,11 @@ pub fn broken(cell: &Cell) -> Vec<String> {
         known.quantile(1.0),
         config.pause_tolerance + periods * config.probe_period,
     );
-    if cell.what.loss == 0.0 && latest > bound.as_secs_f64() {
+    if environment.is_preset() && cell.what.loss == 0.0 && latest > bound.as_secs_f64() {
         broken.push(format!("a crash was detected only after {latest:.3} s"));
     }
     let fast = cell.what.profile != Profile::Wan && cell.what.burst.is_none();
-    if cell.what.protocol == Protocol::Rumord && fast {
+    if cell.what.protocol == Protocol::Rumord && fast && environment.is_preset() {
         let declared = cell.times(|crash| crash.declared);
         let (tolerance, period) = (config.pause_tolerance, config.probe_period);
         broken.extend(late(cell, &declared, tolerance, period));

@@ -100,13 +100,14 @@ impl World {
         let wall = self.wall_clock(start.wall_ahead);
         let generation = start.generation.unwrap_or(Generation(wall.as_secs()));
         let node_id = start.node_id.unwrap_or(NodeId(self.nodes_rng.next_u64()));
+        let tags = self.presets.tags(&start.name);
         let identity = Identity {
             name: start.name,
             cluster: start.cluster,
             generation,
             node_id,
             address,
-            tags: BTreeMap::new(),
+            tags,
             services: Vec::new(),
         };
         let ring = start.keyring.unwrap_or_else(first_ring);
@@ -152,10 +153,13 @@ impl World {
         };
         let (config, seed) = (self.options.config.clone(), self.nodes_rng.next_u64());
         let made = Node::new(identity.clone(), config, bootstrap, seed, clock.origin);
-        let node = match made {
+        let mut node = match made {
             Ok(node) => node,
             Err(error) => panic!("{}: {error}", identity.name),
         };
+        if let Some(fanout) = self.presets.fanout {
+            node.set_push_fanout(fanout);
+        }
         Process {
             id,
             name: identity.name,

@@ -1,9 +1,14 @@
 //! Watching one claim spread, without asking every node after every event.
 
+use std::net::SocketAddr;
+use std::time::Duration;
+
 use rumord::member::{NodeName, Standing, Status};
-use rumord::protocol::Node;
+use rumord::protocol::{Command, Input, Node};
 use rumord::time::Instant;
-use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, Sender, StatusUpdate, Update};
+use rumord::wire::{
+    self, Age, Carrier, ClusterTag, Gossip, Message, News, Sender, StatusUpdate, Update,
+};
 
 use super::World;
 use crate::engine::process::ProcessId;
@@ -21,15 +26,52 @@ pub(super) struct Watch {
     missing: usize,
     since: Instant,
     known_at: Option<Instant>,
+    /// One entry per process while receipts are recorded, and empty otherwise.
+    receipts: Vec<Option<Receipt>>,
+}
+
+/// The first arrival of a claim at a process.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Receipt {
+    /// The time since the watch began.
+    pub after: Duration,
+    /// The number of messages in the chain from the origin.
+    pub hops: u32,
+}
+
+/// Identifies the sender of the message that a process is handling.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Datagram(SocketAddr),
+    Frame(&'a [u8]),
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn of(command: &Command<'a>) -> Option<Self> {
+        match *command {
+            Command::Input(Input::Datagram { from, .. }) => Some(Source::Datagram(from)),
+            Command::Input(Input::Request { frame, .. } | Input::Reply { frame, .. }) => {
+                Some(Source::Frame(frame))
+            }
+            _ => None,
+        }
+    }
 }
 
 impl Watch {
-    fn look(&mut self, id: ProcessId, node: &Node, now: Instant) {
+    fn update(&mut self, id: ProcessId, node: &Node, sender: Option<ProcessId>, now: Instant) {
         let unaware = self.unaware.get(id.0).copied().unwrap_or(false);
         let held = || node.record_of(&self.member).map(|record| record.standing);
         if unaware && held().is_some_and(|held| held >= self.at_least) {
             self.unaware[id.0] = false;
             self.missing -= 1;
+            if !self.receipts.is_empty() {
+                let previous = sender.and_then(|sender| *self.receipts.get(sender.0)?);
+                self.receipts[id.0] = Some(Receipt {
+                    after: now.since(self.since),
+                    hops: previous.map_or(1, |previous| previous.hops + 1),
+                });
+            }
             if self.missing == 0 {
                 self.known_at = Some(now);
             }
@@ -53,9 +95,10 @@ impl World {
             unaware,
             since: self.now,
             known_at: None,
+            receipts: Vec::new(),
         };
         for process in &self.processes {
-            watch.look(process.id, &process.node, self.now);
+            watch.update(process.id, &process.node, None, self.now);
         }
         self.watches.push(watch);
         WatchId(self.watches.len() - 1)
@@ -63,16 +106,49 @@ impl World {
 
     /// The time the claim took to reach all processes; `None` until it has.
     #[must_use]
-    pub fn known_after(&self, id: WatchId) -> Option<std::time::Duration> {
+    pub fn known_after(&self, id: WatchId) -> Option<Duration> {
         let watch = &self.watches[id.0];
         watch.known_at.map(|at| at.since(watch.since))
     }
 
-    /// A process has changed its table.
-    pub(super) fn update_watches(&mut self, id: ProcessId) {
+    /// Starts recording receipts. Processes that already have the claim count as its origin.
+    pub(crate) fn record_receipts(&mut self, id: WatchId) {
+        let watch = &mut self.watches[id.0];
+        let initial = |&unaware: &bool| (!unaware).then(Receipt::default);
+        watch.receipts = watch.unaware.iter().map(initial).collect();
+    }
+
+    /// Stops recording and returns one receipt per informed process.
+    pub(crate) fn take_receipts(&mut self, id: WatchId) -> Vec<Receipt> {
+        let receipts = std::mem::take(&mut self.watches[id.0].receipts);
+        receipts.into_iter().flatten().collect()
+    }
+
+    fn sender(&self, receiver: ProcessId, source: Source<'_>) -> Option<ProcessId> {
+        let frame = match source {
+            Source::Datagram(from) => return self.listener(from),
+            Source::Frame(frame) => frame,
+        };
+        let cluster = ClusterTag::of(&self.processes[receiver.0].cluster);
+        let sender = match wire::decode(cluster, frame, Carrier::Stream).ok()? {
+            Message::Table(message) => message.sender,
+            Message::Difference(message) => message.sender,
+            Message::Delta(message) => message.sender,
+            _ => return None,
+        };
+        let process = self.up().find(|it| it.name.hash() == sender.member)?;
+        Some(process.id)
+    }
+
+    /// Updates the watches after a change to the table of a process.
+    pub(super) fn update_watches(&mut self, id: ProcessId, source: Option<Source<'_>>) {
+        let recording = self.watches.iter().rev().any(|it| !it.receipts.is_empty());
+        let sender = source
+            .filter(|_| recording)
+            .and_then(|source| self.sender(id, source));
         let (node, now) = (&self.processes[id.0].node, self.now);
         for watch in self.watches.iter_mut().filter(|watch| watch.missing > 0) {
-            watch.look(id, node, now);
+            watch.update(id, node, sender, now);
         }
     }
 

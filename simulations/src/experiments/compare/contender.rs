@@ -5,6 +5,7 @@ use std::time::Duration;
 use rumord::protocol::Config;
 use rumord::time::Instant;
 
+use crate::environment::Environment;
 use crate::net::link::Link;
 
 /// The kind of network that the protocol is tuned for.
@@ -33,6 +34,14 @@ impl Profile {
     pub fn from_word(word: &str) -> Option<Self> {
         let all = [Profile::Local, Profile::Lan, Profile::Wan];
         all.into_iter().find(|profile| profile.as_str() == word)
+    }
+
+    pub(crate) fn of(environment: &Environment) -> Self {
+        Profile::from_word(environment.spec.profile()).unwrap_or(Profile::Lan)
+    }
+
+    pub(crate) fn environment(self) -> Environment {
+        Environment::preset(self.config(), self.link().latency)
     }
 
     /// A lossless link with this profile's latency.
@@ -80,10 +89,14 @@ impl Setting {
     /// A setting with the LAN profile and links.
     #[must_use]
     pub fn lan(nodes: usize, loss: f64, seed: u64) -> Self {
+        Setting::of(&Environment::default(), nodes, loss, seed)
+    }
+
+    pub(crate) fn of(environment: &Environment, nodes: usize, loss: f64, seed: u64) -> Self {
         Setting {
             nodes,
-            profile: Profile::Lan,
-            link: Link::LAN.losing(loss),
+            profile: Profile::of(environment),
+            link: environment.link(loss),
             seed,
             keeping: true,
             checked: false,

@@ -39,7 +39,7 @@ pub struct FocaWorld {
     config: Config,
     now: Instant,
     queue: Queue<Scheduled>,
-    network: Network,
+    pub(super) network: Network,
     hosts: Vec<Host>,
     cuts: Cuts,
     told: Option<(Member, u64)>,

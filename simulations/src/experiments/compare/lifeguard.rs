@@ -42,7 +42,7 @@ pub struct LifeguardWorld {
     keeping: bool,
     now: Instant,
     queue: Queue<Scheduled>,
-    network: Network,
+    pub(super) network: Network,
     hosts: Vec<Host>,
     cuts: Cuts,
     told: Option<(Member, u32)>,

@@ -11,6 +11,7 @@ use rumord::time::Instant;
 use super::contender::{Change, Contender, Member, Setting, View};
 use super::lifeguard::Settings;
 use super::{FocaWorld, LifeguardWorld, RumordWorld};
+use crate::environment::Environment;
 use crate::experiments::compare::mistakes::{Ledger, Mistakes};
 use crate::rng::{Consumer, fork};
 
@@ -76,15 +77,31 @@ impl Protocol {
     /// Creates an empty world for this protocol.
     #[must_use]
     pub fn empty(self, setting: &Setting) -> Box<dyn Contender> {
+        self.empty_in(&setting.profile.environment(), setting)
+    }
+
+    /// Other protocols take only the network from `environment`.
+    pub(crate) fn empty_in(
+        self,
+        environment: &Environment,
+        setting: &Setting,
+    ) -> Box<dyn Contender> {
+        let rumord = |schedule| Box::new(RumordWorld::new(environment, setting, schedule));
+        let model = |settings| {
+            let mut world = LifeguardWorld::with(setting, settings);
+            world.network.topology = environment.topology(setting.nodes);
+            Box::new(world)
+        };
         match self {
-            Protocol::Rumord => Box::new(RumordWorld::empty(setting)),
-            Protocol::RoundRobin => Box::new(RumordWorld::scheduled(setting, Schedule::RoundRobin)),
-            Protocol::Foca => Box::new(FocaWorld::empty(setting)),
-            Protocol::Lifeguard => Box::new(LifeguardWorld::empty(setting)),
-            Protocol::Swim => {
-                let settings = Settings::swim(setting.profile);
-                Box::new(LifeguardWorld::with(setting, settings))
+            Protocol::Rumord => rumord(environment.config.schedule),
+            Protocol::RoundRobin => rumord(Schedule::RoundRobin),
+            Protocol::Foca => {
+                let mut world = FocaWorld::empty(setting);
+                world.network.topology = environment.topology(setting.nodes);
+                Box::new(world)
             }
+            Protocol::Lifeguard => model(Settings::lifeguard(setting.profile)),
+            Protocol::Swim => model(Settings::swim(setting.profile)),
         }
     }
 }
@@ -172,7 +189,11 @@ impl Measure {
     /// Measures `protocol` once.
     #[must_use]
     pub fn of(&self, protocol: Protocol, trial: &Trial) -> Values {
-        (self.take)(&mut Stage::settled(protocol, trial))
+        (self.take)(&mut Stage::settled(
+            &Environment::default(),
+            protocol,
+            trial,
+        ))
     }
 }
 
@@ -187,9 +208,9 @@ pub struct Stage {
 }
 
 impl Stage {
-    fn settled(protocol: Protocol, trial: &Trial) -> Self {
-        let setting = Setting::lan(trial.nodes, trial.loss, trial.seed);
-        let mut contender = protocol.empty(&setting);
+    pub(crate) fn settled(environment: &Environment, protocol: Protocol, trial: &Trial) -> Self {
+        let setting = Setting::of(environment, trial.nodes, trial.loss, trial.seed);
+        let mut contender = protocol.empty_in(environment, &setting);
         let members = contender.start_full(trial.nodes);
         let mut rng = fork(trial.seed, Consumer::Scenario);
         let moment = Duration::from_micros(rng.random_range(0..1_000_000));

@@ -9,6 +9,7 @@ use rumord::time::Instant;
 use super::contender::{Change, Contender, Member, Sent, Setting, View};
 use crate::engine::process::ProcessId;
 use crate::engine::world::{Checking, Keeping, Options, Restart, Start, WatchId, World};
+use crate::environment::Environment;
 use crate::net::rules::RuleId;
 
 /// Begins the name of every member.
@@ -27,9 +28,13 @@ impl RumordWorld {
     /// An empty world of members that probe each other by this schedule.
     #[must_use]
     pub fn scheduled(setting: &Setting, schedule: Schedule) -> Self {
+        RumordWorld::new(&setting.profile.environment(), setting, schedule)
+    }
+
+    pub(super) fn new(environment: &Environment, setting: &Setting, schedule: Schedule) -> Self {
         let config = Config {
             schedule,
-            ..setting.profile.config()
+            ..environment.config.clone()
         };
         let options = Options {
             config,
@@ -45,7 +50,7 @@ impl RumordWorld {
             ..Options::seeded(setting.seed)
         };
         RumordWorld {
-            world: World::new(options),
+            world: environment.world(setting.nodes, options),
             runs: Vec::new(),
             cuts: Vec::new(),
             told: None,

@@ -3,23 +3,8 @@
 use rumord_sim::experiments::converge::{Spreader, Trial, converge};
 use rumord_sim::report::fit::{Line, Sample};
 
+use super::LARGE;
 use crate::support::{directory, printed};
-
-/// Scenarios of many members that all have much to do.
-const LARGE: [&str; 12] = [
-    "restart-of-all",
-    "cold-start",
-    "steady-joins",
-    "missed-update",
-    "steady-changes",
-    "lossy-nodes",
-    "lossy-nodes-in",
-    "lossy-nodes-out",
-    "loss-jump",
-    "long-pauses",
-    "quarter-crash",
-    "halves",
-];
 
 fn assert_holds(name: &str) {
     let (told, trouble) = printed(&["scenario", name, "--seed", "2"]);

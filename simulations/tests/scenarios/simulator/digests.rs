@@ -10,25 +10,15 @@ use std::path::Path;
 use rumord_sim::scenarios::SCENARIOS;
 use rumord_sim::swarm::{self, COVERING_SEEDS, Plan};
 
-/// Scenarios without a digest. Together they run for too long to record after every change.
-const TOO_LONG: &[&str] = &[
+use super::LARGE;
+
+/// Like the large scenarios, these take too long to record after every change.
+const MEDIUM: &[&str] = &[
     "join-storm",
     "slow-node",
     "cpu-starvation",
-    "restart-of-all",
-    "cold-start",
-    "steady-joins",
-    "missed-update",
-    "steady-changes",
-    "lossy-nodes",
-    "lossy-nodes-in",
-    "lossy-nodes-out",
-    "quarter-crash",
-    "halves",
     "one-way-cuts",
-    "loss-jump",
     "blackout",
-    "long-pauses",
     "flapping-links",
     "lossy-trunk",
     "events-at-loss",
@@ -67,7 +57,9 @@ fn swarm_runs_match_their_digests() {
 #[test]
 #[ignore = "slow"]
 fn slow_scenarios_match_their_digests() {
-    let scenarios = SCENARIOS.iter().filter(|it| !TOO_LONG.contains(&it.name));
+    let scenarios = SCENARIOS
+        .iter()
+        .filter(|it| !LARGE.contains(&it.name) && !MEDIUM.contains(&it.name));
     let lines = scenarios.map(|scenario| match scenario.digest(1) {
         Ok(digest) => format!("{digest} {}", scenario.name),
         Err(reason) => panic!("{}: {reason}", scenario.name),

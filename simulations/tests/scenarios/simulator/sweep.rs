@@ -140,7 +140,11 @@ fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
     assert!(told == expected, "{}", told.0);
     assert!(files(&merged) == files(&whole));
     let kept = files(&merged).len();
-    assert_eq!(kept, 1 + failed.len(), "a file for each failing seed");
+    assert_eq!(
+        kept,
+        2 + failed.len(),
+        "JSON Lines, CSV and each failing seed"
+    );
     for path in [whole, merged, parts] {
         fs::remove_dir_all(path).expect("it was made");
     }
@@ -261,7 +265,9 @@ fn an_unknown_argument_is_not_left_out() {
     let more = whole.replace("\"runs\":3", "\"runs\":3,\"walks\":3");
     assert_ne!(more, whole);
     fs::write(&file, more).expect("it was made");
-    assert!(refused(&[&path]).contains("\"walks\":3} are not valid arguments of detect"));
+    let message = refused(&[&path]);
+    assert!(message.contains("\"walks\":3"), "{message}");
+    assert!(message.contains("} are not valid arguments of detect"));
     fs::remove_dir_all(path).expect("it was made");
 }
 

@@ -1,0 +1,286 @@
+//! The options that all experiments share.
+
+use std::num::NonZeroU8;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use serde::{Deserialize, Serialize};
+
+use super::Trouble;
+use super::arguments::{Span, cluster, clusters, loss, profile};
+use crate::environment::memory::Footprint;
+use crate::environment::spec::{Jitter, Spec, Zone, ZoneLatency, latency};
+use crate::environment::{Environment, members, settings};
+
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = "Cluster and network")]
+pub struct Flags {
+    /// Cluster sizes, such as 10,50,100, or 16..4096 to double from 16
+    #[arg(long, value_parser = clusters, value_delimiter = ',')]
+    nodes: Vec<Span>,
+    /// Packet loss rates from 0 to 0.9, such as 0,0.1 or 10%
+    #[arg(long, value_parser = loss, value_delimiter = ',')]
+    loss: Vec<f64>,
+    /// Protocol defaults and link latency: local, lan or wan [default: lan]
+    #[arg(long, value_parser = profile)]
+    profile: Option<String>,
+    /// The agent's configuration file or directory; may be repeated
+    #[arg(long, value_name = "PATH")]
+    config: Vec<PathBuf>,
+    /// Interval between the probes that each member sends, such as 500ms
+    #[arg(long, value_name = "DURATION")]
+    probe_period: Option<String>,
+    /// Time a member may be unresponsive before it is declared dead, such as 10s
+    #[arg(long, value_name = "DURATION")]
+    pause_tolerance: Option<String>,
+    /// Any protocol setting of the agent, such as relays=5; may be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Peers in the first push round, 1 to 255 [default: 5 to 8, as the agent chooses]
+    #[arg(long, value_name = "PEERS")]
+    fanout: Option<NonZeroU8>,
+    /// Median one-way latency [default: 250us, or 40ms with the wan profile]
+    #[arg(long, value_parser = latency, value_name = "DURATION")]
+    latency: Option<Duration>,
+    /// Distance from the median latency to its 84th percentile, such as 10ms or 25%
+    #[arg(long)]
+    jitter: Option<Jitter>,
+    /// Zones of equal size (a,b,c) or with member counts (a=10,b=20)
+    #[arg(long, value_delimiter = ',')]
+    zones: Vec<Zone>,
+    /// One-way latency between all zones (40ms) or by pair (a:b=2ms,a:c=40ms)
+    #[arg(long, value_delimiter = ',', value_name = "MATRIX")]
+    zone_latency: Vec<ZoneLatency>,
+    /// Take size, zones, metadata sizes and latencies from `rumord members --format json`
+    #[arg(long, value_name = "FILE", conflicts_with = "zones")]
+    from: Option<PathBuf>,
+    /// The tag that names a member's zone in --from [default: zone]
+    #[arg(long, value_name = "KEY", requires = "from")]
+    zone_tag: Option<String>,
+}
+
+impl Flags {
+    pub fn sizes(&self) -> Vec<usize> {
+        distinct(self.nodes.iter().flat_map(|span| match span.last {
+            0 => vec![0],
+            _ => span.doubles(),
+        }))
+    }
+
+    pub fn losses(&self) -> Vec<f64> {
+        distinct(self.loss.iter().copied())
+    }
+
+    /// Reads the input files and applies the other flags on top.
+    pub fn spec(&self) -> Result<Spec, String> {
+        let mut spec = match &self.from {
+            Some(path) => members::read(path, self.zone_tag.as_deref())?,
+            None => Spec::default(),
+        };
+        if let (Some(source), Some(_)) = (&mut spec.source, self.latency) {
+            source.latency_method = "round trips replaced by --latency".to_owned();
+            spec.zone_latency.clear();
+        }
+        spec.overlay(Spec {
+            profile: self.profile.clone(),
+            latency: self.latency,
+            jitter: self.jitter,
+            fanout: self.fanout,
+            zones: self.zones.clone(),
+            zone_latency: self.zone_latency.clone(),
+            ..Spec::default()
+        });
+        for pair in &self.set {
+            let (key, value) = pair.split_once('=').ok_or_else(|| {
+                format!("invalid --set {pair:?}: expected KEY=VALUE, such as relays=5")
+            })?;
+            settings::set(&mut spec, key, value)?;
+        }
+        if let Some(key) = spec.ignored.first() {
+            return Err(format!(
+                "{key:?} is not a protocol setting; `rumord config default` lists them"
+            ));
+        }
+        for (key, value) in [
+            ("probe_period", &self.probe_period),
+            ("pause_tolerance", &self.pause_tolerance),
+        ] {
+            if let Some(value) = value {
+                settings::set(&mut spec, key, value)?;
+            }
+        }
+        settings::read(&self.config, spec)
+    }
+}
+
+fn distinct<T: PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
+    let mut kept = Vec::new();
+    for value in values {
+        if !kept.contains(&value) {
+            kept.push(value);
+        }
+    }
+    kept
+}
+
+/// Sets a command's defaults for `--nodes` and `--loss`.
+pub fn defaults(nodes: &'static str, loss: &'static str) -> impl Fn(Arg) -> Arg {
+    move |argument| match argument.get_id().as_str() {
+        "nodes" => argument.default_value(nodes),
+        "loss" => argument.default_value(loss),
+        _ => argument,
+    }
+}
+
+/// The validated [`Flags`] of an experiment.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(try_from = "Saved", into = "Saved")]
+pub struct Conditions {
+    pub nodes: Vec<usize>,
+    pub loss: Vec<f64>,
+    pub environment: Environment,
+}
+
+impl Conditions {
+    /// Every combination of size and loss.
+    pub fn grid(&self) -> impl Iterator<Item = (usize, f64)> {
+        self.nodes
+            .iter()
+            .flat_map(|&nodes| self.loss.iter().map(move |&loss| (nodes, loss)))
+    }
+
+    /// Rejects sizes below `least`.
+    pub fn require_nodes(&self, least: usize, reason: &str) -> Result<(), Trouble> {
+        if self.nodes.iter().any(|&nodes| nodes < least) {
+            return Err(Trouble::Usage(format!(
+                "{reason}; give --nodes {least} or more"
+            )));
+        }
+        Ok(())
+    }
+
+    /// The number of runs of the largest size that fit in memory if `changing` members change.
+    pub fn concurrency(&self, changing: usize) -> Result<usize, Trouble> {
+        let footprint = Footprint {
+            nodes: self.nodes.iter().copied().max().unwrap_or(0),
+            changing,
+            metadata_bytes: self.environment.metadata_bytes(),
+        };
+        footprint.concurrency().map_err(Trouble::Usage)
+    }
+
+    /// Flags and values that reproduce these conditions without the configuration files.
+    pub fn to_flags(&self) -> Vec<(&'static str, String)> {
+        fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+            let items: Vec<String> = items.into_iter().map(|it| it.to_string()).collect();
+            items.join(",")
+        }
+        let spec = &self.environment.spec;
+        let mut flags = vec![
+            ("--nodes", list(&self.nodes)),
+            ("--loss", list(&self.loss)),
+            ("--profile", list(&spec.profile)),
+            ("--fanout", list(spec.fanout)),
+            (
+                "--latency",
+                list(spec.latency.map(humantime::format_duration)),
+            ),
+            ("--jitter", list(spec.jitter)),
+        ];
+        match &spec.source {
+            Some(source) => flags.extend([
+                ("--from", source.path.clone()),
+                ("--zone-tag", list(&source.zone_tag)),
+            ]),
+            None => flags.push(("--zones", list(&spec.zones))),
+        }
+        flags.push(("--zone-latency", list(&spec.zone_latency)));
+        flags.extend(
+            spec.settings
+                .iter()
+                .map(|(key, value)| ("--set", format!("{key}={value}"))),
+        );
+        flags.retain(|(_, value)| !value.is_empty());
+        flags
+    }
+}
+
+impl FromArgMatches for Conditions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let invalid = |problem: String| clap::Error::raw(ErrorKind::ValueValidation, problem);
+        let flags = Flags::from_arg_matches(matches)?;
+        let spec = flags.spec().map_err(invalid)?;
+        let explicit = matches.value_source("nodes") == Some(ValueSource::CommandLine);
+        let nodes = match spec.size() {
+            Some(size) if !explicit => vec![cluster(size).map_err(invalid)?],
+            _ => flags.sizes(),
+        };
+        Ok(Conditions {
+            nodes,
+            loss: flags.losses(),
+            environment: Environment::new(spec).map_err(invalid)?,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for Conditions {
+    fn augment_args(command: Command) -> Command {
+        Flags::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Flags::augment_args_for_update(command)
+    }
+}
+
+/// The conditions in a shard's header.
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    nodes: SavedSizes,
+    loss: Option<Vec<f64>>,
+    #[serde(flatten)]
+    spec: Spec,
+}
+
+/// Shards of release 0.1.0 may have a single size or a range.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum SavedSizes {
+    List(Vec<usize>),
+    One(usize),
+    Range(Span),
+}
+
+impl From<Conditions> for Saved {
+    fn from(conditions: Conditions) -> Self {
+        Saved {
+            nodes: SavedSizes::List(conditions.nodes),
+            loss: Some(conditions.loss),
+            spec: conditions.environment.spec,
+        }
+    }
+}
+
+impl TryFrom<Saved> for Conditions {
+    type Error = String;
+
+    fn try_from(saved: Saved) -> Result<Self, String> {
+        Ok(Conditions {
+            nodes: match saved.nodes {
+                SavedSizes::List(sizes) => sizes,
+                SavedSizes::One(size) => vec![size],
+                SavedSizes::Range(span) => span.doubles(),
+            },
+            loss: saved.loss.unwrap_or_else(|| vec![0.0]),
+            environment: Environment::new(saved.spec)?,
+        })
+    }
+}

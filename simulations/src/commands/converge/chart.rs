@@ -1,0 +1,99 @@
+//! Charts of dissemination.
+
+use super::summary::{Group, Metric, doubling_model};
+use crate::report::fit::{Line, Sample};
+use crate::report::svg::{Chart, Series, Shape};
+
+/// Segments of a smooth curve.
+const SEGMENTS: u32 = 60;
+
+fn between(low: f64, high: f64) -> impl Iterator<Item = f64> {
+    (0..=SEGMENTS).map(move |step| low + (high - low) * f64::from(step) / f64::from(SEGMENTS))
+}
+
+/// The means by cluster size, with the fit against log2 N and its 95 % confidence band.
+pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
+    let mut series = Vec::new();
+    let mut add = |name, colour, shape| {
+        series.push(Series {
+            name,
+            colour,
+            shape,
+        })
+    };
+    for (colour, group) in groups.iter().enumerate() {
+        let means = group.points(metric, Sample::mean);
+        if let Some(line) = Line::through(&means) {
+            let (low, high) = (means[0].0, means[means.len() - 1].0);
+            let band = between(low, high)
+                .map(|x| (x, line.at(x) - line.margin(x), line.at(x) + line.margin(x)));
+            add(String::new(), colour, Shape::Band(band.collect()));
+            add(
+                String::new(),
+                colour,
+                Shape::Line(vec![(low, line.at(low)), (high, line.at(high))]),
+            );
+        }
+        add(
+            format!("{}: mean", group.label()),
+            colour,
+            Shape::Points(means),
+        );
+        if metric == Metric::Time {
+            let tail = group.points(metric, |sample| sample.quantile(0.999));
+            add(
+                format!("{}: p99.9", group.label()),
+                groups.len() + colour,
+                Shape::Points(tail),
+            );
+        }
+    }
+    let title = match metric {
+        Metric::Time => "Time for a change to reach all members",
+        Metric::Hops => "Hops in the longest forwarding chain",
+        Metric::Rounds => "Rounds for a change to reach all members",
+    };
+    let sizes: Vec<usize> = groups
+        .iter()
+        .take(1)
+        .flat_map(|it| &it.rows)
+        .map(|row| row.nodes)
+        .collect();
+    Chart::by_size(
+        title,
+        groups.first().map_or("", |it| it.unit(metric)),
+        &sizes,
+        series,
+    )
+}
+
+/// The informed fraction per round in the largest cluster, beside the 2^k model.
+pub fn informed(groups: &[Group]) -> Chart {
+    let (mut series, mut nodes, mut rounds) = (Vec::new(), 1, 0);
+    for (colour, group) in groups.iter().enumerate() {
+        if let Some(row) = group.rows.last() {
+            let points = (0_u32..).map(f64::from).zip(row.informed.iter().copied());
+            series.extend(Series::curve(group.label(), colour, points.collect()));
+            (nodes, rounds) = (row.nodes, rounds.max(row.informed.len()));
+        }
+    }
+    let doublings = libm::log2(nodes as f64);
+    series.push(Series {
+        name: "2^k model".to_owned(),
+        colour: groups.len(),
+        shape: Shape::Line(
+            between(0.0, doublings)
+                .map(|k| (k, doubling_model(k, nodes)))
+                .collect(),
+        ),
+    });
+    Chart {
+        title: format!("Informed fraction per round, {nodes} members"),
+        across: "round k".to_owned(),
+        up: "fraction of members".to_owned(),
+        marks: (0..rounds.max(doublings as usize + 1))
+            .map(|k| (k as f64, k.to_string()))
+            .collect(),
+        series,
+    }
+}

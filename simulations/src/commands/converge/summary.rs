@@ -1,0 +1,276 @@
+//! Statistics and fits over dissemination runs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::commands::conditions::Conditions;
+use crate::experiments::converge::{Dissemination, Spreader, Trial};
+use crate::report::fit::{Line, Sample};
+
+/// Above this size, the first push round has a larger fanout.
+const NARROW_MAX: usize = 2000;
+
+type Run = (Trial, Dissemination);
+
+/// A measure of how long a change takes to reach all members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Metric {
+    Time,
+    /// The longest forwarding chain.
+    Hops,
+    /// The time divided by [`Spreader::round`].
+    Rounds,
+}
+
+impl Metric {
+    pub const ALL: [Metric; 3] = [Metric::Time, Metric::Hops, Metric::Rounds];
+}
+
+/// The results of one protocol at one loss rate.
+pub struct Group {
+    pub spreader: Spreader,
+    pub loss: f64,
+    pub round: Duration,
+    /// One row per size, smallest first.
+    pub rows: Vec<Row>,
+}
+
+/// The runs of one size.
+pub struct Row {
+    pub nodes: usize,
+    pub changes: usize,
+    pub lost: usize,
+    /// Datagrams per member and change.
+    pub datagrams: f64,
+    /// Bytes per member and change.
+    pub bytes: f64,
+    /// The fraction of members informed by the end of each round, until it reaches 1.
+    pub informed: Vec<f64>,
+    first_seed: u64,
+    /// Indexed by [`Metric`].
+    samples: [Sample; 3],
+}
+
+/// Groups runs by protocol and loss, with rumord first.
+pub fn groups(conditions: &Conditions, runs: &[Run]) -> Vec<Group> {
+    let mut groups = Vec::new();
+    for spreader in [Spreader::Product, Spreader::Infection] {
+        let round = spreader.round(&conditions.environment);
+        for &loss in &conditions.loss {
+            let mut sizes: BTreeMap<usize, Vec<&Run>> = BTreeMap::new();
+            for run in runs
+                .iter()
+                .filter(|(it, _)| (it.spreader, it.loss) == (spreader, loss))
+            {
+                sizes.entry(run.0.nodes).or_default().push(run);
+            }
+            let rows = sizes.values().map(|runs| Row::new(runs, round)).collect();
+            groups.push(Group {
+                spreader,
+                loss,
+                round,
+                rows,
+            });
+        }
+    }
+    groups.retain(|group| !group.rows.is_empty());
+    groups
+}
+
+/// The informed fraction if the number of informed members doubles in every round.
+pub fn doubling_model(round: f64, nodes: usize) -> f64 {
+    (libm::exp2(round) / nodes as f64).min(1.0)
+}
+
+impl Row {
+    fn new(runs: &[&Run], round: Duration) -> Self {
+        let Trial {
+            nodes,
+            spreader,
+            seed,
+            ..
+        } = runs[0].0;
+        let results = || runs.iter().map(|(_, result)| result);
+        let changes: usize = runs.iter().map(|(trial, _)| trial.changes).sum();
+        let share = |total: u64| total as f64 / (changes * nodes) as f64;
+        let times = |unit_ms: f64| {
+            Sample::new(
+                results()
+                    .flat_map(|it| &it.times.milliseconds)
+                    .map(|ms| ms / unit_ms)
+                    .collect(),
+            )
+        };
+        let round_ms = round.as_secs_f64() * 1000.0;
+        let (mut informed, mut count) = (Vec::new(), 0);
+        while informed.len() < runs[0].1.informed.len() && share(count) < 1.0 {
+            count += results()
+                .filter_map(|it| it.informed.get(informed.len()))
+                .sum::<u64>();
+            informed.push(share(count));
+        }
+        Row {
+            nodes,
+            changes,
+            lost: results().map(|it| it.times.lost).sum(),
+            datagrams: share(results().map(|it| it.times.datagrams).sum()),
+            bytes: results()
+                .map(|it| it.bytes)
+                .sum::<Option<u64>>()
+                .map_or(f64::NAN, share),
+            informed,
+            first_seed: seed,
+            samples: [
+                times(if spreader == Spreader::Product {
+                    1.0
+                } else {
+                    round_ms
+                }),
+                Sample::new(
+                    results()
+                        .flat_map(|it| &it.hops)
+                        .map(|&hops| hops.into())
+                        .collect(),
+                ),
+                times(round_ms),
+            ],
+        }
+    }
+
+    pub fn sample(&self, metric: Metric) -> &Sample {
+        &self.samples[metric as usize]
+    }
+
+    /// The mean, or NaN without data.
+    pub fn mean(&self, metric: Metric) -> f64 {
+        let sample = self.sample(metric);
+        if sample.is_empty() {
+            f64::NAN
+        } else {
+            sample.mean()
+        }
+    }
+}
+
+impl Group {
+    pub fn protocol(&self) -> &'static str {
+        match self.spreader {
+            Spreader::Product => "rumord",
+            Spreader::Infection => "SWIM piggybacking",
+        }
+    }
+
+    pub fn label(&self) -> String {
+        format!("{}, loss {} %", self.protocol(), self.loss * 100.0)
+    }
+
+    pub fn unit(&self, metric: Metric) -> &'static str {
+        match (metric, self.spreader) {
+            (Metric::Time, Spreader::Product) => "ms",
+            (Metric::Time, Spreader::Infection) => "periods",
+            (Metric::Hops, _) => "hops",
+            (Metric::Rounds, _) => "rounds",
+        }
+    }
+
+    pub fn round_definition(&self) -> String {
+        let meaning = match self.spreader {
+            Spreader::Product => "the push delay plus the one-way latency",
+            Spreader::Infection => "the probe period",
+        };
+        format!(
+            "{}: one round is {:.1?}, {meaning}",
+            self.protocol(),
+            self.round
+        )
+    }
+
+    /// A statistic against the base 2 logarithm of the size.
+    pub fn points(&self, metric: Metric, statistic: fn(&Sample) -> f64) -> Vec<(f64, f64)> {
+        let rows = self
+            .rows
+            .iter()
+            .filter(|row| !row.sample(metric).is_empty());
+        rows.map(|row| (libm::log2(row.nodes as f64), statistic(row.sample(metric))))
+            .collect()
+    }
+
+    /// Fits the mean. Time is also fitted below the size where fanout increases, and by its median,
+    /// because under loss the few changes that need a retransmission dominate the mean.
+    pub fn fits(&self, metric: Metric) -> Vec<(&'static str, Line)> {
+        let means = self.points(metric, Sample::mean);
+        let mut fits = vec![("mean", Line::through(&means))];
+        if metric == Metric::Time {
+            let narrow = means.partition_point(|&(x, _)| x <= libm::log2(NARROW_MAX as f64));
+            if narrow < means.len() {
+                fits.push(("mean up to 2000", Line::through(&means[..narrow])));
+            }
+            fits.push((
+                "median",
+                Line::through(&self.points(metric, |it| it.quantile(0.5))),
+            ));
+        }
+        fits.into_iter()
+            .filter_map(|(label, line)| Some((label, line?)))
+            .collect()
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = Value> {
+        self.rows.iter().map(|row| {
+            let mut record = json!({
+                "protocol": self.protocol(),
+                "nodes": row.nodes,
+                "loss": self.loss,
+                "seed": row.first_seed,
+                "changes": row.changes,
+                "lost": row.lost,
+                "round_ms": self.round.as_secs_f64() * 1000.0,
+                "datagrams_per_member_and_change": row.datagrams,
+                "bytes_per_member_and_change": row.bytes,
+            });
+            for metric in Metric::ALL {
+                let (unit, sample) = (self.unit(metric), row.sample(metric));
+                for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
+                    record[format!("{name}_{unit}")] =
+                        (!sample.is_empty()).then(|| sample.quantile(share)).into();
+                }
+                record[format!("mean_{unit}")] = row.mean(metric).into();
+            }
+            record
+        })
+    }
+
+    pub fn fit_records(&self, metric: Metric) -> impl Iterator<Item = Value> {
+        self.fits(metric).into_iter().map(move |(label, line)| {
+            json!({
+                "fit": format!("{label} in {} = start + slope * log2(nodes)", self.unit(metric)),
+                "protocol": self.protocol(),
+                "loss": self.loss,
+                "start": line.start,
+                "slope": line.slope,
+                "slope_margin_95": line.slope_margin,
+                "r_squared": line.r_squared,
+            })
+        })
+    }
+
+    pub fn round_records(&self) -> impl Iterator<Item = Value> {
+        self.rows.iter().flat_map(move |row| {
+            row.informed
+                .iter()
+                .enumerate()
+                .map(move |(round, fraction)| {
+                    json!({
+                        "protocol": self.protocol(),
+                        "nodes": row.nodes,
+                        "loss": self.loss,
+                        "round": round,
+                        "informed": fraction,
+                        "doubling_model": doubling_model(round as f64, row.nodes),
+                    })
+                })
+        })
+    }
+}

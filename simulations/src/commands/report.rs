@@ -1,0 +1,163 @@
+//! The `report` command: convergence, detection and bandwidth on one HTML page.
+
+mod page;
+mod summary;
+
+use std::cmp::Reverse;
+use std::path::Path;
+
+use clap::{Args, value_parser};
+use serde::{Deserialize, Serialize};
+
+use self::summary::{Job, Outcome, Summary};
+use super::arguments::{Running, Seeded};
+use super::conditions::{Conditions, defaults};
+use super::measurement::{Measurement, Output};
+use super::{Trouble, converge, files};
+use crate::experiments::compare::contender::Profile;
+use crate::experiments::compare::measure::Protocol;
+use crate::experiments::converge::{Spreader, Trial, converge_in};
+use crate::experiments::detect::{Course, Watchfulness, detect_in};
+use crate::experiments::idle::idle;
+
+/// Changes per convergence run.
+const CHANGES: usize = 10;
+/// By default, the runs of one size add up to about this many members.
+const MEMBERS_PER_SIZE: usize = 2048;
+/// The default number of runs for small clusters.
+const RUNS_MAX: usize = 20;
+/// One member in this many crashes, which gives large clusters enough samples in few runs.
+const CRASH_ONE_IN: usize = 128;
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+#[command(mut_args(defaults("16..4096", "0")))]
+#[command(mut_arg("out", |out| out.help("Directory for report.html and its data, or an .html file")))]
+pub struct ReportArguments {
+    /// Runs per size and loss rate [default: 20 for small clusters, down to 1 for large ones]
+    #[arg(long, value_parser = value_parser!(u64).range(1..))]
+    runs: Option<u64>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    seeded: Seeded,
+    #[command(flatten)]
+    #[serde(flatten)]
+    conditions: Conditions,
+}
+
+impl Measurement for ReportArguments {
+    const NAME: &'static str = "report";
+    type Run = Job;
+    type Finding = Outcome;
+
+    fn running(&self) -> &Running {
+        &self.seeded.running
+    }
+
+    fn conditions(&self) -> Option<&Conditions> {
+        Some(&self.conditions)
+    }
+
+    fn changing(&self) -> usize {
+        CHANGES.max(self.conditions.nodes.iter().max().unwrap_or(&0) / CRASH_ONE_IN)
+    }
+
+    /// Largest first, so that no long run is left for the end.
+    fn runs(&self) -> Result<Vec<Job>, Trouble> {
+        self.conditions
+            .require_nodes(2, "a change needs two members to spread")?;
+        let mut grid: Vec<_> = self.conditions.grid().collect();
+        grid.sort_by_key(|&(nodes, _)| Reverse(nodes));
+        let mut jobs = Vec::new();
+        for &(nodes, loss) in &grid {
+            let runs = self
+                .runs
+                .unwrap_or((MEMBERS_PER_SIZE / nodes).clamp(1, RUNS_MAX) as u64);
+            for seed in self.seeded.seeds(runs, 3 * grid.len())? {
+                for (spreader, together) in [(Spreader::Product, 1), (Spreader::Infection, CHANGES)]
+                {
+                    jobs.push(Job::Converge(Trial {
+                        nodes,
+                        loss,
+                        changes: CHANGES,
+                        together,
+                        spreader,
+                        seed,
+                    }));
+                }
+                jobs.push(Job::Detect(Watchfulness {
+                    protocol: Protocol::Rumord,
+                    profile: Profile::of(&self.conditions.environment),
+                    nodes,
+                    loss,
+                    burst: None,
+                    course: Course::Crashes {
+                        times: 1,
+                        together: nodes.div_ceil(CRASH_ONE_IN),
+                    },
+                    seed,
+                }));
+            }
+            jobs.push(Job::Idle { nodes, loss });
+        }
+        Ok(jobs)
+    }
+
+    fn measure(&self, job: &Job) -> Outcome {
+        let environment = &self.conditions.environment;
+        match job {
+            Job::Converge(trial) => Outcome::Converge(converge_in(environment, trial)),
+            Job::Detect(trial) => Outcome::Detect(detect_in(environment, trial)),
+            &Job::Idle { nodes, loss } => {
+                Outcome::Idle(idle(environment, nodes, loss, self.seeded.seed))
+            }
+        }
+    }
+
+    fn report(&self, found: &[(Job, Outcome)], output: &mut Output) -> Result<(), Trouble> {
+        let summary = Summary::new(&self.conditions, found);
+        let path = match output.directory.take_if(|path| files::is_page(path)) {
+            Some(path) => path.to_owned(),
+            None => output
+                .directory
+                .unwrap_or(Path::new(""))
+                .join("report.html"),
+        };
+        let html = page::render(&self.conditions, &summary, &self.command());
+        files::write(
+            path.parent(),
+            &path.file_name().unwrap_or_default().to_string_lossy(),
+            &html,
+        )?;
+        converge::export(&summary.convergence, output)?;
+        files::export(output.directory, "report", &summary.records())?;
+        for (topic, text) in page::headlines(&summary) {
+            writeln!(output.text, "{topic:<12} {text}")?;
+        }
+        Ok(writeln!(output.text, "wrote {}", path.display())?)
+    }
+
+    /// The report has no bounds. Its tables show lost changes, missed crashes and false deaths.
+    fn broken(&self, _: &[(Job, Outcome)]) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl ReportArguments {
+    /// The shell command that reproduces the report.
+    fn command(&self) -> String {
+        let mut flags = self.conditions.to_flags();
+        flags.extend(self.runs.map(|runs| ("--runs", runs.to_string())));
+        flags.push(("--seed", self.seeded.seed.to_string()));
+        let mut command = "rumord-sim report".to_owned();
+        for (flag, value) in flags {
+            let plain = value
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || "%,-./:=_".contains(it));
+            command += &match plain {
+                true => format!(" {flag} {value}"),
+                false => format!(" {flag} '{}'", value.replace('\'', r"'\''")),
+            };
+        }
+        command
+    }
+}

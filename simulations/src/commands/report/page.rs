@@ -1,0 +1,247 @@
+//! The contents of the HTML report.
+
+use super::summary::{Cell, Summary};
+use crate::commands::conditions::Conditions;
+use crate::commands::converge::chart;
+use crate::commands::converge::summary::{Group, Metric};
+use crate::experiments::converge::Spreader;
+use crate::report::html::Page;
+use crate::report::svg::{Chart, Series, short};
+
+const CONVERGENCE: &str = "A random member changes its record. rumord pushes the change at once, \
+    while plain SWIM only piggybacks it on probes. Straight lines are fits against log2 N, with \
+    95 % confidence bands. In the 2^k model, each informed member informs one more per round.";
+const COST: &str = "Datagrams and bytes are per member and change, and include the probes sent \
+    meanwhile. rumord's changes run one at a time; up to ten piggybacked changes share probes.";
+const DETECTION: &str = "One host in 128 fails silently, as in a power cut, so that only missed \
+    probes reveal the failure. Times are counted from the failure.";
+const BANDWIDTH: &str = "Traffic that each member sends while nothing changes, including IPv4 and \
+    UDP headers.";
+
+/// A curve's name and its value in a cell.
+type Curve = (&'static str, fn(&Cell) -> f64);
+
+pub fn render(conditions: &Conditions, summary: &Summary, command: &str) -> String {
+    let mut page = Page::new("rumord simulation report");
+    page.definitions(&headlines(summary));
+    page.element("h2", "Assumptions");
+    page.definitions(&conditions.environment.assumptions());
+    let version = env!("CARGO_PKG_VERSION");
+    page.element(
+        "p",
+        &format!("All times are virtual. To reproduce them with version {version}:"),
+    );
+    page.element("pre", command);
+    convergence(&mut page, &summary.convergence);
+    detection(&mut page, conditions, &summary.cells);
+    bandwidth(&mut page, conditions, &summary.cells);
+    page.finish()
+}
+
+/// The main results for the largest cluster at the first loss rate.
+pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
+    let largest = summary.convergence.first().and_then(|group| {
+        Some((
+            group.rows.last()?,
+            summary.cells.iter().rfind(|cell| cell.loss == group.loss)?,
+        ))
+    });
+    let Some((row, cell)) = largest else {
+        return Vec::new();
+    };
+    let [time, hops, rounds] = Metric::ALL.map(|metric| row.mean(metric));
+    vec![
+        (
+            "cluster",
+            format!(
+                "{} members at {} % loss",
+                cell.nodes,
+                short(cell.loss * 100.0)
+            ),
+        ),
+        (
+            "convergence",
+            format!("{time:.1} ms to reach all members ({hops:.1} hops, {rounds:.1} rounds)"),
+        ),
+        (
+            "detection",
+            format!(
+                "{:.2} s until all members list a failed host as dead",
+                cell.known_mean_seconds
+            ),
+        ),
+        (
+            "bandwidth",
+            format!(
+                "{:.0} bytes per member and second when idle",
+                cell.idle.bytes
+            ),
+        ),
+    ]
+}
+
+fn convergence(page: &mut Page, groups: &[Group]) {
+    page.element("h2", "Convergence");
+    page.element("p", CONVERGENCE);
+    let rumord = groups.partition_point(|group| group.spreader == Spreader::Product);
+    page.charts(&[
+        chart::by_size(groups, Metric::Rounds),
+        chart::informed(groups),
+        chart::by_size(groups, Metric::Hops),
+        chart::by_size(&groups[..rumord], Metric::Time),
+    ]);
+    page.element("p", COST);
+    for group in groups {
+        let rows = group.rows.iter().map(|row| {
+            let rounds = row.mean(Metric::Rounds);
+            [
+                row.nodes.to_string(),
+                row.changes.to_string(),
+                format!("{:.1}", rounds * group.round.as_secs_f64() * 1000.0),
+                format!("{:.1}", row.mean(Metric::Hops)),
+                format!("{rounds:.1}"),
+                format!("{:.1}", row.datagrams),
+                format!("{:.0}", row.bytes),
+                row.lost.to_string(),
+            ]
+        });
+        let columns = [
+            "Members",
+            "Changes",
+            "Mean, ms",
+            "Hops",
+            "Rounds",
+            "Datagrams",
+            "Bytes",
+            "Lost",
+        ];
+        page.table(&group.label(), columns, rows);
+        let mut text = group.round_definition() + ".";
+        for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
+            for (_, line) in group.fits(metric) {
+                text += &format!(
+                    " {name} = {:.2} + {:.2} log2 N (R² {:.3}).",
+                    line.start, line.slope, line.r_squared
+                );
+            }
+        }
+        page.element("p", &text);
+    }
+}
+
+fn detection(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
+    page.element("h2", "Failure detection");
+    page.element("p", DETECTION);
+    let dead: [Curve; 2] = [
+        ("mean", |it| it.known_mean_seconds),
+        ("worst", |it| it.known_max_seconds),
+    ];
+    let suspected: [Curve; 1] = [("mean", |it| it.suspected_mean_seconds)];
+    page.charts(&[
+        plot(
+            "Time until all members list the host as dead",
+            "seconds",
+            conditions,
+            cells,
+            &dead,
+        ),
+        plot(
+            "Time to the first suspicion",
+            "seconds",
+            conditions,
+            cells,
+            &suspected,
+        ),
+    ]);
+    let rows = cells.iter().map(|cell| {
+        [
+            cell.nodes.to_string(),
+            short(cell.loss * 100.0),
+            cell.crashes.to_string(),
+            format!("{:.2}", cell.known_mean_seconds),
+            format!("{:.2}", cell.known_max_seconds),
+            cell.missed.to_string(),
+            cell.false_deaths.to_string(),
+        ]
+    });
+    let columns = [
+        "Members",
+        "Loss, %",
+        "Failures",
+        "Mean, s",
+        "Worst, s",
+        "Missed",
+        "False deaths",
+    ];
+    page.table("Detection by all members", columns, rows);
+}
+
+fn bandwidth(page: &mut Page, conditions: &Conditions, cells: &[Cell]) {
+    page.element("h2", "Bandwidth");
+    page.element("p", BANDWIDTH);
+    let bytes: [Curve; 2] = [
+        ("unencrypted", |it| it.idle.bytes),
+        ("encrypted", |it| it.idle.encrypted_bytes),
+    ];
+    let datagrams: [Curve; 1] = [("sent", |it| it.idle.datagrams)];
+    page.charts(&[
+        plot(
+            "Idle traffic per member",
+            "bytes per second",
+            conditions,
+            cells,
+            &bytes,
+        ),
+        plot(
+            "Idle datagrams per member",
+            "datagrams per second",
+            conditions,
+            cells,
+            &datagrams,
+        ),
+    ]);
+    let rows = cells.iter().map(|cell| {
+        [
+            cell.nodes.to_string(),
+            short(cell.loss * 100.0),
+            format!("{:.2}", cell.idle.datagrams),
+            format!("{:.0}", cell.idle.bytes),
+            format!("{:.0}", cell.idle.encrypted_bytes),
+        ]
+    });
+    page.table(
+        "Sent per member and second",
+        [
+            "Members",
+            "Loss, %",
+            "Datagrams",
+            "Bytes",
+            "Bytes, encrypted",
+        ],
+        rows,
+    );
+}
+
+fn plot(
+    title: &str,
+    unit: &str,
+    conditions: &Conditions,
+    cells: &[Cell],
+    curves: &[Curve],
+) -> Chart {
+    let mut series = Vec::new();
+    for (index, &loss) in conditions.loss.iter().enumerate() {
+        for ((name, value), colour) in curves.iter().zip(index * curves.len()..) {
+            let cells = cells
+                .iter()
+                .filter(|cell| cell.loss == loss && value(cell).is_finite());
+            let points = cells.map(|cell| (libm::log2(cell.nodes as f64), value(cell)));
+            series.extend(Series::curve(
+                format!("{name}, loss {} %", short(loss * 100.0)),
+                colour,
+                points.collect(),
+            ));
+        }
+    }
+    Chart::by_size(title, unit, &conditions.nodes, series)
+}

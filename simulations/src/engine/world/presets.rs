@@ -1,0 +1,30 @@
+//! Settings applied whenever a process starts or restarts.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU8;
+
+use rumord::member::{NodeName, Tags};
+
+/// Maximum size of one padding tag.
+const TAG_BYTES: usize = 250;
+
+#[derive(Default)]
+pub(crate) struct Presets {
+    /// The number of peers in the first push round; adaptive if absent.
+    pub fanout: Option<NonZeroU8>,
+    /// The size of each member's tags and services, by name.
+    pub metadata_bytes: BTreeMap<String, usize>,
+}
+
+impl Presets {
+    /// Padding tags that add up to the member's metadata size.
+    pub(super) fn tags(&self, name: &NodeName) -> Tags {
+        let bytes = self.metadata_bytes.get(name.as_str()).copied().unwrap_or(0);
+        let tag = |offset: usize| {
+            let key = format!("t{}", offset / TAG_BYTES);
+            let length = (bytes - offset).min(TAG_BYTES).saturating_sub(key.len());
+            (key, "x".repeat(length))
+        };
+        (0..bytes).step_by(TAG_BYTES).map(tag).collect()
+    }
+}

@@ -1,0 +1,286 @@
+//! The conditions of an experiment: protocol settings, network and zones.
+//!
+//! Flags, the agent's configuration, a member list and scenario files all produce a [`Spec`], which
+//! is validated into an [`Environment`].
+
+pub mod input;
+pub mod members;
+pub mod memory;
+pub mod settings;
+pub mod spec;
+
+use std::time::Duration;
+
+use rumord::protocol::Config;
+
+use self::spec::{Jitter, Spec, ZONES_MAX, Zone};
+use crate::engine::world::{Options, World};
+use crate::net::link::{Latency, Link};
+use crate::net::topology::Topology;
+
+/// Links with at least this latency get the WAN's default jitter.
+const WAN_FROM: Duration = Duration::from_millis(5);
+/// Maximum jitter as a multiple of the latency. Beyond it the lognormal tail becomes unrealistic.
+const JITTER_MAX: f64 = 3.0;
+
+/// A validated [`Spec`].
+#[derive(Clone, Debug)]
+pub struct Environment {
+    pub spec: Spec,
+    pub config: Config,
+    /// The latency by source and destination zone. Without zones it has one entry.
+    latencies: Vec<Vec<Latency>>,
+}
+
+impl Default for Environment {
+    fn default() -> Self {
+        Environment::preset(Config::lan(), Latency::LAN)
+    }
+}
+
+impl Environment {
+    /// A uniform network without overrides.
+    pub fn preset(config: Config, latency: Latency) -> Self {
+        Environment {
+            spec: Spec::default(),
+            config,
+            latencies: vec![vec![latency]],
+        }
+    }
+
+    /// Validates `spec`. The error gives the cause and the remedy.
+    pub fn new(spec: Spec) -> Result<Self, String> {
+        Ok(Environment {
+            config: settings::resolve(spec.profile(), &spec.settings)?,
+            latencies: latencies(&spec)?,
+            spec,
+        })
+    }
+
+    /// Whether the protocol and the network are those of the profile.
+    pub fn is_preset(&self) -> bool {
+        let spec = &self.spec;
+        spec.settings.is_empty()
+            && spec.zones.is_empty()
+            && (spec.latency, spec.jitter, spec.fanout) == (None, None, None)
+    }
+
+    /// Whether this is the unmodified `lan` profile.
+    pub fn is_default(&self) -> bool {
+        self.is_preset() && self.spec.profile() == "lan"
+    }
+
+    /// Whether members detect process exits from closed connections.
+    pub fn exit_detection(&self) -> bool {
+        self.spec
+            .settings
+            .get(settings::EXIT_DETECTION)
+            .is_none_or(|word| word == "on")
+    }
+
+    /// The default link. [`topology`](Self::topology) overrides its latency if there are zones.
+    pub fn link(&self, loss: f64) -> Link {
+        Link {
+            latency: self.latencies[0][0],
+            datagram_bytes_max: Link::LAN
+                .datagram_bytes_max
+                .max(self.config.datagram_bytes_max),
+            ..Link::LAN.losing(loss)
+        }
+    }
+
+    /// The zone of each of `nodes` members. Zones are contiguous and keep their proportions.
+    pub fn zones(&self, nodes: usize) -> Vec<usize> {
+        let total: usize = self.spec.zones.iter().map(Zone::weight).sum();
+        let (mut zones, mut weight) = (Vec::new(), 0);
+        for (index, zone) in self.spec.zones.iter().enumerate() {
+            weight += zone.weight();
+            zones.resize((nodes * weight).div_ceil(total), index);
+        }
+        zones
+    }
+
+    pub fn topology(&self, nodes: usize) -> Topology {
+        Topology {
+            zones: self.zones(nodes),
+            latencies: self.latencies.clone(),
+            ..Topology::default()
+        }
+    }
+
+    /// The median one-way latency, averaged over all pairs of members.
+    pub fn typical_latency(&self) -> Duration {
+        let weight = |zone: usize| self.spec.zones.get(zone).map_or(1, Zone::weight) as f64;
+        let total: f64 = (0..self.latencies.len()).map(weight).sum();
+        let mut sum = Duration::ZERO;
+        for (from, row) in self.latencies.iter().enumerate() {
+            for (to, latency) in row.iter().enumerate() {
+                sum += latency
+                    .median
+                    .mul_f64(weight(from) * weight(to) / (total * total));
+            }
+        }
+        sum
+    }
+
+    /// The mean size of a member's tags and services.
+    pub fn metadata_bytes(&self) -> usize {
+        let members = &self.spec.members;
+        members.iter().map(|it| it.metadata_bytes).sum::<usize>() / members.len().max(1)
+    }
+
+    /// Engine options with this environment's configuration and default link.
+    pub fn options(&self, loss: f64, seed: u64) -> Options {
+        Options {
+            config: self.config.clone(),
+            link: self.link(loss),
+            ..Options::seeded(seed)
+        }
+    }
+
+    /// An empty world prepared for the members `n1` to `n{nodes}`.
+    pub fn world(&self, nodes: usize, options: Options) -> World {
+        let mut world = World::new(options);
+        world.network.topology = self.topology(nodes);
+        world.presets.fanout = self.spec.fanout;
+        let members = &self.spec.members;
+        let size = |index: usize| {
+            let model = members.get(index * members.len() / nodes)?;
+            Some((format!("n{}", index + 1), model.metadata_bytes))
+        };
+        world.presets.metadata_bytes = (0..nodes).filter_map(size).collect();
+        world
+    }
+
+    /// The assumptions behind a result, as topic and statement.
+    pub fn assumptions(&self) -> Vec<(&'static str, String)> {
+        let Environment { spec, config, .. } = self;
+        let fanout = spec
+            .fanout
+            .map_or("adaptive".to_owned(), |it| it.to_string());
+        let protocol = format!(
+            "profile {}, probe period {:?}, pause tolerance {:?}, fanout {fanout}",
+            spec.profile(),
+            config.probe_period,
+            config.pause_tolerance
+        );
+        let mut lines = vec![("protocol", protocol)];
+        let mut list = |topic, items: Vec<String>| {
+            if !items.is_empty() {
+                lines.push((topic, items.join(", ")));
+            }
+        };
+        list(
+            "settings",
+            spec.settings
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect(),
+        );
+        list("ignored", spec.ignored.iter().cloned().collect());
+        list(
+            "zones",
+            spec.zones.iter().map(ToString::to_string).collect(),
+        );
+        if let Some(source) = &spec.source {
+            let bytes = self.metadata_bytes();
+            lines.push((
+                "members",
+                format!(
+                    "from {}, with {bytes} bytes of metadata on average",
+                    source.path
+                ),
+            ));
+            lines.push(("latency", source.latency_method.clone()));
+        }
+        for (from, row) in self.latencies.iter().enumerate() {
+            for (to, Latency { median, sigma }) in row.iter().enumerate().skip(from) {
+                let pair = spec.zones.get(from).zip(spec.zones.get(to));
+                let pair = pair.map_or(String::new(), |(from, to)| {
+                    format!("{}:{} ", from.name, to.name)
+                });
+                lines.push((
+                    "latency",
+                    format!("{pair}{median:?} one way (lognormal median, sigma {sigma:.2})"),
+                ));
+            }
+        }
+        lines.push(("hosts", "no processing time; TCP at 1 Gbit/s".to_owned()));
+        lines
+    }
+}
+
+/// Builds the latency matrix. Later entries of `zone_latency` override earlier ones.
+fn latencies(spec: &Spec) -> Result<Vec<Vec<Latency>>, String> {
+    let count = spec.zones.len().max(1);
+    if count > ZONES_MAX {
+        return Err(format!(
+            "{count} zones are too many; the limit is {ZONES_MAX}"
+        ));
+    }
+    for (index, zone) in spec.zones.iter().enumerate() {
+        if spec.zone(&zone.name)? != index {
+            return Err(format!("zone {:?} is listed twice; remove one", zone.name));
+        }
+        if zone.members.is_some() != spec.zones[0].members.is_some() {
+            return Err("give a size to every zone, as in a=10,b=20, or to none".to_owned());
+        }
+    }
+    let between = if spec.profile() == "wan" {
+        Latency::WAN
+    } else {
+        Latency::LAN
+    };
+    let within = if spec.zones.is_empty() {
+        between
+    } else {
+        Latency::LAN
+    };
+    let mut medians = vec![vec![spec.latency.unwrap_or(between.median); count]; count];
+    for (zone, row) in medians.iter_mut().enumerate() {
+        row[zone] = spec.latency.unwrap_or(within.median);
+    }
+    for entry in &spec.zone_latency {
+        match &entry.zones {
+            Some((one, other)) => {
+                let (one, other) = (spec.zone(one)?, spec.zone(other)?);
+                (medians[one][other], medians[other][one]) = (entry.latency, entry.latency);
+            }
+            None if count == 1 => {
+                return Err("latency between zones needs at least two; give --zones a,b".to_owned());
+            }
+            None => {
+                for (zone, row) in medians.iter_mut().enumerate() {
+                    row[..zone].fill(entry.latency);
+                    row[zone + 1..].fill(entry.latency);
+                }
+            }
+        }
+    }
+    let slowest = medians.iter().flatten().max().copied().unwrap_or_default();
+    let jitter = spec.jitter.map(|jitter| match jitter {
+        Jitter::Percent(percent) => percent / 100.0,
+        Jitter::Absolute(length) => length.div_duration_f64(slowest),
+    });
+    if jitter.is_some_and(|share| share > JITTER_MAX) {
+        return Err(format!(
+            "the jitter exceeds {JITTER_MAX} times the latency of {slowest:?}; give less jitter \
+             or more latency"
+        ));
+    }
+    let latency = |&median: &Duration| {
+        let usual = if median >= WAN_FROM {
+            Latency::WAN
+        } else {
+            Latency::LAN
+        };
+        Latency {
+            median,
+            sigma: jitter.map_or(usual.sigma, libm::log1p),
+        }
+    };
+    Ok(medians
+        .iter()
+        .map(|row| row.iter().map(latency).collect())
+        .collect())
+}

@@ -1,0 +1,212 @@
+//! Derives zones, metadata sizes and latencies from `rumord members --format json`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::input::Input;
+use super::spec::{LATENCY_MAX, LATENCY_MIN, Member, Source, Spec, ZONES_MAX, Zone, ZoneLatency};
+use crate::report::fit::Sample;
+
+/// The zone of members without the zone tag.
+const UNTAGGED: &str = "default";
+/// Members per zone whose coordinates are compared.
+const SAMPLED: usize = 32;
+/// The largest simulated metadata, which leaves room for its encoding within the protocol's limit.
+const METADATA_BYTES_MAX: usize = 62_000;
+
+#[derive(Deserialize)]
+struct List {
+    members: Vec<Row>,
+}
+
+#[derive(Deserialize)]
+struct Row {
+    name: String,
+    status: String,
+    #[serde(default)]
+    local: bool,
+    #[serde(default)]
+    tags: Value,
+    #[serde(default)]
+    services: Value,
+    rtt_ms: Option<f64>,
+    coordinate: Option<Coordinate>,
+}
+
+#[derive(Deserialize)]
+struct Coordinate {
+    vector_ms: Vec<f64>,
+    height_ms: f64,
+}
+
+/// Reads the alive and suspect members. The tag `zone_tag`, or `zone`, names their zones.
+pub fn read(path: &Path, zone_tag: Option<&str>) -> Result<Spec, String> {
+    let Input { name: path, text } = Input::read(path)?;
+    let remedy = "create it with `rumord members --format json`";
+    let list: List = serde_json::from_str(&text).map_err(|error| {
+        format!(
+            "{path}:{}: invalid member list ({error}); {remedy}",
+            error.line()
+        )
+    })?;
+    let tag = zone_tag.unwrap_or("zone");
+    if zone_tag.is_some() && list.members.iter().all(|row| row.tags.get(tag).is_none()) {
+        return Err(format!(
+            "{path}: no member has the tag {tag:?}; give another --zone-tag"
+        ));
+    }
+    let mut zones: BTreeMap<String, Vec<Row>> = BTreeMap::new();
+    for row in list.members {
+        match &*row.status {
+            "alive" | "suspect" => {
+                let zone = row.tags[tag]
+                    .as_str()
+                    .filter(|zone| !zone.is_empty())
+                    .unwrap_or(UNTAGGED);
+                zones
+                    .entry(zone.replace(char::is_control, " "))
+                    .or_default()
+                    .push(row);
+            }
+            "dead" | "left" => {}
+            other => return Err(format!("{path}: unknown status {other:?}; {remedy}")),
+        }
+    }
+    if zones.is_empty() {
+        return Err(format!("{path}: no member is alive; {remedy}"));
+    }
+    if zones.len() > ZONES_MAX {
+        return Err(format!(
+            "{path}: more than {ZONES_MAX} zones; give another --zone-tag"
+        ));
+    }
+    let (zone_latency, latency_method) = latencies(&zones);
+    let member = |row: &Row| Member {
+        name: row.name.clone(),
+        metadata_bytes: row.metadata_bytes(),
+    };
+    Ok(Spec {
+        zones: zones
+            .iter()
+            .map(|(name, rows)| Zone {
+                name: name.clone(),
+                members: Some(rows.len()),
+            })
+            .collect(),
+        zone_latency,
+        members: zones.values().flatten().map(member).collect(),
+        source: Some(Source {
+            path,
+            zone_tag: zone_tag.map(str::to_owned),
+            latency_method,
+        }),
+        ..Spec::default()
+    })
+}
+
+impl Row {
+    /// Approximates the encoded size. The field names of a service are not sent.
+    fn metadata_bytes(&self) -> usize {
+        let services = self.services.as_array().into_iter().flatten();
+        let fields = services
+            .filter_map(Value::as_object)
+            .flat_map(|service| service.values());
+        fields
+            .chain([&self.tags])
+            .map(content_bytes)
+            .sum::<usize>()
+            .min(METADATA_BYTES_MAX)
+    }
+}
+
+fn content_bytes(value: &Value) -> usize {
+    match value {
+        Value::Null => 0,
+        Value::Bool(_) | Value::Number(_) => 2,
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(content_bytes).sum(),
+        Value::Object(map) => map
+            .iter()
+            .map(|(key, value)| key.len() + content_bytes(value))
+            .sum(),
+    }
+}
+
+/// Estimates the latency between each pair of zones, and describes the methods used.
+fn latencies(zones: &BTreeMap<String, Vec<Row>>) -> (Vec<ZoneLatency>, String) {
+    let home = zones
+        .values()
+        .position(|rows| rows.iter().any(|row| row.local));
+    let from_agent = |rows: &Vec<Row>| {
+        median(
+            rows.iter()
+                .filter(|row| !row.local)
+                .filter_map(|row| row.rtt_ms),
+        )
+    };
+    let measured: Vec<Option<f64>> = zones.values().map(from_agent).collect();
+    let (mut entries, mut methods) = (Vec::new(), BTreeMap::<&str, usize>::new());
+    for (i, (one, here)) in zones.iter().enumerate() {
+        for (j, (other, there)) in zones.iter().enumerate().skip(i) {
+            let direct = [(i, j), (j, i)]
+                .into_iter()
+                .find(|&(from, _)| Some(from) == home);
+            // The agent measures only its own links. Other zones are assumed to resemble its zone,
+            // and to be as far apart as the more distant one is from the agent.
+            let inferred = match i == j {
+                true => home.and_then(|home| measured[home]),
+                false => measured[i].zip(measured[j]).map(|(a, b)| a.max(b)),
+            };
+            let estimates = [
+                ("measured", direct.and_then(|(_, to)| measured[to])),
+                ("from coordinates", predicted_rtt(here, there)),
+                ("inferred", inferred),
+            ];
+            let best = estimates.into_iter().find(|(_, rtt)| rtt.is_some());
+            let (method, rtt_ms) = best.unwrap_or(("unknown (default latency)", None));
+            *methods.entry(method).or_default() += 1;
+            entries.extend(rtt_ms.map(|rtt_ms| {
+                ZoneLatency {
+                    zones: Some((one.clone(), other.clone())),
+                    latency: Duration::from_micros((rtt_ms * 500.0).round() as u64)
+                        .clamp(LATENCY_MIN, LATENCY_MAX),
+                }
+            }));
+        }
+    }
+    let methods: Vec<String> = methods
+        .iter()
+        .map(|(method, count)| format!("{count} {method}"))
+        .collect();
+    (entries, format!("zone pairs: {}", methods.join(", ")))
+}
+
+/// The median round-trip time in milliseconds that coordinates predict between two zones.
+fn predicted_rtt(here: &[Row], there: &[Row]) -> Option<f64> {
+    fn located(rows: &[Row]) -> impl Iterator<Item = (&str, &Coordinate)> {
+        rows.iter()
+            .filter_map(|row| Some((&*row.name, row.coordinate.as_ref()?)))
+            .take(SAMPLED)
+    }
+    median(located(here).flat_map(|(name, from)| {
+        located(there)
+            .filter(move |(other, _)| *other != name)
+            .map(move |(_, to)| {
+                let squares = from
+                    .vector_ms
+                    .iter()
+                    .zip(&to.vector_ms)
+                    .map(|(a, b)| (a - b) * (a - b));
+                libm::sqrt(squares.sum()) + from.height_ms + to.height_ms
+            })
+    }))
+}
+
+fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let sample = Sample::new(values.filter(|&value| value >= 0.0).collect());
+    (!sample.is_empty()).then(|| sample.quantile(0.5))
+}

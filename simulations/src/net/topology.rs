@@ -1,0 +1,68 @@
+//! Link properties that depend on the hosts: latency between zones, and temporary impairments.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::link::{Latency, Link};
+use super::rules::Hosts;
+
+/// A fault that changes incoming packets without dropping them.
+#[derive(Clone, Copy, Debug)]
+pub enum Impairment {
+    /// A fixed delay plus a uniformly distributed one.
+    Delay { fixed: Duration, jitter: Duration },
+    /// The share of datagrams that arrive twice.
+    Duplicate(f64),
+    /// The share of datagrams that are corrupted.
+    Corrupt(f64),
+}
+
+/// Adjustments to the network's default link.
+#[derive(Default)]
+pub struct Topology {
+    /// The zone of each host, starting with 10.0.0.1. Later hosts repeat the sequence.
+    pub zones: Vec<usize>,
+    /// The latency by source and destination zone.
+    pub latencies: Vec<Vec<Latency>>,
+    /// The active impairments and their receivers, by an id of the caller's choice.
+    pub impairments: BTreeMap<usize, (Hosts, Impairment)>,
+}
+
+impl Topology {
+    /// Adapts `link` to the path between two hosts.
+    pub fn adjust(&self, mut link: Link, from: SocketAddr, to: SocketAddr) -> Link {
+        if let (Some(from), Some(to)) = (self.zone(from), self.zone(to)) {
+            link.latency = self.latencies[from][to];
+        }
+        for (_, impairment) in self
+            .impairments
+            .values()
+            .filter(|(hosts, _)| hosts.contain(to))
+        {
+            match *impairment {
+                Impairment::Delay { fixed, jitter } => {
+                    // The fixed part must not widen the distribution.
+                    let median = link.latency.median + fixed;
+                    if !median.is_zero() {
+                        link.latency.sigma *= link.latency.median.div_duration_f64(median);
+                    }
+                    link.latency.median = median;
+                    link.reordered = 1.0;
+                    link.reordered_by += jitter;
+                }
+                Impairment::Duplicate(share) => link.duplicated = link.duplicated.max(share),
+                Impairment::Corrupt(share) => link.corrupted = link.corrupted.max(share),
+            }
+        }
+        link
+    }
+
+    fn zone(&self, address: SocketAddr) -> Option<usize> {
+        let IpAddr::V4(ip) = address.ip() else {
+            return None;
+        };
+        let host = (ip.to_bits() & 0x00ff_ffff).checked_sub(1)? as usize;
+        Some(self.zones[host.checked_rem(self.zones.len())?])
+    }
+}

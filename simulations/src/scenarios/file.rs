@@ -1,0 +1,125 @@
+//! Scenario files: a topology, a timeline of faults and expectations.
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `format` | the TOML syntax, shared with the namespace tests |
+//! | `names` | member lists such as `n1..n5` and `zone:b` |
+//! | `timeline` | the validated faults and checks for one cluster size |
+//! | `cluster` | starting members and applying faults |
+//! | `conditions` | checks on the current member tables |
+//! | `verdicts` | checks on the history of verdicts |
+//! | `run` | playing a timeline and reporting its figures |
+
+mod cluster;
+mod conditions;
+mod format;
+mod names;
+mod run;
+mod timeline;
+mod verdicts;
+
+use rumord::protocol::MEMBERS_MAX;
+
+use self::format::File;
+use self::timeline::Timeline;
+use super::stage::Stage;
+use crate::environment::Environment;
+use crate::environment::input::Input;
+use crate::environment::memory::Footprint;
+use crate::environment::spec::Spec;
+use crate::report::svg::short;
+
+/// Command line options that take precedence over a file.
+#[derive(Clone, Default)]
+pub struct Overrides {
+    pub nodes: Vec<usize>,
+    pub loss: Vec<f64>,
+    pub spec: Spec,
+}
+
+/// A validated scenario file.
+pub struct Script {
+    pub about: String,
+    pub environment: Environment,
+    /// One timeline per cluster size.
+    timelines: Vec<Timeline>,
+    losses: Vec<f64>,
+}
+
+impl Script {
+    /// Parses and validates a file. The error names the file, the line and a remedy.
+    pub fn parse(input: &Input, overrides: Overrides) -> Result<Self, String> {
+        let file: File = input.toml()?;
+        let mut spec = file.spec(input)?;
+        let sizes = [
+            overrides.nodes,
+            Vec::from_iter(overrides.spec.size()),
+            file.nodes
+                .iter()
+                .flat_map(|it| it.get_ref().0.clone())
+                .collect(),
+            Vec::from_iter(spec.size()),
+        ];
+        let sizes = sizes
+            .into_iter()
+            .find(|sizes| !sizes.is_empty())
+            .unwrap_or_default();
+        if sizes.is_empty() || sizes.iter().any(|size| !(2..=MEMBERS_MAX).contains(size)) {
+            let problem =
+                format!("expected 2 to {MEMBERS_MAX} members; write a size such as nodes = 20");
+            return Err(input.error(file.nodes.map_or(0..0, |it| it.span()), problem));
+        }
+        spec.overlay(overrides.spec);
+        let environment = Environment::new(spec)?;
+        let mut timelines = Vec::new();
+        for nodes in sizes {
+            let timeline = Timeline::new(input, &file, &environment, nodes)?;
+            Footprint {
+                nodes,
+                changing: timeline.affected(),
+                metadata_bytes: environment.metadata_bytes(),
+            }
+            .concurrency()?;
+            timelines.push(timeline);
+        }
+        let losses = [
+            overrides.loss,
+            file.loss_percent.0.iter().map(|it| it.share).collect(),
+        ];
+        Ok(Script {
+            about: file.about.trim().to_owned(),
+            environment,
+            timelines,
+            losses: losses
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .unwrap_or_else(|| vec![0.0]),
+        })
+    }
+
+    /// Plays every combination of size and loss. The error lists the failed expectations.
+    pub fn play(&self, stage: &mut Stage) -> Result<(), String> {
+        let mut failures = Vec::new();
+        for timeline in &self.timelines {
+            for &loss in &self.losses {
+                let mut prefix = String::new();
+                if self.timelines.len() > 1 {
+                    prefix += &format!("{}: ", timeline.nodes());
+                }
+                if self.losses != [0.0] {
+                    prefix += &format!("loss {} %, ", short(loss * 100.0));
+                }
+                let first = stage.figures.len();
+                let failed = run::play(stage, &self.environment, timeline, loss);
+                failures.extend(failed.iter().map(|failure| format!("{prefix}{failure}")));
+                for (label, _) in &mut stage.figures[first..] {
+                    label.insert_str(0, &prefix);
+                }
+            }
+        }
+        match failures.is_empty() {
+            true => Ok(()),
+            false => Err(failures.join("; ")),
+        }
+    }
+}

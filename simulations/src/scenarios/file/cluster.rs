@@ -1,0 +1,225 @@
+//! The members of a running scenario and the faults applied to them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rumord::member::{Delivery, EventRef};
+
+use super::format::{Kind, Transport};
+use super::timeline::{Fault, Timeline};
+use crate::engine::process::{Lateness, ProcessId};
+use crate::engine::world::{GenerationChoice, NodeIdChoice, Restart, Start, World};
+use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
+use crate::net::topology::Impairment;
+
+/// Larger clusters start with full tables instead of joining, and skip the invariant checks.
+pub const CHECKED_MAX: usize = 100;
+/// The time from a leave to the end of the process.
+pub const LEAVE_TIME: Duration = Duration::from_secs(2);
+const FORMED_WITHIN: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time for which a formed cluster runs before the timeline starts.
+const WARM_UP: Duration = Duration::from_secs(30);
+const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
+const EVENT_BYTES: usize = 100;
+
+pub struct Cluster<'a> {
+    pub timeline: &'a Timeline,
+    /// The latest process of each member.
+    pub processes: Vec<ProcessId>,
+    /// Whether each member has neither left nor ended.
+    pub running: Vec<bool>,
+    /// The network rules of active faults, by fault index.
+    rules: BTreeMap<usize, Vec<RuleId>>,
+    /// The user events and their publishers.
+    published: Vec<(usize, EventRef)>,
+}
+
+impl<'a> Cluster<'a> {
+    /// Forms the cluster and warms it up.
+    pub fn start(world: &mut World, timeline: &'a Timeline) -> Result<Self, String> {
+        let nodes = timeline.nodes();
+        let processes = if nodes > CHECKED_MAX {
+            world.start_full(nodes)
+        } else {
+            join(world, nodes)?
+        };
+        world.run_for(WARM_UP);
+        world.take_news();
+        Ok(Cluster {
+            timeline,
+            processes,
+            running: vec![true; nodes],
+            rules: BTreeMap::new(),
+            published: Vec::new(),
+        })
+    }
+
+    /// Starts the fault with this index.
+    pub fn begin(&mut self, world: &mut World, index: usize) {
+        let fault = &self.timeline.faults[index];
+        let length = fault.until.map_or(Duration::ZERO, |until| until - fault.at);
+        for &member in &*fault.nodes {
+            let id = self.processes[member];
+            self.running[member] &= !fault.kind.is_fatal();
+            match fault.kind {
+                Kind::Stop {} => world.pause(id, length),
+                Kind::Kill { .. } => world.exit(id),
+                Kind::Leave {} => world.leave(id, LEAVE_TIME / 2),
+                Kind::Crash {} => world.crash(id),
+                Kind::BlockIo {} => world.block_io(id, length),
+                Kind::Starve {} => world.starve(id, length),
+                Kind::LateTimers { ms } => {
+                    world.delay_timers(id, Lateness::Mean(Duration::from_millis(ms.into())))
+                }
+                Kind::ClockStep { seconds } => world.step_wall_clock(id, seconds.into()),
+                _ => {}
+            }
+        }
+        let rules = self.add_rules(world, fault);
+        self.rules.insert(index, rules);
+        let impairment = match fault.kind {
+            Kind::Delay { ms, jitter_ms } => Impairment::Delay {
+                fixed: Duration::from_millis(ms.into()),
+                jitter: Duration::from_millis(jitter_ms.into()),
+            },
+            Kind::Twice { percent } => Impairment::Duplicate(percent.share),
+            Kind::Flip { percent } => Impairment::Corrupt(percent.share),
+            _ => return,
+        };
+        let receivers = self.hosts(world, &fault.nodes);
+        world
+            .network
+            .topology
+            .impairments
+            .insert(index, (receivers, impairment));
+    }
+
+    fn add_rules(&self, world: &mut World, fault: &Fault) -> Vec<RuleId> {
+        let (share, only) = match fault.kind {
+            Kind::Loss { percent, .. } => (percent.share, None),
+            Kind::Block { only, .. } => (1.0, only),
+            Kind::Partition {} => {
+                let side: Vec<_> = fault.nodes.iter().map(|&it| self.processes[it]).collect();
+                return world.partition(&side).to_vec();
+            }
+            _ => return Vec::new(),
+        };
+        let rule = Rule {
+            from: self.hosts(world, &fault.senders),
+            to: self.hosts(world, &fault.nodes),
+            carried: match only {
+                Some(Transport::Udp) => Carried::Datagrams,
+                Some(Transport::Tcp) => Carried::Streams,
+                None => Carried::Everything,
+            },
+            effect: Effect::Lose(share),
+        };
+        vec![world.lay(rule)]
+    }
+
+    fn hosts(&self, world: &World, members: &[usize]) -> Hosts {
+        if members.len() == self.processes.len() {
+            return Hosts::All;
+        }
+        members
+            .iter()
+            .map(|&member| world.address(self.processes[member]))
+            .collect()
+    }
+
+    /// Ends the processes of a `leave` fault.
+    pub fn finish_leave(&self, world: &mut World, index: usize) {
+        for &member in &*self.timeline.faults[index].nodes {
+            world.exit(self.processes[member]);
+        }
+    }
+
+    /// Reverts the fault with this index. Stalls end by themselves.
+    pub fn end(&mut self, world: &mut World, index: usize) {
+        world.network.topology.impairments.remove(&index);
+        for rule in self.rules.remove(&index).unwrap_or_default() {
+            world.lift(rule);
+        }
+        let fault = &self.timeline.faults[index];
+        for &member in &*fault.nodes {
+            let id = self.processes[member];
+            match fault.kind {
+                Kind::LateTimers { .. } => world.delay_timers(id, Lateness::None),
+                Kind::ClockStep { seconds } => world.step_wall_clock(id, -i64::from(seconds)),
+                _ if fault.kind.is_fatal() => self.restart(world, member),
+                _ => {}
+            }
+        }
+    }
+
+    fn restart(&mut self, world: &mut World, member: usize) {
+        let mut restart = Restart::default();
+        if self.timeline.stateless.contains(&member) {
+            (restart.generation, restart.node_id) = (GenerationChoice::Clock, NodeIdChoice::Fresh);
+        }
+        let lateness = world.process(self.processes[member]).lateness;
+        self.processes[member] = world.restart(self.processes[member], restart);
+        world.delay_timers(self.processes[member], lateness);
+        self.running[member] = true;
+    }
+
+    /// The running members that have a data directory.
+    fn durable(&self) -> impl Iterator<Item = usize> {
+        (0..self.running.len())
+            .filter(|member| self.running[*member] && !self.timeline.stateless.contains(member))
+    }
+
+    /// Publishes a user event. The members take turns.
+    pub fn publish(&mut self, world: &mut World) {
+        let able: Vec<usize> = self
+            .durable()
+            .filter(|&it| world.process(self.processes[it]).runs())
+            .collect();
+        if let Some(turn) = self.published.len().checked_rem(able.len()) {
+            let events = world.publish(
+                self.processes[able[turn]],
+                Delivery::AtLeastOnce,
+                vec![vec![0; EVENT_BYTES]],
+            );
+            self.published
+                .extend(events.into_iter().map(|event| (able[turn], event)));
+        }
+    }
+
+    /// Waits for the events of running members to spread. Returns the number of events, and how
+    /// many of them some member still lacks.
+    pub fn await_delivery(&mut self, world: &mut World) -> (usize, usize) {
+        let mut pending = std::mem::take(&mut self.published);
+        let (total, deadline) = (pending.len(), world.now() + DELIVERED_WITHIN);
+        loop {
+            pending.retain(|(origin, event)| {
+                self.running[*origin]
+                    && self
+                        .durable()
+                        .any(|it| !world.process(self.processes[it]).store.has(event))
+            });
+            if pending.is_empty() || world.now() >= deadline {
+                return (total, pending.len());
+            }
+            world.run_for(POLL_INTERVAL);
+        }
+    }
+}
+
+/// Starts members that join through the first one, and waits until all list each other.
+fn join(world: &mut World, nodes: usize) -> Result<Vec<ProcessId>, String> {
+    let mut processes = Vec::new();
+    for number in 1..=nodes {
+        let seed = processes.first().map(|&first| world.address(first));
+        processes.push(world.start(Start::named(&format!("n{number}")).joining(seed)));
+    }
+    let deadline = world.now() + FORMED_WITHIN;
+    while !world.all_alive() {
+        if world.now() >= deadline {
+            return Err(format!("the cluster did not form within {FORMED_WITHIN:?}"));
+        }
+        world.run_for(POLL_INTERVAL);
+    }
+    Ok(processes)
+}

@@ -1,0 +1,100 @@
+//! Checks on the current member tables.
+
+use rumord::member::Status;
+
+use super::cluster::Cluster;
+use super::format::Expected;
+use super::timeline::Check;
+use crate::engine::world::World;
+
+/// A `status` or `agreement` check that has not held yet.
+pub struct Condition<'a> {
+    pub check: &'a Check,
+    /// The pair of observer and member that failed last. Starting there keeps the evaluation after
+    /// every event cheap.
+    cursor: usize,
+}
+
+impl<'a> Condition<'a> {
+    pub fn new(check: &'a Check) -> Self {
+        Condition { check, cursor: 0 }
+    }
+
+    pub fn holds(&mut self, world: &World, cluster: &Cluster) -> bool {
+        let Some(reference) = self.first_observer(cluster) else {
+            return false;
+        };
+        let fingerprint =
+            |member: usize| world.process(cluster.processes[member]).node.fingerprint();
+        let agreement = matches!(self.check.expected, Expected::Agreement {});
+        let pairs = self.check.observers.len() * self.check.members.len();
+        for _ in 0..pairs {
+            let (observer, _) = self.pair();
+            let differs = agreement && fingerprint(observer) != fingerprint(reference);
+            if cluster.running[observer] && (differs || !self.pair_holds(world, cluster)) {
+                return false;
+            }
+            self.cursor = (self.cursor + 1) % pairs;
+        }
+        true
+    }
+
+    /// Explains why [`holds`](Self::holds) has just returned false.
+    pub fn obstacle(&self, world: &World, cluster: &Cluster) -> String {
+        let ((observer, member), names) = (self.pair(), &cluster.timeline.names);
+        if self.first_observer(cluster).is_none() {
+            return "no observer is running".to_owned();
+        }
+        if self.pair_holds(world, cluster) {
+            return format!("the table of {} differs", names[observer]);
+        }
+        let status = world.status(cluster.processes[observer], cluster.processes[member]);
+        format!(
+            "{} lists {} as {}",
+            names[observer],
+            names[member],
+            status.map_or("unknown", |it| it.as_str())
+        )
+    }
+
+    fn first_observer(&self, cluster: &Cluster) -> Option<usize> {
+        self.check
+            .observers
+            .iter()
+            .copied()
+            .find(|&observer| cluster.running[observer])
+    }
+
+    fn pair(&self) -> (usize, usize) {
+        let Check {
+            observers, members, ..
+        } = self.check;
+        (
+            observers[self.cursor / members.len()],
+            members[self.cursor % members.len()],
+        )
+    }
+
+    fn pair_holds(&self, world: &World, cluster: &Cluster) -> bool {
+        let (observer, member) = self.pair();
+        let table = &world.process(cluster.processes[observer]).node;
+        let process = world.process(cluster.processes[member]);
+        let (shown, running) = (table.status_of(&process.name), cluster.running[member]);
+        let expected = match self.check.expected {
+            Expected::Status { .. } if self.check.running_only && !running => return true,
+            Expected::Status { status } => status.0,
+            _ if running => Status::Alive,
+            _ => return shown.is_none_or(|status| !status.is_active()),
+        };
+        if expected != Status::Alive {
+            // A member never accuses itself, so its view counts only if it is the sole observer.
+            return shown == Some(expected)
+                || (observer == member && self.check.observers.len() > 1);
+        }
+        let current = (process.node.state().generation, process.node_id);
+        shown == Some(expected)
+            && table
+                .record_of(&process.name)
+                .is_some_and(|it| it.standing.instance() == current)
+    }
+}

@@ -1,0 +1,231 @@
+//! Plays one timeline and reports its figures.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use rumord::protocol::SuspicionOutcome;
+use rumord::wire::SealingMode;
+
+use super::cluster::{CHECKED_MAX, Cluster, LEAVE_TIME};
+use super::conditions::Condition;
+use super::format::{Expected, Kind};
+use super::timeline::{Check, Timeline};
+use super::verdicts::Verdicts;
+use crate::engine::world::{Checking, OnViolation, Options, World};
+use crate::environment::Environment;
+use crate::experiments::traffic::Traffic;
+use crate::scenarios::stage::Stage;
+
+/// The interval at which member events are moved to the compact verdict log.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An action on the timeline, with the index of its fault or check.
+#[derive(Clone, Copy)]
+enum Step {
+    Begin(usize),
+    FinishLeave(usize),
+    End(usize),
+    Publish,
+    Check(usize),
+    /// Keeps the run going until this time.
+    Wait,
+}
+
+/// Records the figures on `stage` and returns the failed expectations.
+pub fn play(
+    stage: &mut Stage,
+    environment: &Environment,
+    timeline: &Timeline,
+    loss: f64,
+) -> Vec<String> {
+    stage.replace_world(new_world(environment, timeline, loss, stage.seed()));
+    let world = &mut stage.world;
+    let mut cluster = match Cluster::start(world, timeline) {
+        Ok(cluster) => cluster,
+        Err(failure) => return vec![failure],
+    };
+    let (start, traffic, raised) = (world.now(), Traffic::of(world), suspicions(world));
+    let agreement = (!timeline.stays_divided()).then(|| Check::final_agreement(timeline));
+    let checks: Vec<&Check> = timeline.checks.iter().chain(&agreement).collect();
+    let mut verdicts = Verdicts::new(timeline);
+    let waits = advance(world, &mut cluster, &checks, &mut verdicts);
+    let (events, undelivered) = cluster.await_delivery(world);
+    verdicts.collect(world, start);
+    let (traffic, raised) = (
+        Traffic::of(world).since(traffic),
+        suspicions(world) - raised,
+    );
+    let member_seconds = world.now().since(start).as_secs_f64() * timeline.nodes() as f64;
+    let mut failures = Vec::from_iter(world.violations().first().map(ToString::to_string));
+
+    stage.record("members", timeline.nodes());
+    let seconds = |time: Duration| format!("{:.3} s", time.as_secs_f64());
+    for (index, check) in checks.iter().enumerate() {
+        let result = match check.expected {
+            Expected::Reported { status } => verdicts.first_reports(check, status.0).map(seconds),
+            Expected::Deaths { at_most } => verdicts
+                .count_deaths(check, at_most)
+                .map(|it| it.to_string()),
+            _ => waits[&index].clone().map(seconds),
+        };
+        stage.record(&check.label, result.as_deref().unwrap_or("failed"));
+        failures.extend(
+            result
+                .err()
+                .map(|reason| format!("{}{}: {reason}", check.location, check.label)),
+        );
+    }
+    let false_deaths = verdicts.false_deaths(&environment.config);
+    stage.record("members declared dead", verdicts.summary());
+    stage.record("false deaths", false_deaths.len());
+    failures.extend(
+        false_deaths
+            .first()
+            .map(|death| format!("false death: {death}")),
+    );
+    stage.record("suspicions raised", raised);
+    if let Some(limit) = timeline.suspicions_max.filter(|&limit| raised > limit) {
+        failures.push(format!("{raised} suspicions exceed the bound of {limit}"));
+    }
+    if events > 0 {
+        stage.record(
+            "events",
+            format!("{events} published, {undelivered} undelivered"),
+        );
+    }
+    if undelivered > 0 && agreement.is_some() {
+        failures.push(format!("{undelivered} events did not reach all members"));
+    }
+    if member_seconds > 0.0 {
+        let (bytes, mode) = match timeline.encrypted {
+            true if uses_cipher(timeline) => (traffic.bytes, "encrypted"),
+            true => (traffic.encrypted_bytes(), "encrypted"),
+            false => (traffic.bytes, "unencrypted"),
+        };
+        stage.record(
+            "bytes per member and second",
+            format!("{:.0}, {mode}", bytes as f64 / member_seconds),
+        );
+    }
+    failures
+}
+
+/// Encryption is slow, so it runs only where it must reject corrupt packets. Otherwise its overhead
+/// is just added to the traffic.
+fn uses_cipher(timeline: &Timeline) -> bool {
+    timeline.encrypted
+        && timeline
+            .faults
+            .iter()
+            .any(|fault| matches!(fault.kind, Kind::Flip { .. }))
+}
+
+fn new_world(environment: &Environment, timeline: &Timeline, loss: f64, seed: u64) -> World {
+    let options = Options {
+        checking: if timeline.nodes() <= CHECKED_MAX {
+            Checking::Everything
+        } else {
+            Checking::Nothing
+        },
+        sealing: if uses_cipher(timeline) {
+            SealingMode::Require
+        } else {
+            SealingMode::Accept
+        },
+        on_violation: OnViolation::Keep,
+        ..environment.options(loss, seed)
+    };
+    let mut world = environment.world(timeline.nodes(), options);
+    // Watch connections matter only when a process exits without leaving.
+    let kills = timeline
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.kind, Kind::Kill { .. }));
+    if kills && environment.exit_detection() {
+        world.enable_watches();
+    }
+    world
+}
+
+fn suspicions(world: &World) -> u64 {
+    world.total(|stats| stats.suspicions.get(SuspicionOutcome::Raised))
+}
+
+/// All steps in time order. At the same instant, earlier faults come first and checks last.
+fn schedule(timeline: &Timeline, checks: &[&Check]) -> VecDeque<(Duration, Step)> {
+    let mut steps = Vec::new();
+    for (index, fault) in timeline.faults.iter().enumerate() {
+        steps.push((fault.at, Step::Begin(index)));
+        if matches!(fault.kind, Kind::Leave {}) {
+            let exit = fault
+                .until
+                .unwrap_or(Duration::MAX)
+                .min(fault.at + LEAVE_TIME);
+            steps.push((exit, Step::FinishLeave(index)));
+        }
+        steps.push(match fault.until {
+            Some(until) => (until, Step::End(index)),
+            // Give a permanent fault the time to show its effects.
+            None => (fault.at + timeline.agreement_within, Step::Wait),
+        });
+    }
+    let events = (timeline.end.as_secs_f64() * timeline.events_per_second) as u32;
+    steps.extend((0..events).map(|event| (timeline.end * event / events, Step::Publish)));
+    for (index, check) in checks.iter().enumerate() {
+        steps.push(match check.expected {
+            Expected::Agreement {} | Expected::Status { .. } => (check.at, Step::Check(index)),
+            _ => (check.deadline.unwrap_or(check.at), Step::Wait),
+        });
+    }
+    steps.push((timeline.end, Step::Wait));
+    steps.sort_by_key(|&(at, _)| at);
+    steps.into()
+}
+
+/// Runs all steps. Returns how long each condition took to hold, by the index of its check.
+fn advance(
+    world: &mut World,
+    cluster: &mut Cluster,
+    checks: &[&Check],
+    verdicts: &mut Verdicts,
+) -> BTreeMap<usize, Result<Duration, String>> {
+    let start = world.now();
+    let mut steps = schedule(cluster.timeline, checks);
+    let (mut pending, mut results) = (Vec::new(), BTreeMap::new());
+    loop {
+        let now = world.now().since(start);
+        let due = steps.partition_point(|&(at, _)| at <= now);
+        for (_, step) in steps.drain(..due) {
+            match step {
+                Step::Begin(fault) => cluster.begin(world, fault),
+                Step::FinishLeave(fault) => cluster.finish_leave(world, fault),
+                Step::End(fault) => cluster.end(world, fault),
+                Step::Publish => cluster.publish(world),
+                Step::Check(index) => pending.push((index, Condition::new(checks[index]))),
+                Step::Wait => {}
+            }
+        }
+        pending.retain_mut(|(index, condition)| {
+            let waited = now - condition.check.at;
+            if condition.holds(world, cluster) {
+                results.insert(*index, Ok(waited));
+            } else if condition.check.deadline <= Some(now) {
+                let obstacle = condition.obstacle(world, cluster);
+                results.insert(*index, Err(format!("not within {waited:?} ({obstacle})")));
+            }
+            !results.contains_key(index)
+        });
+        let deadlines = pending
+            .iter()
+            .filter_map(|(_, condition)| condition.check.deadline);
+        let Some(next) = deadlines.chain(steps.front().map(|&(at, _)| at)).min() else {
+            return results;
+        };
+        world.run_until(COLLECT_INTERVAL.min(next - now), |world| {
+            pending
+                .iter_mut()
+                .any(|(_, condition)| condition.holds(world, cluster))
+        });
+        verdicts.collect(world, start);
+    }
+}

@@ -1,0 +1,173 @@
+//! The history of status changes, and the checks on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rumord::member::Status;
+use rumord::protocol::{Config, EventKind};
+use rumord::time::Instant;
+
+use super::names::index;
+use super::timeline::{Check, Timeline, has};
+use crate::engine::world::World;
+
+/// Probe periods after an outage in which a running suspicion may still end in a verdict.
+const GRACE_PERIODS: u32 = 3;
+/// Outages closer together than this many probe periods count as one.
+const MERGE_PERIODS: f64 = 1.5;
+
+/// A status change in one observer's table.
+struct Verdict {
+    at: Duration,
+    observer: usize,
+    member: usize,
+    status: Status,
+}
+
+/// All verdicts of a run, oldest first.
+pub struct Verdicts<'a> {
+    timeline: &'a Timeline,
+    log: Vec<Verdict>,
+}
+
+impl<'a> Verdicts<'a> {
+    pub fn new(timeline: &'a Timeline) -> Self {
+        Verdicts {
+            timeline,
+            log: Vec::new(),
+        }
+    }
+
+    /// Drains the world's member events. The timeline began at `start`.
+    pub fn collect(&mut self, world: &mut World, start: Instant) {
+        use EventKind::{MemberDead, MemberSuspect};
+        for (at, observer, event) in world.take_news() {
+            let observer = index(world.process(observer).name.as_str());
+            let verdict = match event.to {
+                Status::Suspect => event.kind == MemberSuspect,
+                Status::Dead => event.kind == MemberDead,
+                status => event.from != Some(status) || event.kind == EventKind::MemberRestarted,
+            };
+            if verdict && let Some((observer, member)) = observer.zip(index(event.member.as_str()))
+            {
+                self.log.push(Verdict {
+                    at: at.since(start),
+                    observer,
+                    member,
+                    status: event.to,
+                });
+            }
+        }
+    }
+
+    fn matching(&self, check: &Check, status: Status) -> impl Iterator<Item = &Verdict> {
+        let window = check.at..=check.deadline.unwrap_or(Duration::MAX);
+        self.log.iter().filter(move |it| {
+            it.status == status
+                && window.contains(&it.at)
+                && has(&check.observers, it.observer)
+                && has(&check.members, it.member)
+        })
+    }
+
+    fn deaths(&self) -> impl DoubleEndedIterator<Item = &Verdict> {
+        self.log
+            .iter()
+            .filter(|verdict| verdict.status == Status::Dead)
+    }
+
+    /// The time until each member of `check` was given `status` by some observer.
+    pub fn first_reports(&self, check: &Check, status: Status) -> Result<Duration, String> {
+        let mut missing: BTreeSet<usize> = check.members.iter().copied().collect();
+        let last = self
+            .matching(check, status)
+            .filter(|it| missing.remove(&it.member))
+            .map(|it| it.at - check.at)
+            .max();
+        match missing.first() {
+            Some(&member) => Err(format!(
+                "{} was not reported {} in time",
+                self.timeline.names[member],
+                status.as_str()
+            )),
+            None => Ok(last.unwrap_or_default()),
+        }
+    }
+
+    /// The highest number of times that one observer declared one member dead.
+    pub fn count_deaths(&self, check: &Check, at_most: usize) -> Result<usize, String> {
+        let mut counts = BTreeMap::new();
+        for verdict in self.matching(check, Status::Dead) {
+            let count = counts
+                .entry((verdict.observer, verdict.member))
+                .or_insert(0);
+            *count += 1;
+            if *count > at_most {
+                return Err(self.describe(verdict));
+            }
+        }
+        Ok(counts.into_values().max().unwrap_or(0))
+    }
+
+    /// The number of members declared dead, with the times of the first and the last verdict.
+    pub fn summary(&self) -> String {
+        let count = self
+            .deaths()
+            .map(|it| it.member)
+            .collect::<BTreeSet<_>>()
+            .len();
+        match self.deaths().next().zip(self.deaths().next_back()) {
+            Some((first, last)) => format!(
+                "{count}, at {:.3} to {:.3} s",
+                first.at.as_secs_f64(),
+                last.at.as_secs_f64()
+            ),
+            None => count.to_string(),
+        }
+    }
+
+    /// Describes the first death of each member that no fault explains.
+    pub fn false_deaths(&self, config: &Config) -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let unexplained = self
+            .deaths()
+            .filter(|it| !self.is_explained(it, config) && seen.insert(it.member));
+        unexplained.map(|verdict| self.describe(verdict)).collect()
+    }
+
+    /// Whether the member was replaced, or hidden from the observer for the pause tolerance.
+    fn is_explained(&self, verdict: &Verdict, config: &Config) -> bool {
+        let gap = config.probe_period.mul_f64(MERGE_PERIODS);
+        let mut outage: Option<(Duration, Duration)> = None;
+        let mut faults = self
+            .timeline
+            .faults
+            .iter()
+            .filter(|fault| self.timeline.hides(fault, verdict.observer, verdict.member));
+        faults.any(|fault| {
+            let until = fault.until.unwrap_or(Duration::MAX);
+            let (from, to) = match outage {
+                Some((from, to)) if fault.at < to.saturating_add(gap) => (from, to.max(until)),
+                _ => (fault.at, until),
+            };
+            outage = Some((from, to));
+            // A member with a new identity is admitted only once its predecessor is dead.
+            let replaced =
+                fault.kind.is_fatal() && self.timeline.stateless.contains(&verdict.member);
+            let grace = GRACE_PERIODS * config.probe_period
+                + 2 * config.pause_tolerance * u32::from(fault.kind.is_fatal());
+            (replaced || to - from >= config.pause_tolerance)
+                && (from..=to.saturating_add(grace)).contains(&verdict.at)
+        })
+    }
+
+    fn describe(&self, verdict: &Verdict) -> String {
+        let names = &self.timeline.names;
+        format!(
+            "{} declared {} dead at {:.3} s",
+            names[verdict.observer],
+            names[verdict.member],
+            verdict.at.as_secs_f64()
+        )
+    }
+}

@@ -1,0 +1,79 @@
+//! Checks the sample output in the manual. After a protocol change, update it with:
+//!
+//! ```sh
+//! REGENERATE=1 cargo test -p rumord-sim --profile sim --test scenarios -- generated_
+//! ```
+
+use std::fs;
+
+use super::workspace::{repository, shell};
+
+const OPENING: &str = "```console\n$ ";
+/// The file of the comparison with real agents.
+const SHARED: &str = "simulations/scenarios/examples/host-failures.toml";
+
+fn output(command: &str) -> String {
+    let output = shell(repository(), command);
+    assert!(output.status.success(), "{command}: {output:?}");
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+/// Replaces the output in every `console` block with that of its command.
+fn refresh_blocks(page: &str) -> String {
+    assert!(page.contains(OPENING), "the page has no samples");
+    let mut parts = page.split(OPENING);
+    let mut fresh = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (command, rest) = part.split_once('\n').expect("a command");
+        let (_, prose) = rest.split_once("```").expect("a closed block");
+        fresh += &format!("{OPENING}{command}\n{}```{prose}", output(command));
+    }
+    fresh
+}
+
+/// Replaces the simulator's column in the comparison with real agents.
+fn refresh_comparison(page: &str) -> String {
+    let figures = output(&format!("rumord-sim scenario {SHARED}"));
+    let (before, table) = page
+        .split_once("| Simulator | Real agents |\n|---|--:|--:|\n")
+        .expect("the table");
+    let mut fresh = page[before.len()..].to_owned();
+    for row in table.lines().take_while(|line| line.starts_with('|')) {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let figure = figures
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(cells[1]))
+            .expect(row);
+        fresh = fresh.replacen(
+            row,
+            &format!("| {} | {} | {} |", cells[1], figure.trim(), cells[3]),
+            1,
+        );
+    }
+    format!("{before}{fresh}")
+}
+
+fn check(name: &str, refresh: impl Fn(&str) -> String) {
+    let path = repository().join(name);
+    let page = fs::read_to_string(&path).expect("the page is readable");
+    let fresh = refresh(&page);
+    if std::env::var_os("REGENERATE").is_some() {
+        return fs::write(path, fresh).expect("the page is writable");
+    }
+    let difference = page
+        .lines()
+        .zip(fresh.lines())
+        .find(|(old, new)| old != new);
+    assert!(
+        page == fresh,
+        "{name} is stale; run with REGENERATE=1: {difference:#?}"
+    );
+}
+
+#[test]
+fn generated_samples_are_current() {
+    check("docs/simulator.md", refresh_blocks);
+    check("docs/scenarios.md", |page| {
+        refresh_comparison(&refresh_blocks(page))
+    });
+}

@@ -1,0 +1,182 @@
+//! Scenario files: their faults take effect, their checks can fail, and mistakes are located.
+
+use super::workspace::{Workspace, assert_contains, figure, repository, shell};
+
+/// A file with the fault on line 3 and the check on line 6.
+fn file(fault: &str, check: &str) -> String {
+    format!("nodes = 6\nfaults = [\n{{ at = 1, {fault} }},\n]\nchecks = [\n{{ {check} }},\n]\n")
+}
+
+#[test]
+fn the_files_of_the_namespace_tests_hold_or_need_real_agents() {
+    let mut held = 0;
+    let directory = repository().join("tests/netns/scenarios");
+    for entry in directory.read_dir().unwrap() {
+        let name = entry.unwrap().file_name();
+        let output = shell(
+            &directory,
+            &format!("rumord-sim scenario {}", name.display()),
+        );
+        if output.status.success() {
+            held += 1;
+        } else {
+            assert_contains(
+                &String::from_utf8_lossy(&output.stderr),
+                "needs real agents",
+            );
+        }
+    }
+    assert!(held >= 4, "{held}");
+}
+
+#[test]
+fn every_kind_of_check_can_fail() {
+    let space = Workspace::new("failing-checks");
+    for (check, reason) in [
+        (
+            "check = 'status', within = 4, member = 'n2', status = 'dead'",
+            "lists n2 as suspect",
+        ),
+        (
+            "check = 'status', at = 9, within = 1, on = 'n2', status = 'alive'",
+            "no observer",
+        ),
+        (
+            "check = 'reported', within = 4, member = 'n2', status = 'dead'",
+            "n2 was not reported",
+        ),
+        (
+            "check = 'deaths', at_most = 0, except = 'n3'",
+            "declared n2 dead",
+        ),
+        (
+            "check = 'agreement', at = 1, within = '2s'",
+            "not within 2s",
+        ),
+    ] {
+        space.write("s.toml", &file("fault = 'crash', nodes = ['n2']", check));
+        let text = space.exits(1, "scenario s.toml");
+        assert_contains(&text, "FAILED s.toml:6: ");
+        assert_contains(&text, reason);
+    }
+}
+
+#[test]
+fn false_deaths_and_exceeded_bounds_fail_without_a_check() {
+    let space = Workspace::new("implicit-checks");
+    let fault = "for = 60, fault = 'delay', ms = 20000, nodes = 'n2'";
+    let bounds = "bounds = { suspicions = 0, agreement_seconds = 0 }";
+    space.write(
+        "s.toml",
+        &(file(fault, "check = 'deaths', at_most = 99") + bounds),
+    );
+    let text = space.exits(1, "scenario s.toml");
+    for expected in [
+        "false death: ",
+        "exceed the bound of 0",
+        "final agreement after: not within",
+    ] {
+        assert_contains(&text, expected);
+    }
+}
+
+#[test]
+fn faults_take_effect_and_end() {
+    let space = Workspace::new("faults");
+    for (fault, status) in [
+        ("'stop'", "dead"),
+        ("'kill'", "dead"),
+        ("'crash'", "dead"),
+        ("'block_io'", "dead"),
+        ("'block'", "dead"),
+        ("'partition'", "dead"),
+        ("'loss', percent = 100", "dead"),
+        ("'leave'", "left"),
+        ("'starve'", "suspect"),
+    ] {
+        let check = format!("check = 'reported', within = 20, member = 'n2', status = '{status}'");
+        space.write(
+            "s.toml",
+            &file(&format!("for = 20, nodes = 'n2', fault = {fault}"), &check),
+        );
+        let text = space.run("scenario s.toml");
+        assert_contains(&text, "final agreement after");
+        assert_eq!(text, space.run("scenario s.toml"));
+    }
+    let traffic = |fault| {
+        space.write(
+            "s.toml",
+            &file(
+                &format!("for = 20, fault = {fault}"),
+                "check = 'deaths', at_most = 0",
+            ),
+        );
+        figure(&space.run("scenario s.toml"), "bytes per member and second")
+    };
+    let quiet = traffic("'twice', percent = 0");
+    for fault in [
+        "'twice', percent = 100",
+        "'flip', percent = 20",
+        "'block', from = 'n1', only = 'udp'",
+    ] {
+        assert!(traffic(fault) > 1.1 * quiet, "{fault}");
+    }
+}
+
+#[test]
+fn a_kill_is_suspected_at_once_unless_exit_detection_is_off() {
+    let space = Workspace::new("kill");
+    let check = "at = 1, within = 9, check = 'status', member = 'n2..n3', status = 'suspect'";
+    space.write("s.toml", &file("fault = 'kill', nodes = 'n2..n3'", check));
+    let seconds = |options| {
+        figure(
+            &space.run(&format!("scenario s.toml {options}")),
+            "on all after",
+        )
+    };
+    let (on, off) = (seconds(""), seconds("--set exit_detection=off"));
+    assert!(on < 0.15 && off > on, "{on}, {off}");
+}
+
+#[test]
+fn mistakes_name_the_line_and_the_remedy() {
+    let space = Workspace::new("mistakes");
+    let fault = |text| (file(text, "check = 'deaths', at_most = 0"), 3);
+    let check = |text| (file("fault = 'block'", text), 6);
+    let top = |text| (format!("nodes = 6\n{text}"), 2);
+    for ((text, line), remedy) in [
+        (fault("fault = 'explode'"), "expected one of `loss`"),
+        (fault("fault = 'kill', nodes = ['n7']"), "use n1 to n6"),
+        (fault("fault = 'crash', node = 'n1'"), "every fault takes"),
+        (fault("fault = 'kill'"), "add a list"),
+        (fault("fault = 'kill', nodes = 'zone:b'"), "define zones"),
+        (fault("fault = 'stop', nodes = 'n1'"), "add its length"),
+        (fault("fault = 'loss', percent = 101"), "0 to 100"),
+        (fault("fault = 'block', for = -1"), "up to a week"),
+        (fault("fault = 'block', times = 2"), "give `every`"),
+        (
+            fault("fault = 'block', times = 60000, every = 1"),
+            "shorten it",
+        ),
+        (
+            fault("fault = 'kill', nodes = 'n1', times = 2, every = 1"),
+            "change `at`",
+        ),
+        (fault("fault = 'disk_full'"), "needs real agents"),
+        (check("check = 'agreement'"), "such as within = 10"),
+        (
+            check("check = 'status', within = 1, status = 'up'"),
+            "alive, suspect",
+        ),
+        (top("latency = '40'"), "such as 40ms"),
+        (top("flags = ['--relays', '99']"), "1 to 16"),
+        (top("events_per_second = nan"), "expected 0 to"),
+        (top("fautls = []"), "`faults`"),
+        (top("[[faults]]\nfault = 'block'"), "`at`; add it"),
+    ] {
+        space.write("s.toml", &text);
+        let message = space.exits(2, "scenario s.toml");
+        assert_contains(&message, &format!("s.toml:{line}: "));
+        assert_contains(&message, remedy);
+    }
+}
