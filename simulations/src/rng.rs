@@ -13,7 +13,7 @@ pub enum Consumer {
     Latency = 1,
     /// Whether a datagram is lost.
     Loss = 2,
-    /// How long bursts of loss last.
+    /// The lengths of loss bursts.
     Bursts = 3,
     /// Duplication, reordering and corruption.
     Mischief = 4,
@@ -23,7 +23,7 @@ pub enum Consumer {
     Nodes = 6,
     /// A scenario's own choices.
     Scenario = 7,
-    /// When starved processes run, and how late slow timers are.
+    /// CPU starvation and timer delays.
     Hosts = 8,
     /// Metadata changes in a swarm.
     Sayings = 9,

@@ -64,9 +64,9 @@ fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
 /// The result for one seed.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What was planned.
+    /// The fault schedule.
     pub plan: Plan,
-    /// How it ended.
+    /// The result of the run.
     pub outcome: Outcome,
     /// A minimal set of faults that reproduces the failure; `None` if the run passed.
     pub enough: Option<BTreeSet<usize>>,

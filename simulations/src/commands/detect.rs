@@ -94,8 +94,8 @@ impl Measurement for DetectArguments {
         Ok(runs)
     }
 
-    fn measure(&self, what: &Watchfulness) -> Finding {
-        detect_in(&self.conditions.environment, what)
+    fn measure(&self, trial: &Watchfulness) -> Finding {
+        detect_in(&self.conditions.environment, trial)
     }
 
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
@@ -158,6 +158,6 @@ impl DetectArguments {
 }
 
 fn same_cell((one, _): &Run, (other, _): &Run) -> bool {
-    let seedless = |what: &Watchfulness| Watchfulness { seed: 0, ..*what };
+    let seedless = |trial: &Watchfulness| Watchfulness { seed: 0, ..*trial };
     seedless(one) == seedless(other)
 }

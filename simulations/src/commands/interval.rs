@@ -104,7 +104,9 @@ impl Measurement for IntervalArguments {
 
     fn report(&self, found: &[Run], output: &mut Output) -> Result<(), Trouble> {
         let cells = cells(found);
-        for group in cells.chunk_by(|a, b| (a.what.nodes, a.loss) == (b.what.nodes, b.loss)) {
+        for group in
+            cells.chunk_by(|a, b| (a.experiment.nodes, a.loss) == (b.experiment.nodes, b.loss))
+        {
             self.print(group, output)?;
         }
         write!(output.text, "{PAPER}")?;
@@ -181,7 +183,7 @@ impl IntervalArguments {
             output.text,
             "some of {} members stall {together} for {} s, loss {} %; FP: false deaths, FP-: false \
              deaths of members that never stalled",
-            cells[0].what.nodes,
+            cells[0].experiment.nodes,
             self.lasting,
             cells[0].loss * 100.0
         )?;
@@ -222,18 +224,30 @@ impl IntervalArguments {
 
 /// Runs with the same size, loss, detector, anomaly and number of slow members.
 struct Cell<'a> {
-    what: Experiment,
+    experiment: Experiment,
     loss: f64,
     runs: &'a [Run],
 }
 
 fn cells(found: &[Run]) -> Vec<Cell<'_>> {
-    let kind = |&(what, loss): &Trial| (what.nodes, loss, what.anomaly, what.protocol, what.slow);
+    let kind = |&(experiment, loss): &Trial| {
+        (
+            experiment.nodes,
+            loss,
+            experiment.anomaly,
+            experiment.protocol,
+            experiment.slow,
+        )
+    };
     let chunks = found.chunk_by(|(one, _), (other, _)| kind(one) == kind(other));
     chunks
         .map(|runs| {
-            let ((what, loss), _) = runs[0];
-            Cell { what, loss, runs }
+            let ((experiment, loss), _) = runs[0];
+            Cell {
+                experiment,
+                loss,
+                runs,
+            }
         })
         .collect()
 }
@@ -262,9 +276,9 @@ impl Cell<'_> {
             out,
             "{:<8} {:<11} {:>3} {:>5} {:>8} {:>7} {:>9} {:>9} {:>7.3} {:>7.3} {:>7.3} {:>6} \
              {:>9.2} {:>6.0}",
-            self.what.anomaly.as_str(),
-            self.what.protocol.word(),
-            self.what.slow,
+            self.experiment.anomaly.as_str(),
+            self.experiment.protocol.word(),
+            self.experiment.slow,
             self.runs.len(),
             self.sum(|finding| finding.wrong),
             self.sum(|finding| finding.wrong_healthy),
@@ -282,7 +296,7 @@ impl Cell<'_> {
 
     /// Describes every violated bound. The time bound applies to the lossless default LAN.
     fn broken(&self, default_lan: bool) -> Vec<String> {
-        if self.what.protocol != Protocol::Rumord {
+        if self.experiment.protocol != Protocol::Rumord {
             return Vec::new();
         }
         let mut broken = Vec::new();
@@ -296,10 +310,14 @@ impl Cell<'_> {
             broken.push(format!("{} crashes were missed", self.missed()));
         }
         broken.extend(self.late().filter(|_| default_lan && self.loss == 0.0));
-        let place = format!("{} slow by {}", self.what.slow, self.what.anomaly.as_str());
+        let place = format!(
+            "{} slow by {}",
+            self.experiment.slow,
+            self.experiment.anomaly.as_str()
+        );
         broken
             .iter()
-            .map(|what| format!("{place}: {what}"))
+            .map(|bound| format!("{place}: {bound}"))
             .collect()
     }
 
@@ -307,25 +325,25 @@ impl Cell<'_> {
     fn late(&self) -> Option<String> {
         let (declared, config) = (self.declared(), Profile::Lan.config());
         let bound = config.pause_tolerance + config.probe_period.mul_f64(VERDICT);
-        let few = self.what.slow * SLOW_ONE_IN <= self.what.nodes;
+        let few = self.experiment.slow * SLOW_ONE_IN <= self.experiment.nodes;
         let late = declared.mean() > bound.as_secs_f64() && declared.len() >= MEAN_FROM;
         let mean = declared.mean();
         (few && late).then(|| format!("the mean detection time was {mean:.3} s"))
     }
 }
 
-fn record(((what, loss), finding): &Run) -> Value {
+fn record(((experiment, loss), finding): &Run) -> Value {
     json!({
-        "detector": what.protocol.word(),
-        "anomaly": what.anomaly.as_str(),
-        "nodes": what.nodes,
+        "detector": experiment.protocol.word(),
+        "anomaly": experiment.anomaly.as_str(),
+        "nodes": experiment.nodes,
         "loss": loss,
-        "slow": what.slow,
-        "length_seconds": what.length.as_secs_f64(),
-        "between_seconds": what.between.as_secs_f64(),
-        "lasting_seconds": what.lasting.as_secs_f64(),
-        "apart": what.apart,
-        "seed": what.seed,
+        "slow": experiment.slow,
+        "length_seconds": experiment.length.as_secs_f64(),
+        "between_seconds": experiment.between.as_secs_f64(),
+        "lasting_seconds": experiment.lasting.as_secs_f64(),
+        "apart": experiment.apart,
+        "seed": experiment.seed,
         "wrong": finding.wrong,
         "wrong_healthy": finding.wrong_healthy,
         "held_healthy": finding.held_healthy,
@@ -343,13 +361,13 @@ fn chart(slow: &[usize], cells: &[Cell]) -> Chart {
     for cell in cells {
         let name = format!(
             "{} members, loss {} %, {}, {}",
-            cell.what.nodes,
+            cell.experiment.nodes,
             cell.loss * 100.0,
-            cell.what.protocol.word(),
-            cell.what.anomaly.as_str()
+            cell.experiment.protocol.word(),
+            cell.experiment.anomaly.as_str()
         );
         let wrong = cell.sum(|finding| finding.wrong_healthy) as f64;
-        let point = (cell.what.slow as f64, wrong / cell.runs.len() as f64);
+        let point = (cell.experiment.slow as f64, wrong / cell.runs.len() as f64);
         match lines.iter_mut().find(|(known, _)| *known == name) {
             Some((_, line)) => line.push(point),
             None => lines.push((name, vec![point])),

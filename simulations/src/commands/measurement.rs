@@ -15,7 +15,7 @@ use super::{Trouble, files};
 use crate::environment::Environment;
 use crate::parallel::in_order;
 
-/// Where a report goes.
+/// The destinations of a report.
 pub struct Output<'a> {
     /// The tables.
     pub text: &'a mut dyn Write,
@@ -40,7 +40,7 @@ impl Output<'_> {
 pub trait Measurement: Serialize + DeserializeOwned + Sync {
     /// The command's name.
     const NAME: &'static str;
-    /// Everything that one run depends on.
+    /// The parameters of one run.
     type Run: Sync;
     /// The result of one run.
     type Finding: Serialize + DeserializeOwned + Send;

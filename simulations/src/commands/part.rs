@@ -39,7 +39,7 @@ struct Line<F> {
 pub struct Part {
     /// The file.
     pub path: PathBuf,
-    /// Its first line.
+    /// The first line.
     pub header: Header,
     /// The other lines.
     lines: Vec<String>,
@@ -63,7 +63,7 @@ pub fn is_name(name: &str) -> bool {
 /// Atomically writes a shard file into `directory`.
 ///
 /// # Errors
-/// It cannot be written.
+/// The file cannot be written.
 pub fn write<M: Measurement>(
     measurement: &M,
     shard: Shard,
@@ -91,7 +91,7 @@ impl Part {
     /// Reads a shard file without parsing its results.
     ///
     /// # Errors
-    /// It cannot be read, or was not written by `sweep`, or by another version of it.
+    /// The file is unreadable, or was not written by this version of `sweep`.
     pub fn read(path: &Path) -> Result<Self, Trouble> {
         let text = files::read(path)?;
         let mut lines = text.lines().map(str::to_owned);

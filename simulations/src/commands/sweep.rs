@@ -126,9 +126,9 @@ pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Tr
         ));
     };
     for other in &parts[1..] {
-        demand_one_sweep(first, other)?;
+        check_same_sweep(first, other)?;
     }
-    demand_all_shards(&parts)?;
+    check_all_shards(&parts)?;
     let mut output = Output {
         text,
         directory: arguments.out.as_deref(),
@@ -173,8 +173,8 @@ fn paths(given: &[PathBuf]) -> Result<Vec<PathBuf>, Trouble> {
     Ok(paths)
 }
 
-fn demand_one_sweep(one: &Part, other: &Part) -> Result<(), Trouble> {
-    let (ours, theirs) = (settled(one), settled(other));
+fn check_same_sweep(one: &Part, other: &Part) -> Result<(), Trouble> {
+    let (ours, theirs) = (shared_fields(one), shared_fields(other));
     let mut keys = ours.keys().chain(theirs.keys());
     let Some(key) = keys.find(|&key| ours.get(key) != theirs.get(key)) else {
         return Ok(());
@@ -187,17 +187,17 @@ fn demand_one_sweep(one: &Part, other: &Part) -> Result<(), Trouble> {
     )))
 }
 
-/// What all parts of one sweep have in common.
-fn settled(part: &Part) -> Map<String, Value> {
+/// The header fields that all shards of a sweep share.
+fn shared_fields(part: &Part) -> Map<String, Value> {
     let header = &part.header;
-    let mut settled = header.arguments.as_object().cloned().unwrap_or_default();
-    settled.insert("command".to_owned(), json!(header.sweep));
-    settled.insert("shards".to_owned(), json!(header.shard.count));
-    settled
+    let mut shared_fields = header.arguments.as_object().cloned().unwrap_or_default();
+    shared_fields.insert("command".to_owned(), json!(header.sweep));
+    shared_fields.insert("shards".to_owned(), json!(header.shard.count));
+    shared_fields
 }
 
 /// `parts` are sorted by their shards, and all of one sweep.
-fn demand_all_shards(parts: &[Part]) -> Result<(), Trouble> {
+fn check_all_shards(parts: &[Part]) -> Result<(), Trouble> {
     let doubled = parts
         .windows(2)
         .find(|pair| pair[0].header.shard == pair[1].header.shard);

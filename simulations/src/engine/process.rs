@@ -31,9 +31,9 @@ pub enum Condition {
     Paused,
     /// Suspended, with incoming packets dropped.
     Outage,
-    /// Its timers run, but it neither sends nor receives until the end.
+    /// Timers run, but sending and receiving are blocked.
     IoBlocked,
-    /// It has ended.
+    /// The process has ended.
     Stopped,
 }
 
@@ -42,7 +42,7 @@ pub enum Condition {
 pub enum Lateness {
     /// Timers are on time.
     None,
-    /// They fire at multiples of this only, as where the operating system's timer is coarse.
+    /// Timers fire only at multiples of this interval, as with a coarse system timer.
     Grid(Duration),
     /// By a random time with this mean, exponentially distributed, for each deadline.
     Mean(Duration),
@@ -58,7 +58,7 @@ impl fmt::Display for Lateness {
     }
 }
 
-/// Something that has arrived at a process and waits until it can handle it.
+/// An input that waits in a process's inbox.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Arrival {
     /// A datagram.
@@ -94,7 +94,7 @@ pub enum Arrival {
 /// A process's monotonic clock: it starts anywhere, and may run too fast or too slow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Clock {
-    /// When the process started, in the world's time.
+    /// The start of the process, in world time.
     pub started: Instant,
     /// The clock's reading at that time.
     pub origin: Instant,
@@ -132,7 +132,7 @@ impl Clock {
 
 /// One run of a node.
 pub struct Process {
-    /// Its number.
+    /// The process id.
     pub id: ProcessId,
     /// The member's name.
     pub name: NodeName,
@@ -140,21 +140,21 @@ pub struct Process {
     pub cluster: String,
     /// The generation with which it started.
     pub generation: Generation,
-    /// Which process holds the name.
+    /// The node id.
     pub node_id: NodeId,
-    /// Where it listens.
+    /// The gossip address.
     pub address: SocketAddr,
-    /// Its join addresses.
+    /// The join addresses.
     pub(crate) joins: Vec<SocketAddr>,
     /// The execution state of the process.
     pub condition: Condition,
     /// The core. A stopped process keeps its final state.
     pub node: Node,
-    /// Its clock.
+    /// The monotonic clock.
     pub clock: Clock,
     /// The signed offset of its wall clock, in seconds.
     pub wall_ahead: i64,
-    /// How late its timers are.
+    /// The timer delay.
     pub lateness: Lateness,
     /// Emitted events with their world time, except per-probe events.
     pub events: Vec<(Instant, Event)>,
@@ -162,7 +162,7 @@ pub struct Process {
     pub store: EventStore,
     /// The last sequence number published, by generation and delivery guarantee.
     pub(crate) sent: BTreeMap<(Generation, Delivery), u64>,
-    /// When it ended, in the world's time.
+    /// The end of the process, in world time.
     pub(crate) ended_at: Option<Instant>,
     /// Counts condition changes, to invalidate outdated resume events.
     pub(crate) changes: u64,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Names a process. A restarted node is another process.
+/// Identifies a process. A restarted node is a new process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ProcessId(pub(crate) usize);
 

@@ -11,7 +11,7 @@ use rumord::time::Instant;
 /// time pass; faults come between, so that a pause that ends now ends before the deadlines.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Class {
-    /// Something reaches a node.
+    /// A delivery to a node.
     Delivery,
     /// A fault begins or ends.
     Fault,
@@ -73,7 +73,7 @@ impl<T> Queue<T> {
         self.sequence += 1;
     }
 
-    /// When the next item is due.
+    /// The due time of the next item.
     #[must_use]
     pub fn next_at(&self) -> Option<Instant> {
         self.heap.peek().map(|Reverse(key)| key.at)
@@ -87,7 +87,7 @@ impl<T> Queue<T> {
         Some((at, item))
     }
 
-    /// The same, if it is due up to `end`.
+    /// Removes the next item if it is due by `end`.
     pub fn pop_until(&mut self, end: Instant) -> Option<(Instant, T)> {
         if self.next_at()? > end {
             return None;

@@ -23,7 +23,7 @@ pub type Published = BTreeMap<EventRef, Arc<UserEvent>>;
 /// The events delivered to a node, including in earlier runs with the same data directory.
 #[derive(Clone, Debug, Default)]
 pub struct EventStore {
-    /// All events, those sent by the process itself included, in the order in which they came.
+    /// All events in arrival order, including the process's own.
     events: Vec<Arc<UserEvent>>,
     /// The delivery position of each event.
     at: BTreeMap<EventRef, usize>,
@@ -143,7 +143,7 @@ impl EventStore {
         self.at.contains_key(event)
     }
 
-    /// All events, in the order in which they came.
+    /// All events in arrival order.
     #[must_use]
     pub fn events(&self) -> &[Arc<UserEvent>] {
         &self.events

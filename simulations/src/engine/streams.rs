@@ -17,7 +17,7 @@ use rumord::protocol::{ExchangeId, StreamId};
 
 use crate::engine::process_id::ProcessId;
 
-/// Names a connection; to the callee it is the stream's number.
+/// Identifies a connection. The callee sees it as the stream id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnectionId(u64);
 
@@ -90,7 +90,7 @@ impl Connections {
         self.open.get(&id).copied()
     }
 
-    /// Notes who accepted it.
+    /// Records the process that accepted a connection.
     pub fn accept(&mut self, id: ConnectionId, callee: ProcessId) {
         if let Some(connection) = self.open.get_mut(&id) {
             connection.callee = Some(callee);

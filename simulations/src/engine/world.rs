@@ -52,7 +52,7 @@ use crate::rng::{Consumer, fork};
 
 /// The initial wall clock: one day after the release.
 const EPOCH: Duration = Duration::from_secs(RELEASE_UNIX_SECONDS + 24 * 3600);
-/// Things handled at one instant before a run is taken to be stuck.
+/// Maximum events at one instant before a run counts as stuck.
 const STEPS_PER_INSTANT_MAX: usize = 10_000_000;
 
 /// The reaction to a violated invariant.
@@ -128,7 +128,7 @@ impl Options {
 enum Scheduled {
     /// A datagram reaches an address.
     Datagram(Packet),
-    /// Something happens to a connection.
+    /// A connection advances by one step.
     Stream(ConnectionId, Step),
     /// Something happens to a connection for exit detection.
     Exit(exits::Step),
@@ -147,7 +147,7 @@ pub struct World {
     options: Options,
     now: Instant,
     queue: Queue<Scheduled>,
-    /// When the clock of each process that runs reaches its deadline.
+    /// The next timer deadline of each running process.
     deadlines: Deadlines,
     scheduler: cpu::Scheduler,
     pub(crate) network: Network,
@@ -169,9 +169,9 @@ pub struct World {
     hosts_rng: Xoshiro256PlusPlus,
     /// Counts state changes that could affect a `run_until` condition.
     changes: u64,
-    /// Things handled at the present instant.
+    /// Events handled at the current instant.
     handled: u64,
-    /// Things handled in all.
+    /// Total events handled.
     events: u64,
 }
 
@@ -411,7 +411,7 @@ impl World {
         self.report(kept);
     }
 
-    /// Notes when a process is next to be woken.
+    /// Schedules the next wake-up of a process.
     fn arm(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.0];
         if process.runs() {

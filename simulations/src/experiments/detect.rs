@@ -16,15 +16,15 @@ pub use crate::experiments::compare::mistakes;
 use crate::net::link::{Bursts, Link, Loss};
 use crate::rng::{Consumer, fork};
 
-/// How long a cluster runs before the first crash.
+/// The warm-up before the first crash.
 const WARM_UP: Duration = Duration::from_secs(30);
 /// Members that crash together do so within this time.
 const TOGETHER: Duration = Duration::from_secs(1);
-/// How long a restarted member runs before the next crash, and a random second more.
+/// The minimum time from a restart to the next crash. Up to a second is added at random.
 const SETTLE: Duration = Duration::from_secs(5);
 /// Timeout for a restart to reach all members.
 const RETURN_MAX: Duration = Duration::from_secs(60);
-/// How long a cluster is watched after the last crash is known, beyond the pause tolerance.
+/// The observation time after the last detection, in addition to the pause tolerance.
 const REST: Duration = Duration::from_secs(10);
 /// A crash not detected by all within this many pause tolerances counts as missed.
 const MISSED_TOLERANCES: u32 = 24;
@@ -32,7 +32,7 @@ const MISSED_TOLERANCES: u32 = 24;
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The polling interval for restarts.
 const RESTART_POLL: Duration = Duration::from_millis(100);
-/// How often accusations are gathered while nobody crashes.
+/// The interval at which status changes are collected between crashes.
 const GATHER: Duration = Duration::from_secs(60);
 /// Invariants are not checked in larger clusters.
 const CHECKED_MAX: usize = 64;
@@ -56,7 +56,7 @@ pub enum Course {
 pub struct Watchfulness {
     /// The protocol under test.
     pub protocol: Protocol,
-    /// Its parameters, and the latency.
+    /// The protocol settings and the link latency.
     pub profile: Profile,
     /// The cluster size.
     pub nodes: usize,
@@ -132,15 +132,15 @@ pub struct Finding {
     pub bytes: u64,
 }
 
-/// One run of a cluster of members that know each other.
+/// Runs one trial in a cluster with full tables.
 #[must_use]
-pub fn detect(what: &Watchfulness) -> Finding {
-    detect_in(&what.profile.environment(), what)
+pub fn detect(trial: &Watchfulness) -> Finding {
+    detect_in(&trial.profile.environment(), trial)
 }
 
-pub(crate) fn detect_in(environment: &Environment, what: &Watchfulness) -> Finding {
-    let mut watch = Watch::begin(environment, what);
-    match what.course {
+pub(crate) fn detect_in(environment: &Environment, trial: &Watchfulness) -> Finding {
+    let mut watch = Watch::begin(environment, trial);
+    match trial.course {
         Course::Healthy(length) => watch.gather_for(length),
         Course::Crashes { times, together } => watch.crashes(times, together),
     }
@@ -168,16 +168,16 @@ struct Watch {
 }
 
 impl Watch {
-    fn begin(environment: &Environment, what: &Watchfulness) -> Self {
-        let mut contender = what.settled(environment);
+    fn begin(environment: &Environment, trial: &Watchfulness) -> Self {
+        let mut contender = trial.settled(environment);
         Watch {
-            members: contender.start_full(what.nodes),
+            members: contender.start_full(trial.nodes),
             contender,
-            tolerance: match what.protocol {
+            tolerance: match trial.protocol {
                 Protocol::Rumord | Protocol::RoundRobin => environment.config.pause_tolerance,
-                _ => what.profile.config().pause_tolerance,
+                _ => trial.profile.config().pause_tolerance,
             },
-            rng: fork(what.seed, Consumer::Scenario),
+            rng: fork(trial.seed, Consumer::Scenario),
             ledger: Ledger::default(),
             crashes: Vec::new(),
             down: 0.0,
@@ -254,7 +254,7 @@ impl Watch {
         down.into_iter().map(|victim| victim.member).collect()
     }
 
-    /// Any member that runs.
+    /// Picks a random running member.
     fn another(&mut self, down: &[Down]) -> Member {
         loop {
             let member = self.members[self.rng.random_range(0..self.members.len())];

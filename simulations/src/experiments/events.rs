@@ -102,7 +102,7 @@ fn acks_of(world: &World, sender: ProcessId) -> u64 {
     stats.events.get(EventCount::Acks)
 }
 
-/// What each has sent so far, with the headers of all datagrams.
+/// The bytes that each member has sent, including datagram headers.
 fn sent_bytes(world: &World, nodes: &[ProcessId]) -> Vec<u64> {
     let sent = |stats: &Stats| {
         let streams = stats.bytes.get((Direction::Sent, Transport::Stream));

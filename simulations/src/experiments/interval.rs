@@ -14,9 +14,9 @@ use crate::experiments::compare::contender::{Change, Contender, Member, Setting,
 use crate::experiments::compare::measure::Protocol;
 use crate::rng::{Consumer, fork};
 
-/// How long a cluster runs before the first anomaly.
+/// The warm-up before the first stall.
 const WARM_UP: Duration = Duration::from_secs(30);
-/// How long it is watched after the last.
+/// The minimum observation time after the last stall.
 const AFTERWARDS: Duration = Duration::from_secs(20);
 /// The crash comes in this part of the experiment.
 const CRASH_WITHIN: f64 = 0.5;
@@ -77,7 +77,7 @@ pub struct Experiment {
 pub struct Finding {
     /// Dead verdicts about live members, from the observer's own evidence (FP).
     pub wrong: u64,
-    /// Those about members that were never slow: FP-.
+    /// False deaths of members that were never slow (FP-).
     pub wrong_healthy: u64,
     /// Times that a never-slow member was marked dead, including through gossip.
     pub held_healthy: u64,
@@ -98,24 +98,28 @@ pub struct Finding {
 /// # Panics
 /// Fewer than two members are left that are not slow.
 #[must_use]
-pub fn interval(what: &Experiment) -> Finding {
-    interval_in(&Environment::default(), 0.0, what)
+pub fn interval(trial: &Experiment) -> Finding {
+    interval_in(&Environment::default(), 0.0, trial)
 }
 
-pub(crate) fn interval_in(environment: &Environment, loss: f64, what: &Experiment) -> Finding {
-    assert!(what.slow + 2 <= what.nodes, "{} are slow", what.slow);
-    let setting = Setting::of(environment, what.nodes, loss, what.seed);
-    let mut contender = what.protocol.empty_in(environment, &setting);
-    let members = contender.start_full(what.nodes);
+pub(crate) fn interval_in(environment: &Environment, loss: f64, trial: &Experiment) -> Finding {
+    assert!(trial.slow + 2 <= trial.nodes, "{} are slow", trial.slow);
+    let setting = Setting::of(environment, trial.nodes, loss, trial.seed);
+    let mut contender = trial.protocol.empty_in(environment, &setting);
+    let members = contender.start_full(trial.nodes);
     contender.run_for(WARM_UP);
     contender.take_changes();
-    let mut rng = fork(what.seed, Consumer::Scenario);
-    let victim = members[rng.random_range(what.slow..members.len())];
-    let crash_after = what.lasting.mul_f64(CRASH_WITHIN * rng.random::<f64>());
+    let mut rng = fork(trial.seed, Consumer::Scenario);
+    let victim = members[rng.random_range(trial.slow..members.len())];
+    let crash_after = trial.lasting.mul_f64(CRASH_WITHIN * rng.random::<f64>());
     let mut begins: BTreeSet<(Duration, Member)> = BTreeSet::new();
-    for &member in &members[..what.slow] {
-        let whole = what.length + what.between;
-        let phase = if what.apart { rng.random::<f64>() } else { 0.0 };
+    for &member in &members[..trial.slow] {
+        let whole = trial.length + trial.between;
+        let phase = if trial.apart {
+            rng.random::<f64>()
+        } else {
+            0.0
+        };
         begins.insert((whole.mul_f64(phase), member));
     }
     let (since, sent) = (contender.now(), contender.sent());
@@ -124,26 +128,26 @@ pub(crate) fn interval_in(environment: &Environment, loss: f64, what: &Experimen
         if crashed.is_none() && begin >= crash_after {
             crashed = Some(crash(contender.as_mut(), victim, since + crash_after));
         }
-        if begin >= what.lasting {
+        if begin >= trial.lasting {
             continue;
         }
         run_to(contender.as_mut(), since + begin);
-        match what.anomaly {
-            Anomaly::Pause => contender.pause(member, what.length),
-            Anomaly::Blocked => contender.block_io(member, what.length),
+        match trial.anomaly {
+            Anomaly::Pause => contender.pause(member, trial.length),
+            Anomaly::Blocked => contender.block_io(member, trial.length),
         }
-        begins.insert((begin + what.length + what.between, member));
+        begins.insert((begin + trial.length + trial.between, member));
     }
     let crashed = crashed.unwrap_or_else(|| crash(contender.as_mut(), victim, since + crash_after));
-    run_to(contender.as_mut(), since + what.lasting);
+    run_to(contender.as_mut(), since + trial.lasting);
     let load = contender.sent();
     contender.run_for(AFTERWARDS.max(4 * environment.config.pause_tolerance));
     let changes = contender.take_changes();
     Finding {
-        member_seconds: what.nodes as f64 * what.lasting.as_secs_f64(),
+        member_seconds: trial.nodes as f64 * trial.lasting.as_secs_f64(),
         datagrams: load.datagrams - sent.datagrams,
         bytes: load.bytes - sent.bytes,
-        ..judge(&changes, what.slow, victim, crashed)
+        ..judge(&changes, trial.slow, victim, crashed)
     }
 }
 

@@ -36,7 +36,7 @@ pub struct Spent {
     pub messages: BTreeMap<&'static str, u64>,
     /// Records sent during the sync.
     pub records: usize,
-    /// How long until the tables were equal.
+    /// The time until the tables were equal.
     pub equal_after: Option<Duration>,
     /// Bytes of both whole tables, as they would be exchanged without a digest.
     pub whole_tables: u64,
@@ -58,7 +58,7 @@ impl Spent {
     }
 }
 
-/// Something that reaches a side.
+/// An input in flight to one side.
 enum Arriving {
     Datagram(Vec<u8>),
     Request(StreamId, Vec<Vec<u8>>),
@@ -73,7 +73,7 @@ struct Pair {
     wire: Vec<(Instant, usize, Arriving)>,
     /// The caller and exchange id of each stream.
     streams: Vec<(usize, ExchangeId)>,
-    tellers: u16,
+    seeds_used: u16,
     spent: Spent,
 }
 
@@ -81,9 +81,9 @@ struct Pair {
 #[must_use]
 pub fn exchange(count: usize, differing: usize) -> Spent {
     let mut pair = Pair::new();
-    let told: Vec<RecordUpdate> = (0..count - 2).map(|n| record(n, Incarnation(0))).collect();
-    pair.tell(0, &told);
-    pair.tell(1, &told);
+    let batch: Vec<RecordUpdate> = (0..count - 2).map(|n| record(n, Incarnation(0))).collect();
+    pair.load(0, &batch);
+    pair.load(1, &batch);
     pair.run(SETTLED);
     assert_eq!(pair.sides[0].fingerprint(), pair.sides[1].fingerprint());
     for side in [0, 1] {
@@ -91,7 +91,7 @@ pub fn exchange(count: usize, differing: usize) -> Spent {
             .filter(|n| n % 2 == side)
             .map(|n| record(n * (count - 2) / differing.max(1), Incarnation(1)))
             .collect();
-        pair.tell(side, &newer);
+        pair.load(side, &newer);
     }
     let began = pair.now;
     pair.spent = Spent {
@@ -134,7 +134,7 @@ impl Pair {
             sides: [node(0), node(1)],
             wire: Vec::new(),
             streams: Vec::new(),
-            tellers: 0,
+            seeds_used: 0,
             spent: Spent::default(),
         };
         let addresses = [address(1)];
@@ -147,20 +147,20 @@ impl Pair {
     }
 
     /// Loads `records` through a join. They are not gossiped, so only a sync can find them.
-    fn tell(&mut self, side: usize, records: &[RecordUpdate]) {
-        self.tellers += 1;
-        let teller: SocketAddr = ([10, 9, 9, 9], self.tellers).into();
+    fn load(&mut self, side: usize, records: &[RecordUpdate]) {
+        self.seeds_used += 1;
+        let seed: SocketAddr = ([10, 9, 9, 9], self.seeds_used).into();
         let mut outbox = Outbox::new();
-        let addresses = [teller];
+        let addresses = [seed];
         let join = Input::Join {
             addresses: &addresses,
         };
         self.sides[side].handle(self.now, join, &mut outbox);
         let asked = outbox.transmits.iter().find_map(|transmit| match transmit {
-            Transmit::Open { exchange, to, .. } if *to == teller => Some(*exchange),
+            Transmit::Open { exchange, to, .. } if *to == seed => Some(*exchange),
             _ => None,
         });
-        let exchange = asked.unwrap_or_else(|| panic!("{side} does not ask {teller}"));
+        let exchange = asked.unwrap_or_else(|| panic!("{side} does not ask {seed}"));
         let parts = records.len().div_ceil(FRAME_RECORDS).max(1);
         for part in 0..parts {
             let from = (part * FRAME_RECORDS).min(records.len());
@@ -272,8 +272,8 @@ impl Pair {
         *self.spent.bytes.entry(kind).or_default() += frame.len() as u64;
         *self.spent.messages.entry(kind).or_default() += 1;
         self.spent.records += match message {
-            Message::Difference(told) => told.records.len(),
-            Message::Delta(told) => told.records.len(),
+            Message::Difference(batch) => batch.records.len(),
+            Message::Delta(batch) => batch.records.len(),
             _ => 0,
         };
     }

@@ -34,7 +34,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 pub struct Seat {
     /// The member's name.
     pub name: NodeName,
-    /// Where it listens.
+    /// The gossip address.
     pub address: SocketAddr,
     /// The process; none after a crash.
     pub node: Option<Rc<Node>>,
@@ -42,7 +42,7 @@ pub struct Seat {
     pub seen: Seen,
     /// The number of starts.
     pub(super) life: u32,
-    /// Its data directory.
+    /// The state stored in the data directory.
     generation: Generation,
     node_id: NodeId,
     remembered: Rc<Vec<Remembered>>,
@@ -51,7 +51,7 @@ pub struct Seat {
     hash: u64,
 }
 
-/// How a node is started again.
+/// The kind of restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Again {
     /// With its data directory: the same node id, a later generation, and the members it knew.
@@ -80,7 +80,7 @@ impl Cluster {
     /// Creates `count` stopped nodes. `tampering` selects an injected bug.
     ///
     /// # Panics
-    /// There are more than 200.
+    /// `count` exceeds 200.
     #[must_use]
     pub fn new(count: usize, tampering: Tampering) -> Self {
         assert!(count <= 200, "{count} nodes have no addresses here");
@@ -273,7 +273,7 @@ impl Cluster {
         checked
     }
 
-    /// When the next deadline is reached, or a connection has lasted for too long.
+    /// The time of the next deadline or connection timeout.
     #[must_use]
     pub fn next_at(&self) -> Instant {
         let nodes = self.seats.iter().filter_map(|seat| seat.node.as_deref());
@@ -325,7 +325,7 @@ impl Cluster {
         }
     }
 
-    /// Computes what [`hash`](Cluster::hash) says of the nodes that have handled something.
+    /// Recomputes the part of the [`hash`](Cluster::hash) for nodes that have handled input.
     pub fn refresh_hashes(&mut self) {
         for seat in &mut self.seats {
             if let Some(node) = seat.node.as_deref().filter(|_| seat.hash == 0) {

@@ -231,7 +231,7 @@ impl Explorer<'_> {
             places: self.places.clone(),
         };
         let mut story = Vec::new();
-        // It fails again at its end, as it did here.
+        // The replay ends in the same violation.
         let _again = follow(self.search, &path, |words, _| story.push(words.to_owned()));
         Broken {
             violation,

@@ -14,7 +14,7 @@ pub enum Content {
     Datagram {
         /// The source address.
         from: SocketAddr,
-        /// Its payload.
+        /// The payload.
         payload: Vec<u8>,
     },
     /// A connection that is being made, with its request.
@@ -77,7 +77,7 @@ impl Flight {
         }
     }
 
-    /// Its bytes: one payload, or the frames of a connection.
+    /// The encoded message: one datagram, or the frames of a connection.
     pub fn bytes(&self) -> impl Iterator<Item = &[u8]> {
         let (payload, frames) = match &self.content {
             Content::Datagram { payload, .. } => (Some(payload.as_slice()), &[][..]),
@@ -151,7 +151,7 @@ impl Hash for Flights {
 /// A connection that has not ended.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Connection {
-    /// Its number, the same in every order of events.
+    /// The stream id, which does not depend on the order of events.
     pub stream: StreamId,
     /// The calling node and its exchange id.
     pub caller: (usize, ExchangeId),

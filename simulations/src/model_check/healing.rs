@@ -12,7 +12,7 @@ use super::violation::Violation;
 
 /// The time limit for converging on a correct table.
 pub const HEALED_WITHIN: Duration = Duration::from_secs(600);
-/// How long that has to stay so.
+/// The time for which a healed cluster must stay converged.
 const STAYS_FOR: Duration = Duration::from_secs(1);
 /// The time after which a leaving process exits.
 const LEFT_AFTER: Duration = Duration::from_secs(6);

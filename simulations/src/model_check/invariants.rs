@@ -5,7 +5,7 @@ pub use super::snapshot::{Own, Owners, Seen, rank};
 pub use super::transitions::check_sent;
 pub use super::violation::Violation;
 
-/// The names of all invariants, and what they say.
+/// The names and descriptions of all invariants.
 pub const INVARIANTS: [(&str, &str); 14] = [
     (
         "claims-only-rise",

@@ -18,7 +18,7 @@ const REST: Duration = Duration::from_secs(3);
 /// An initial state and its setup.
 #[derive(Clone, Copy, Debug)]
 pub struct Opening {
-    /// Its name.
+    /// The name used on the command line.
     pub name: &'static str,
     /// A one-line description.
     pub story: &'static str,
@@ -184,7 +184,7 @@ fn the_last(cluster: &Cluster, flight: &Flight) -> bool {
     flight.from() == address || flight.to == address
 }
 
-/// How many of the others show the last as `status`.
+/// The number of other nodes that list the last node with `status`.
 fn others_show(cluster: &Cluster, status: Status) -> usize {
     let last = last(cluster);
     let others = cluster.seats[..last].iter();

@@ -12,7 +12,7 @@ use super::flights::Flight;
 use super::violation::Violation;
 use crate::engine::world::datagrams::kind_of;
 
-/// How long a leaving node waits for acks.
+/// The time for which a leaving node waits for acks.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A state transition.
@@ -49,7 +49,7 @@ const WORDS: [&str; 5] = ["lose", "duplicate", "crash", "restart", "command"];
 const MOST: u8 = 15;
 
 impl Budget {
-    /// One of each.
+    /// One fault of each kind.
     pub const ONE_OF_EACH: Budget = Budget {
         counts: [1; WORDS.len()],
     };

@@ -136,7 +136,7 @@ pub fn check_events(name: &NodeName, events: &[Event]) -> Result<(), Violation> 
 /// Checks an outgoing frame.
 ///
 /// # Errors
-/// They cannot be read, or are too long.
+/// The frame cannot be decoded or is too long.
 pub fn check_sent(bytes: &[u8], carrier: Carrier, bytes_max: usize) -> Result<(), Violation> {
     let most = match carrier {
         Carrier::Datagram => bytes_max - SEALING_BYTES,

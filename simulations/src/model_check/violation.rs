@@ -5,9 +5,9 @@ use std::fmt;
 /// An invariant that does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Its name.
+    /// The invariant's name.
     pub invariant: &'static str,
-    /// What was found.
+    /// The offending state.
     pub detail: String,
 }
 

@@ -37,7 +37,7 @@ impl Latency {
     }
 }
 
-/// How packets are lost.
+/// A packet loss model.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Loss {
     /// Each packet is lost independently with this probability.
@@ -140,9 +140,9 @@ pub(crate) fn exponential(mean: Duration, rng: &mut Xoshiro256PlusPlus) -> Durat
 /// One direction of a link.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Link {
-    /// How long a packet takes.
+    /// The one-way delay.
     pub latency: Latency,
-    /// How packets are lost.
+    /// The packet loss model.
     pub loss: Loss,
     /// Share of datagrams that arrive twice.
     pub duplicated: f64,

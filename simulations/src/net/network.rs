@@ -54,7 +54,7 @@ pub enum Dropped {
     Loss,
     /// A rule lost it.
     Cut,
-    /// It exceeded the link's MTU.
+    /// The datagram exceeded the link's MTU.
     TooLong,
     /// No process listens there.
     NoListener,
@@ -79,19 +79,19 @@ impl Dropped {
     }
 }
 
-/// What happened to a datagram when it was sent.
+/// The outcome of sending a datagram.
 #[derive(Debug)]
 pub enum Sending {
     /// In flight, with its arrival time and any duplicate.
     UnderWay((Instant, Packet), Option<Box<(Instant, Packet)>>),
-    /// It does not arrive.
+    /// Dropped for this reason.
     Dropped(Dropped),
-    /// It waits for a rule to be lifted.
+    /// Held until a rule is removed.
     Held,
 }
 
 impl Sending {
-    /// What arrives, and when.
+    /// The resulting packets and their arrival times.
     pub fn arrivals(self) -> impl Iterator<Item = (Instant, Packet)> {
         let (arrival, again) = match self {
             Sending::UnderWay(arrival, again) => (Some(arrival), again),
@@ -265,13 +265,13 @@ impl Network {
         Sending::UnderWay(arrival, again)
     }
 
-    /// Notes that a datagram did not arrive, and returns the reason.
+    /// Counts a dropped datagram and returns the reason.
     pub fn drop(&mut self, reason: Dropped) -> Dropped {
         *self.tally.dropped.entry(reason).or_insert(0) += 1;
         reason
     }
 
-    /// Notes that a node was handed a datagram.
+    /// Counts a delivered datagram.
     pub fn note_delivered(&mut self) {
         self.tally.delivered += 1;
     }
@@ -319,7 +319,7 @@ impl Network {
         (now + delay, packet)
     }
 
-    /// How long `bytes` take over a stream in one direction, stalls included.
+    /// The one-way transfer time of `bytes` over TCP, including retransmissions.
     pub fn stream_delay(&mut self, from: SocketAddr, to: SocketAddr, bytes: usize) -> Duration {
         let link = self.link(from, to);
         let ruled = match self.rules.ruling(from, to, Carried::Streams) {
@@ -338,7 +338,7 @@ impl Network {
         delay
     }
 
-    /// How many times a flight of `segments` stalls until its last segment is through.
+    /// The number of retransmission timeouts for a window of `segments`.
     fn stalls(&mut self, loss: f64, segments: f64) -> u32 {
         let mut stalls = 0;
         let mut share = loss;

@@ -84,9 +84,9 @@ pub struct RuleId(u64);
 /// The combined effect of all rules on one packet.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Ruling {
-    /// It passes unless lost with this probability; 1 is a cut.
+    /// The packet is dropped with this probability; 1 is a cut.
     Lose(f64),
-    /// It waits.
+    /// The packet is held.
     Hold,
 }
 

@@ -67,7 +67,7 @@ pub struct Chart {
 }
 
 impl Shape {
-    /// Everything that must fit: pairs of x and y.
+    /// The points that the axes must cover.
     fn corners(&self) -> Vec<(f64, f64)> {
         match self {
             Shape::Points(points) | Shape::Line(points) => points.clone(),

@@ -29,7 +29,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.world.run_for(seconds(10));
     let nodes = stage.settled(30);
     let since = stage.world.now();
-    // Not the first ones: all join through those.
+    // Spare the first members, which serve as join addresses.
     let (rest, far) = nodes.split_at(nodes.len() - LARGE.len());
     let back = set_and_restart(stage, &rest[rest.len() - SMALL.len()..], &SMALL)?;
     stage.within("set by less than a day, back after", seconds(5), |world| {
@@ -41,7 +41,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let ahead = wrong[2];
     stage.record(
         "a year ahead, refused and told so",
-        told_why(&stage.world, ahead)?,
+        reports_clock_ahead(&stage.world, ahead)?,
     );
     for &node in back.iter().chain(&wrong) {
         stage.world.correct_wall_clock(node);
@@ -77,7 +77,7 @@ fn restart(world: &mut World, node: ProcessId) -> ProcessId {
     world.restart(node, BY_THE_CLOCK)
 }
 
-fn told_why(world: &World, ahead: ProcessId) -> Result<&'static str, String> {
+fn reports_clock_ahead(world: &World, ahead: ProcessId) -> Result<&'static str, String> {
     let state = world.process(ahead).node.state();
     match state.clock_ahead && !state.ready {
         true => Ok("yes"),

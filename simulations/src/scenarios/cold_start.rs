@@ -8,11 +8,11 @@ use super::large::{MEMBERS, apart, percent, until_equal, world};
 use super::stage::{Stage, seconds};
 use crate::engine::world::Start;
 
-/// How much later the next starts.
+/// The interval between starts.
 const GAP: Duration = Duration::from_millis(1);
 /// Join addresses of each, its own among them or not.
 const ADDRESSES: usize = 3;
-/// All tables are equal this long after the last has started.
+/// The convergence deadline, counted from the last start.
 const EQUAL_LATEST: Duration = Duration::from_secs(5);
 
 pub(super) const SCENARIO: Scenario = Scenario {

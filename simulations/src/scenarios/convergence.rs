@@ -7,9 +7,9 @@ use super::stage::{Stage, seconds};
 
 /// The cluster size.
 const MEMBERS: usize = 1000;
-/// How many changes, one after another.
+/// The number of consecutive changes.
 const CHANGES: usize = 5;
-/// All know one within this.
+/// The deadline for a change to reach all members.
 const KNOWN_LATEST: Duration = Duration::from_millis(20);
 
 pub(super) const SCENARIO: Scenario = Scenario {

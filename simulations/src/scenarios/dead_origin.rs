@@ -21,7 +21,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     let last = send(stage, nodes[0], (EVENTS, 400))?;
     let has = |world: &World, id| world.process(id).store.events().len();
     let others = &nodes[1..];
-    // What nobody has when its origin dies is lost.
+    // An event is lost if only its origin has it at the crash.
     let one_has_all = |world: &World| others.iter().any(|&id| has(world, id) == EVENTS);
     stage.within("one has all after", seconds(5), one_has_all)?;
     stage.world.crash(nodes[0]);

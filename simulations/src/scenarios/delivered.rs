@@ -34,7 +34,7 @@ pub(super) fn within(
     stage.within(&knows, bound, |world| world.sender_knows(sender, event))
 }
 
-/// Demands that each of `nodes` has exactly `count` events.
+/// Checks that each of `nodes` has exactly `count` events.
 pub(super) fn each_has(stage: &Stage, nodes: &[ProcessId], count: usize) -> Result<(), String> {
     for &node in nodes {
         let process = stage.world.process(node);
@@ -46,7 +46,7 @@ pub(super) fn each_has(stage: &Stage, nodes: &[ProcessId], count: usize) -> Resu
     Ok(())
 }
 
-/// How often something happened to events.
+/// Sums an event counter over all processes.
 pub(super) fn total(stage: &Stage, what: EventCount) -> u64 {
     stage.world.total(|stats| stats.events.get(what))
 }

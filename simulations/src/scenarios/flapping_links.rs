@@ -17,10 +17,10 @@ const MEMBERS: usize = 40;
 const PAIRS: usize = 60;
 /// Members whose every link flaps at once, shorter than a pause may be.
 const UPLINKS: usize = 4;
-/// How long an uplink is down, and then up.
+/// The lengths of an uplink's down and up phases.
 const DOWN: Duration = Duration::from_secs(3);
 const UP: Duration = Duration::from_secs(3);
-/// How long it goes on.
+/// The duration of the flapping.
 const LENGTH: Duration = Duration::from_secs(180);
 /// Time passes in steps of this length.
 const STEP: Duration = Duration::from_millis(250);

@@ -4,7 +4,7 @@ use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::world::{Start, World};
 
-/// How many join.
+/// The number of joining nodes.
 const JOINERS: usize = 500;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -12,7 +12,7 @@ use crate::net::link::Link;
 const MEMBERS: usize = 17;
 /// Time from one join to the next.
 const BETWEEN: Duration = Duration::from_secs(2);
-/// How long they are watched then.
+/// The observation time after the last join.
 const AFTERWARDS: Duration = Duration::from_secs(600);
 /// Shares of loss.
 const LOSSES: [f64; 2] = [0.1, 0.3];

@@ -14,7 +14,7 @@ use crate::net::link::{Link, Loss};
 
 /// Datagrams that are lost.
 const LOSS: f64 = 0.2;
-/// How long the answers to a poll are waited for, and how long a returning member may take.
+/// The timeout for a poll, and for a returning member to catch up.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

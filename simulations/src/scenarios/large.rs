@@ -60,7 +60,7 @@ pub(super) fn until_equal(world: &mut World, bound: Duration) -> Option<Duration
     }
 }
 
-/// How many different tables there are, and how many members the smallest and the largest hold.
+/// Describes the number of distinct tables and the range of their sizes.
 pub(super) fn apart(world: &World) -> String {
     let tables: BTreeSet<u64> = world
         .up()

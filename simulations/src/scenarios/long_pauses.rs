@@ -11,7 +11,7 @@ use crate::net::link::Link;
 
 /// The cluster size.
 const MEMBERS: usize = 128;
-/// How long it goes on, in minutes.
+/// The duration of the scenario in minutes.
 const MINUTES: u32 = 5;
 const MINUTE: Duration = Duration::from_secs(60);
 /// Shares of loss.

@@ -7,7 +7,7 @@ use super::delivered::{send, total, within};
 use super::stage::{Stage, milliseconds};
 use crate::net::rules::Carried;
 
-/// Members that cannot say anything to a third of the others.
+/// The number of members that cannot send to a third of the others.
 const CUT: usize = 60;
 /// Members asked directly, at most: those on both of whose paths something was cut.
 const ASKED_MAX: u64 = 15;

@@ -8,7 +8,7 @@ use super::stage::{Stage, seconds};
 use crate::engine::process::ProcessId;
 use crate::net::rules::Carried;
 
-/// How often one is missed by one, and how often it reaches nobody.
+/// The number of trials for each kind of miss.
 const MISSES: usize = 25;
 /// Long enough for all copies of an update to be lost, and too short for a suspicion.
 const DEAF: Duration = Duration::from_millis(300);
@@ -61,16 +61,16 @@ fn play(stage: &mut Stage) -> Result<(), String> {
 /// The members that miss an update.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Missing {
-    /// One.
+    /// A single member.
     One,
     /// Everybody but its origin.
     All,
 }
 
-/// One update is missed; how long until all tables are equal again.
+/// Drops one update and returns the time until all tables are equal again.
 fn miss(stage: &mut Stage, nodes: &[ProcessId], n: usize, missing: Missing) -> Option<Duration> {
     let world = &mut stage.world;
-    // Not at the same point of the periods each time.
+    // Vary the phase within the probe period.
     world.run_for(Duration::from_millis(2000 + 37 * n as u64));
     until_equal(world, seconds(20))?;
     let (subject, accuser) = (nodes[n * 13 + 1], nodes[n * 13 + 2]);

@@ -10,7 +10,7 @@ use crate::net::rules::Carried;
 
 /// The cluster size.
 const MEMBERS: usize = 128;
-/// How many links are cut in one direction.
+/// The number of links cut in one direction.
 const CUTS: usize = 400;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -7,10 +7,10 @@ use super::large::{MEMBERS, apart, full, percent, until_equal};
 use super::stage::{Stage, seconds};
 use crate::engine::world::Restart;
 
-/// How long one is down, and how much later the next ends.
+/// The downtime of each member, and the interval between crashes.
 const DOWN: Duration = Duration::from_millis(500);
 const GAP: Duration = Duration::from_millis(5);
-/// All tables are equal this long after the last has started.
+/// The convergence deadline, counted from the last start.
 const EQUAL_LATEST: Duration = Duration::from_millis(2500);
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -6,7 +6,7 @@ use super::Scenario;
 use super::stage::{Stage, seconds};
 use crate::engine::world::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World};
 
-/// Nothing was kept but the name.
+/// A replacement keeps only the member's name.
 const REPLACED: Restart = Restart {
     generation: GenerationChoice::Clock,
     node_id: NodeIdChoice::Fresh,

@@ -9,7 +9,7 @@ use crate::experiments::interval::{Anomaly, Experiment, interval};
 
 /// The cluster size.
 const MEMBERS: usize = 128;
-/// How many are slow, for how long, and how long they run in between; in milliseconds.
+/// The number of slow members, the stall length and the interval between stalls, in milliseconds.
 const COMBINATIONS: [(usize, u64, u64); 3] = [(4, 512, 64), (16, 2048, 64), (32, 8192, 4096)];
 /// After the tolerance a crash is declared within this.
 const VERDICT: Duration = Duration::from_millis(1200);

@@ -64,7 +64,7 @@ impl Stage {
         self.full_on(count, Link::LAN)
     }
 
-    /// The same on other links.
+    /// Like [`full`](Self::full), with another default link.
     pub(super) fn full_on(&mut self, count: usize, link: Link) -> Vec<ProcessId> {
         self.replace_world(World::new(Options {
             checking: Checking::Nothing,
@@ -82,8 +82,8 @@ impl Stage {
     }
 
     /// Records a result.
-    pub(super) fn record(&mut self, what: &str, figure: impl ToString) {
-        self.figures.push((what.to_owned(), figure.to_string()));
+    pub(super) fn record(&mut self, label: &str, figure: impl ToString) {
+        self.figures.push((label.to_owned(), figure.to_string()));
     }
 
     /// Records the number of anti-entropy syncs.
@@ -98,20 +98,20 @@ impl Stage {
     /// Runs until `holds` and records the time taken.
     pub(super) fn within(
         &mut self,
-        what: &str,
+        label: &str,
         bound: Duration,
         holds: impl FnMut(&World) -> bool,
     ) -> Result<Duration, String> {
         match self.world.run_until(bound, holds) {
             Some(length) => {
-                self.record(what, format!("{:.3} s", length.as_secs_f64()));
+                self.record(label, format!("{:.3} s", length.as_secs_f64()));
                 Ok(length)
             }
-            None => Err(format!("{what}: not within {bound:?}")),
+            None => Err(format!("{label}: not within {bound:?}")),
         }
     }
 
-    /// Demands that since `since` nobody was declared dead but `except`.
+    /// Checks that only members in `except` were declared dead after `since`.
     pub(super) fn no_deaths_except(
         &mut self,
         since: Instant,
@@ -138,7 +138,7 @@ impl Stage {
     /// records the time taken.
     pub(super) fn each_within(
         &mut self,
-        what: &str,
+        label: &str,
         bound: Duration,
         (subjects, kind, since): (&[ProcessId], EventKind, Instant),
     ) -> Result<(), String> {
@@ -147,13 +147,13 @@ impl Stage {
         for &subject in subjects {
             let name = &self.world.process(subject).name;
             let Some(&at) = first.get(name).filter(|at| at.since(since) <= bound) else {
-                return Err(format!("{what}: {name} not within {bound:?}"));
+                return Err(format!("{label}: {name} not within {bound:?}"));
             };
             lengths.push(at.since(since).as_secs_f64());
         }
         let lengths = Sample::new(lengths);
         let (mean, longest) = (lengths.mean(), lengths.quantile(1.0));
-        self.record(what, format!("{mean:.3} s mean, {longest:.3} s longest"));
+        self.record(label, format!("{mean:.3} s mean, {longest:.3} s longest"));
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! What one member sent is kept back, and arrives up to fifteen seconds late.
+//! One member's datagrams arrive up to fifteen seconds late.
 
 use rumord::protocol::EventKind;
 
@@ -8,7 +8,7 @@ use crate::engine::process::ProcessId;
 use crate::engine::world::{Restart, World};
 use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 
-/// How long the first of them are kept back.
+/// The longest delay in seconds.
 const KEPT: u64 = 15;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -45,7 +45,7 @@ fn after_a_restart(stage: &mut Stage, nodes: &[ProcessId]) -> Result<(), String>
     stage.no_deaths_except(since, &[])
 }
 
-/// What `victim` sent to half of the others arrives so many seconds after its crash.
+/// Holds the datagrams from `victim` to half of the others until `after` seconds past its crash.
 fn after_a_crash(
     stage: &mut Stage,
     nodes: &[ProcessId],

@@ -8,10 +8,10 @@ use super::Scenario;
 use super::large::{MEMBERS, apart, full, percent, until_equal};
 use super::stage::{Stage, seconds};
 
-/// How long it goes on, and how much later the next change is made.
+/// The duration of the load, and the interval between changes.
 const LENGTH: Duration = Duration::from_secs(10);
 const GAP: Duration = Duration::from_millis(10);
-/// All tables are equal this long after the last.
+/// The convergence deadline, counted from the last change.
 const EQUAL_LATEST: Duration = Duration::from_secs(3);
 /// Pings, acks and exchanges, beside what the budget of the push allows.
 const OTHER_BYTES_PER_SECOND: f64 = 8_000.0;

@@ -9,7 +9,7 @@ use super::large::{apart, percent, until_equal, world};
 use super::stage::{Stage, seconds};
 use crate::engine::world::Start;
 
-/// How many join, and how much later the next does.
+/// The number of joining nodes, and the interval between joins.
 const JOINERS: usize = 500;
 const GAP: Duration = Duration::from_millis(10);
 /// All tables are equal this long after the last has started, without loss; datagrams are lost

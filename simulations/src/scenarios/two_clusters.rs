@@ -8,7 +8,7 @@ use crate::engine::world::{Start, World};
 
 /// Members of each.
 const MEMBERS: usize = 20;
-/// How many of each change places with one of the other.
+/// The number of member pairs that swap addresses.
 const SWAPS: usize = 8;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -47,7 +47,7 @@ fn play(stage: &mut Stage) -> Result<(), String> {
     stage.no_deaths_except(since, &[])
 }
 
-/// One of each ends, and a second later starts again where the other was.
+/// Crashes one member of each cluster and restarts it a second later at the other's address.
 fn swap(world: &mut World, pair: usize, (blue, green): (&mut [ProcessId], &mut [ProcessId])) {
     let (one, other) = (blue[pair], green[pair]);
     let moves = [(one, other, blue[0]), (other, one, green[0])];

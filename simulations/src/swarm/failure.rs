@@ -9,7 +9,7 @@ use rumord::time::Instant;
 pub struct Failure {
     /// The invariant that does not hold.
     pub invariant: String,
-    /// When that was found.
+    /// The time of the violation.
     pub at: Instant,
     /// Details of the violation.
     pub detail: String,

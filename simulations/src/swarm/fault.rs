@@ -43,17 +43,17 @@ pub enum Fault {
     SlowTimers(Slot, Lateness, Duration),
     /// The host's wall clock is stepped by this many seconds.
     StepClock(Slot, i64),
-    /// All nodes are restarted on their hosts, one after another, with this time between two.
+    /// Restarts all nodes on their hosts, one at a time at this interval.
     Deploy(Duration, Restart),
-    /// Nothing passes from the first to the second.
+    /// Blocks traffic from the first node to the second.
     OneWayCut(Slot, Slot, Carried, Duration),
-    /// Nothing passes between the two.
+    /// Blocks traffic between two nodes in both directions.
     Cut(Slot, Slot, Carried, Duration),
-    /// Nothing passes between these and all others.
+    /// Partitions these nodes from all others.
     Partition(BTreeSet<Slot>, Duration),
     /// The node receives nothing.
     Deafen(Slot, Carried, Duration),
-    /// Nothing that the node sends arrives.
+    /// Drops the node's outgoing traffic.
     Mute(Slot, Carried, Duration),
     /// Datagrams from the first to the second wait, and come all at once.
     Hold(Slot, Slot, Duration),
@@ -61,7 +61,7 @@ pub enum Fault {
     Lossy(Slot, f64, Duration),
     /// A second process with the node's name tries to join.
     Twin(Slot, Duration),
-    /// All nodes ask one to admit them, at the same instant.
+    /// All nodes join through one node at the same instant.
     Crowd(Slot),
     /// An operator has the first node forget the second.
     Forget(Slot, Slot),

@@ -96,7 +96,7 @@ impl Run<'_> {
             let refused = |generation| generation > self.latest_accepted();
             let mut held = process.node.records();
             let earlier = self.earlier_generation(slot, id);
-            // It has taken another generation once, and may not again.
+            // The node has already used its one generation change.
             let raised = state.generation > process.generation;
             state.leaving
                 || self.is_forgotten(id)
@@ -135,7 +135,7 @@ impl Run<'_> {
             .max()
     }
 
-    /// What a data directory that was never lost gives, after an impossible one was removed.
+    /// The generation that an intact data directory yields once an impossible one is removed.
     fn fresh_generation(&self, slot: Slot) -> Generation {
         let clock = self.world.wall_clock(0).as_secs();
         let last = self.slots[slot].map(|id| self.world.process(id).node.state().generation);

@@ -20,7 +20,7 @@ const CUT_SHARE: f64 = 0.2;
 pub enum Peers {
     /// All or nearly all peers.
     All,
-    /// One.
+    /// A single peer.
     One(Slot),
 }
 
@@ -34,7 +34,7 @@ pub struct Interval {
 }
 
 impl Interval {
-    /// How much of it lies within `other`.
+    /// The length of the overlap with `other`.
     fn within(&self, other: &Interval) -> Duration {
         self.until
             .min(other.until)
@@ -64,7 +64,7 @@ impl FaultHistory {
         self.cut.push((slot, peers, interval));
     }
 
-    /// Everything ends `now`.
+    /// Ends all faults at `now`.
     pub fn end(&mut self, now: Instant) {
         let still = self.still.iter_mut().map(|(_, interval)| interval);
         let cut = self.cut.iter_mut().map(|(_, _, interval)| interval);

@@ -9,15 +9,15 @@ use crate::engine::process::{Condition, ProcessId};
 use crate::engine::world::{Restart, Start};
 use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 
-/// How long a node that leaves goes on running.
+/// The time from a leave to the end of the process.
 const LEAVE_TIME: Duration = Duration::from_millis(1500);
-/// How long a leave may take.
+/// The leave timeout.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Length of one short outage.
 const DEAF_SLOT: Duration = Duration::from_millis(100);
 /// From the start of one to the next.
 const DEAF_PERIOD: Duration = Duration::from_secs(1);
-/// How long a node is down in a rolling deployment.
+/// A node's downtime in a rolling deployment.
 const DEPLOY_DOWN: Duration = Duration::from_millis(500);
 
 impl Run<'_> {
@@ -194,7 +194,7 @@ impl Run<'_> {
         self.plan_at(interval.until, Action::Lift(rules));
     }
 
-    /// One short outage, and `left - 1` more.
+    /// Starts a short outage and schedules `left - 1` more.
     pub(super) fn deafen_again(&mut self, slot: Slot, left: u32) {
         if let Some(id) = self.standing(slot, DEAF_SLOT) {
             self.world.outage(id, DEAF_SLOT);

@@ -13,10 +13,10 @@ use crate::engine::world::World;
 /// backoff and for detecting stopped nodes.
 pub const WITHIN: Duration = Duration::from_secs(90);
 
-/// How long tables may differ while nodes expire a dead member at slightly different times.
+/// The time for which tables may differ because nodes expire a dead member at different times.
 pub const RETIRING: Duration = Duration::from_secs(5);
 
-/// How long agreement is then watched.
+/// The time for which agreement must then persist.
 #[must_use]
 pub fn steady_for(config: &Config) -> Duration {
     2 * config.pause_tolerance + Duration::from_secs(5)
@@ -70,7 +70,7 @@ impl Convergence {
         Ok(())
     }
 
-    /// The same, and each node of the core knows that all others hold its table.
+    /// Checks agreement, and that each node of the core has detected it.
     ///
     /// # Errors
     /// Describes the unmet condition.

@@ -30,7 +30,7 @@ const SHORT_RETENTION: Duration = Duration::from_secs(60);
 /// Maximum clock drift in parts per million.
 const DRIFT_PPM_MAX: i32 = 200;
 
-/// How one node is started.
+/// A node's start options.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StartPlan {
     /// The time since the start of the run.
@@ -41,7 +41,7 @@ pub struct StartPlan {
     pub drift_ppm: i32,
 }
 
-/// One run.
+/// The cluster and fault schedule of one run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Plan {
     /// The random seed.
@@ -64,7 +64,7 @@ pub struct Plan {
     pub rekeyings: Vec<Rekeying>,
     /// The application reports, in time order.
     pub reportings: Vec<Reporting>,
-    /// When all faults end.
+    /// The time at which all faults end.
     pub ends: Duration,
     /// The nodes that must agree in the end; the others are down then.
     pub core: BTreeSet<Slot>,
@@ -122,7 +122,7 @@ impl Plan {
         }
     }
 
-    /// The same with these faults only, by their numbers from 0.
+    /// A copy with only the faults at these indices.
     #[must_use]
     pub fn keeping(&self, kept: &BTreeSet<usize>) -> Self {
         let faults = self.faults.iter().enumerate();

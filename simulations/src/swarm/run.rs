@@ -1,4 +1,4 @@
-//! One run: the plan carried out, safety first, then liveness.
+//! Executes a plan, checking safety during the faults and liveness afterwards.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,12 +29,12 @@ const FORGED_EXIT_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Outcome {
     /// The failure, if any.
     pub failure: Option<Failure>,
-    /// How long after the end of all faults the core agreed; `None` where that was not demanded.
+    /// The time from the end of all faults to agreement; `None` if agreement was not required.
     pub agreed: Option<Duration>,
     /// Coverage counters.
     pub coverage: Coverage,
@@ -42,7 +42,7 @@ pub struct Outcome {
     pub trace: String,
 }
 
-/// How a plan is run.
+/// Options for running a plan.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Manner {
     /// Whether to write a trace.
@@ -303,7 +303,7 @@ impl<'a> Run<'a> {
             .invariant_nobody_alive_is_buried(&self.world, &self.history, &self.plan.config)
     }
 
-    /// All faults end; the core must agree, and go on agreeing.
+    /// Ends all faults and checks that the core reaches and keeps agreement.
     fn heal_and_agree(&mut self) -> Result<Option<Duration>, Failure> {
         for (_, action) in std::mem::take(&mut self.agenda) {
             if let Action::Lift(rules) = action {
@@ -381,7 +381,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Where the first process of a slot listens.
+/// The address of a slot's first process.
 pub(super) fn first_address(slot: Slot) -> std::net::SocketAddr {
     ([10, 99, 0, slot as u8 + 1], 7480).into()
 }

@@ -20,12 +20,12 @@ const EVIDENCE_TIME: Duration = Duration::from_secs(5);
 /// Maximum age of a gossiped verdict, which may have waited behind a cut or a stall.
 const GOSSIP_AGE_MAX: Duration = Duration::from_secs(300);
 
-/// How long a fault justifies a first-hand verdict.
+/// The time for which a fault justifies a first-hand verdict.
 pub(super) fn evidence_time(config: &Config) -> Duration {
     EVIDENCE_TOLERANCES * config.pause_tolerance + EVIDENCE_TIME
 }
 
-/// What has been judged so far.
+/// The progress of the verdict checks.
 #[derive(Debug, Default)]
 pub struct Judge {
     heard: BTreeMap<ProcessId, usize>,
@@ -120,7 +120,7 @@ fn claim(event: &MemberEvent) -> Claim {
     (event.member.clone(), event.generation, event.incarnation)
 }
 
-/// One verdict that somebody announced.
+/// A verdict reported by one node.
 struct Verdict<'a> {
     world: &'a World,
     history: &'a FaultHistory,

@@ -20,7 +20,7 @@ const VERDICTS: [(f64, f64, f64); 2] = [(0.1, 0.62, 1.2), (0.3, 0.75, 2.0)];
 
 /// Describes every violated bound. Time bounds apply only to unmodified profiles.
 pub fn broken(cell: &Cell, environment: &Environment) -> Vec<String> {
-    let periods = match (cell.what.protocol, cell.what.profile) {
+    let periods = match (cell.trial.protocol, cell.trial.profile) {
         // Each round of probes takes a large part of a period.
         (Protocol::Rumord, Profile::Wan) => 3,
         (Protocol::Rumord, _) => 2,
@@ -40,39 +40,39 @@ pub fn broken(cell: &Cell, environment: &Environment) -> Vec<String> {
         let count = deaths.mistakes();
         broken.push(format!("{count} false deaths"));
     }
-    let config = cell.what.profile.config();
+    let config = cell.trial.profile.config();
     let (latest, bound) = (
         known.quantile(1.0),
         config.pause_tolerance + periods * config.probe_period,
     );
-    if environment.is_preset() && cell.what.loss == 0.0 && latest > bound.as_secs_f64() {
+    if environment.is_preset() && cell.trial.loss == 0.0 && latest > bound.as_secs_f64() {
         broken.push(format!("a crash was detected only after {latest:.3} s"));
     }
-    let fast = cell.what.profile != Profile::Wan && cell.what.burst.is_none();
-    if cell.what.protocol == Protocol::Rumord && fast && environment.is_preset() {
+    let fast = cell.trial.profile != Profile::Wan && cell.trial.burst.is_none();
+    if cell.trial.protocol == Protocol::Rumord && fast && environment.is_preset() {
         let declared = cell.times(|crash| crash.declared);
         let (tolerance, period) = (config.pause_tolerance, config.probe_period);
         broken.extend(late(cell, &declared, tolerance, period));
     }
-    let place = format!("{} members, {}", cell.what.nodes, cell.loss());
-    let placed = |what: String| format!("{place}: {what}");
+    let place = format!("{} members, {}", cell.trial.nodes, cell.loss());
+    let placed = |label: String| format!("{place}: {label}");
     broken.into_iter().map(placed).collect()
 }
 
 /// Checks the time to the first verdict.
 fn late(cell: &Cell, declared: &Sample, tolerance: Duration, period: Duration) -> Vec<String> {
-    let bound = VERDICTS.iter().find(|(loss, ..)| cell.what.loss <= *loss);
-    let Some((_, mean, tail)) = bound.filter(|_| cell.what.nodes >= MANY) else {
+    let bound = VERDICTS.iter().find(|(loss, ..)| cell.trial.loss <= *loss);
+    let Some((_, mean, tail)) = bound.filter(|_| cell.trial.nodes >= MANY) else {
         return Vec::new();
     };
     let checks = [
         ("mean", MEAN_FROM, declared.mean(), mean),
         ("p99.9", TAIL_FROM, declared.quantile(0.999), tail),
     ];
-    let check = |(what, from, seen, bound): (&str, usize, f64, &f64)| {
+    let check = |(label, from, seen, bound): (&str, usize, f64, &f64)| {
         let bound = (tolerance + period.mul_f64(*bound)).as_secs_f64();
         let late = declared.len() >= from && seen > bound;
-        late.then(|| format!("first verdict {what} {seen:.3} s, above {bound:.3} s"))
+        late.then(|| format!("first verdict {label} {seen:.3} s, above {bound:.3} s"))
     };
     checks.into_iter().filter_map(check).collect()
 }

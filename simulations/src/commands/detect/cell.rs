@@ -12,8 +12,8 @@ const SECONDS_PER_HOUR: f64 = 3600.0;
 
 /// Runs with the same parameters.
 pub struct Cell<'a> {
-    /// What was measured; the seed is the first run's.
-    pub what: Watchfulness,
+    /// The parameters, with the seed of the first run.
+    pub trial: Watchfulness,
     /// The runs.
     pub runs: &'a [Run],
 }
@@ -22,7 +22,7 @@ pub struct Cell<'a> {
 pub struct Quality {
     /// Verdicts that observers reached from their own evidence.
     pub accusations: u64,
-    /// How long each mistake lasted, in seconds: T_M.
+    /// The duration of each mistake in seconds (T_M).
     pub lengths: Sample,
     /// The share of observer-member time spent in error: 1 - P_A.
     pub error: f64,
@@ -60,8 +60,11 @@ impl Quality {
 impl<'a> Cell<'a> {
     /// Groups `runs`; `None` if there are none.
     pub fn of(runs: &'a [Run]) -> Option<Self> {
-        let (what, _) = runs.first()?;
-        Some(Cell { what: *what, runs })
+        let (trial, _) = runs.first()?;
+        Some(Cell {
+            trial: *trial,
+            runs,
+        })
     }
 
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
@@ -94,7 +97,7 @@ impl<'a> Cell<'a> {
             lengths.extend(&mistakes.lengths);
             in_error += mistakes.pair_seconds;
         }
-        let others = self.what.nodes.saturating_sub(1) as f64;
+        let others = self.trial.nodes.saturating_sub(1) as f64;
         Quality {
             accusations,
             lengths: Sample::new(lengths),
@@ -114,14 +117,14 @@ impl<'a> Cell<'a> {
 
     /// The detector's name.
     pub fn detector(&self) -> &'static str {
-        self.what.protocol.word()
+        self.trial.protocol.word()
     }
 
     /// The loss model, formatted for display.
     pub fn loss(&self) -> String {
-        let percent = self.what.loss * 100.0;
-        match self.what.burst {
-            Some(mean) if self.what.loss > 0.0 => {
+        let percent = self.trial.loss * 100.0;
+        match self.trial.burst {
+            Some(mean) if self.trial.loss > 0.0 => {
                 format!("loss {percent} % in bursts of {} s", mean.as_secs_f64())
             }
             _ => format!("loss {percent} %"),
@@ -131,7 +134,7 @@ impl<'a> Cell<'a> {
     /// The statistics as JSON.
     pub fn record(&self) -> Value {
         let (datagrams, bytes) = self.load();
-        let mut record = place(&self.what);
+        let mut record = place(&self.trial);
         let figures = json!({
             "runs": self.runs.len(),
             "crashes": self.crashes(),
@@ -150,24 +153,24 @@ impl<'a> Cell<'a> {
 }
 
 /// One run as a line of JSON.
-pub fn run_record((what, finding): &Run) -> Value {
-    let mut record = place(what);
-    extend(&mut record, json!({"seed": what.seed}));
+pub fn run_record((trial, finding): &Run) -> Value {
+    let mut record = place(trial);
+    extend(&mut record, json!({"seed": trial.seed}));
     extend(&mut record, json!(finding));
     record
 }
 
-fn place(what: &Watchfulness) -> Value {
-    let (healthy, together) = match what.course {
+fn place(trial: &Watchfulness) -> Value {
+    let (healthy, together) = match trial.course {
         Course::Healthy(length) => (Some(length.as_secs_f64()), None),
         Course::Crashes { together, .. } => (None, Some(together)),
     };
     json!({
-        "detector": what.protocol.word(),
-        "profile": what.profile.as_str(),
-        "nodes": what.nodes,
-        "loss": what.loss,
-        "burst_seconds": what.burst.map(|burst| burst.as_secs_f64()),
+        "detector": trial.protocol.word(),
+        "profile": trial.profile.as_str(),
+        "nodes": trial.nodes,
+        "loss": trial.loss,
+        "burst_seconds": trial.burst.map(|burst| burst.as_secs_f64()),
         "healthy_seconds": healthy,
         "crashed_together": together,
     })

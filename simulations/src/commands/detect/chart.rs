@@ -16,7 +16,7 @@ const HISTOGRAMS_MAX: usize = 5;
 /// The charts that the data supports, with their file names.
 pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
     let mut charts = Vec::new();
-    let mut sizes: Vec<usize> = cells.iter().map(|cell| cell.what.nodes).collect();
+    let mut sizes: Vec<usize> = cells.iter().map(|cell| cell.trial.nodes).collect();
     sizes.dedup();
     if cells.iter().any(|cell| cell.crashes() > 0) {
         let chart = match sizes[..] {
@@ -25,7 +25,7 @@ pub fn charts(cells: &[Cell]) -> Vec<(&'static str, Chart)> {
         };
         charts.push(("detect.svg", chart));
     }
-    let mut losses: Vec<f64> = cells.iter().map(|cell| cell.what.loss).collect();
+    let mut losses: Vec<f64> = cells.iter().map(|cell| cell.trial.loss).collect();
     losses.sort_by(f64::total_cmp);
     losses.dedup();
     if losses.len() > 1 {
@@ -103,7 +103,7 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
     for (colour, (name, group)) in groups.into_iter().enumerate() {
         let points = |of: fn(&Sample) -> f64| -> Vec<(f64, f64)> {
             let found = group.iter().filter(|cell| !declared(cell).is_empty());
-            let point = |cell: &&Cell| (across(cell.what.nodes), of(&declared(cell)));
+            let point = |cell: &&Cell| (across(cell.trial.nodes), of(&declared(cell)));
             found.map(point).collect()
         };
         let (mean, tail) = (
@@ -137,21 +137,21 @@ fn against_size(sizes: &[usize], cells: &[Cell]) -> Chart {
 fn mistakes(losses: &[f64], cells: &[Cell]) -> Chart {
     let mut series = Vec::new();
     let groups = grouped(cells, |cell| {
-        format!("{}, {} members", cell.detector(), cell.what.nodes)
+        format!("{}, {} members", cell.detector(), cell.trial.nodes)
     });
     for (place, (name, mut group)) in groups.into_iter().enumerate() {
-        group.sort_by(|one, other| one.what.loss.total_cmp(&other.what.loss));
+        group.sort_by(|one, other| one.trial.loss.total_cmp(&other.trial.loss));
         let points = |of: fn(&Cell) -> f64| -> Vec<(f64, f64)> {
-            let point = |cell: &&Cell| (cell.what.loss * 100.0, of(cell));
+            let point = |cell: &&Cell| (cell.trial.loss * 100.0, of(cell));
             group.iter().map(point).collect()
         };
         let suspicions = points(|cell| cell.quality(|it| &it.suspicions).per_hour());
         let deaths = points(|cell| cell.quality(|it| &it.deaths).per_hour());
-        for (offset, what, points) in [(0, "suspicions", suspicions), (1, "deaths", deaths)] {
+        for (offset, trial, points) in [(0, "suspicions", suspicions), (1, "deaths", deaths)] {
             let colour = 2 * place + offset;
             let dots = Shape::Points(points.clone());
             series.push(Series {
-                name: format!("wrong {what}, {name}"),
+                name: format!("wrong {trial}, {name}"),
                 colour,
                 shape: dots,
             });

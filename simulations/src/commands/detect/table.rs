@@ -15,17 +15,17 @@ const EXAMPLES_MAX: usize = 20;
 
 /// Writes the table.
 pub fn print(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
-    let (nodes, detector, loss) = (cell.what.nodes, cell.detector(), cell.loss());
-    match cell.what.course {
+    let (nodes, detector, loss) = (cell.trial.nodes, cell.detector(), cell.loss());
+    match cell.trial.course {
         Course::Healthy(_) => writeln!(out, "no crashes in {nodes}, {detector}, {loss}")?,
         Course::Crashes { together, .. } => {
-            let who = match together {
+            let victims = match together {
                 1 => "one".to_owned(),
                 many => many.to_string(),
             };
             writeln!(
                 out,
-                "crash of {who} in {nodes}, {detector}, {loss}: seconds until"
+                "crash of {victims} in {nodes}, {detector}, {loss}: seconds until"
             )?;
             print_crashes(cell, out)?;
         }
@@ -52,12 +52,12 @@ fn print_crashes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     print_times("known everywhere", &cell.times(|crash| crash.known), out)
 }
 
-fn print_times(what: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_times(label: &str, times: &Sample, out: &mut dyn Write) -> Result<(), Trouble> {
     let [half, p99, p999, most] = [0.5, 0.99, 0.999, 1.0].map(|share| times.quantile(share));
     let (count, mean) = (times.len(), times.mean());
     writeln!(
         out,
-        "{what:<18} {count:>7} {mean:>8.3} {half:>8.3} {p99:>8.3} {p999:>8.3} {most:>8.3}"
+        "{label:<18} {count:>7} {mean:>8.3} {half:>8.3} {p99:>8.3} {p999:>8.3} {most:>8.3}"
     )?;
     Ok(())
 }
@@ -79,7 +79,7 @@ fn print_mistakes(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
     print_quality("deaths", &deaths, out)
 }
 
-fn print_quality(what: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
+fn print_quality(label: &str, quality: &Quality, out: &mut dyn Write) -> Result<(), Trouble> {
     let (accused, mistakes) = (quality.accusations, quality.mistakes());
     let recurrence = quality.recurrence();
     let recurrence = recurrence.map_or("-".to_owned(), |seconds| format!("{seconds:.3e}"));
@@ -97,7 +97,7 @@ fn print_quality(what: &str, quality: &Quality, out: &mut dyn Write) -> Result<(
     let (rate, accuracy) = (quality.per_hour(), accuracy(quality.error));
     writeln!(
         out,
-        "{what:<11} {accused:>8} {mistakes:>8} {recurrence:>9} {mean:>8} {p99:>8} {max:>8} \
+        "{label:<11} {accused:>8} {mistakes:>8} {recurrence:>9} {mean:>8} {p99:>8} {max:>8} \
          {rate:>9.2e} {accuracy:>13}"
     )?;
     Ok(())
@@ -113,8 +113,8 @@ fn accuracy(error: f64) -> String {
 }
 
 fn print_false_positives(cell: &Cell, out: &mut dyn Write) -> Result<(), Trouble> {
-    let told = cell.runs.iter().flat_map(|(what, finding)| {
-        let seed = what.seed;
+    let told = cell.runs.iter().flat_map(|(trial, finding)| {
+        let seed = trial.seed;
         finding.told.iter().map(move |wrong| (seed, wrong))
     });
     let mut told: Vec<_> = told.collect();

@@ -76,7 +76,7 @@ impl World {
         for arrival in inbox {
             self.deliver(id, arrival);
         }
-        // Its deadlines have a lower class: they come after everything that waited.
+        // Timers fire only after the queued input has been handled.
         self.arm(id);
         self.plan_stall(id);
         self.changes += 1;

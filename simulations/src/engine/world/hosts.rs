@@ -14,7 +14,7 @@ use crate::net::link::exponential;
 const RUN_MEAN: Duration = Duration::from_millis(50);
 /// Mean length of a stall.
 const STALL_MEAN: Duration = Duration::from_millis(400);
-/// Its longest stall, as a share of the pause tolerance: longer ones are pauses.
+/// The longest stall, as a share of the pause tolerance. Longer ones count as pauses.
 const STALL_SHARE_MAX: f64 = 0.98;
 /// The interval at which a process rereads its wall clock, as the daemon does.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_secs(5);

@@ -26,7 +26,7 @@ const START_POLL: Duration = Duration::from_millis(10);
 /// Maximum initial reading of a monotonic clock.
 const CLOCK_ORIGIN_SECONDS_MAX: u64 = 10_000_000;
 
-/// How a node is started. Begin with [`Start::named`].
+/// A node's start options. Begin with [`Start::named`].
 #[derive(Clone, Debug)]
 pub struct Start {
     /// The member's name.
@@ -39,7 +39,7 @@ pub struct Start {
     pub node_id: Option<NodeId>,
     /// The address. Defaults to an unused one.
     pub address: Option<SocketAddr>,
-    /// Its join addresses.
+    /// The join addresses.
     pub join: Vec<SocketAddr>,
     /// Clock drift in parts per million.
     pub drift_ppm: i32,
@@ -73,7 +73,7 @@ impl Start {
         }
     }
 
-    /// The same, joining through `addresses`.
+    /// Sets the join addresses.
     #[must_use]
     pub fn joining(self, addresses: impl IntoIterator<Item = SocketAddr>) -> Self {
         let join = addresses.into_iter().collect();
@@ -83,7 +83,7 @@ impl Start {
 
 /// A keyring with test key 0.
 fn first_ring() -> Arc<Keyring> {
-    // One key is not too many.
+    // A single key cannot exceed the keyring's limit.
     let ring = Keyring::of_file(&[ring_key(0)]);
     Arc::new(ring.expect("a ring of one key"))
 }
@@ -190,7 +190,7 @@ impl World {
     /// until all see all alive.
     ///
     /// # Panics
-    /// They do not within ten minutes.
+    /// The cluster does not form within ten minutes.
     pub fn start_cluster(&mut self, count: usize) -> Vec<ProcessId> {
         let mut nodes = Vec::new();
         for batch in (1..=count).collect::<Vec<_>>().chunks(START_BATCH) {
@@ -236,7 +236,7 @@ impl World {
         nodes
     }
 
-    /// When the first period of each begins, in the world's time.
+    /// The start of each node's first probe period, in world time.
     fn first_periods(&self, nodes: &[ProcessId]) -> BTreeMap<NameHash, Instant> {
         let first = |&id: &ProcessId| {
             let process = &self.processes[id.0];
@@ -256,7 +256,7 @@ impl World {
         self.restart_through(id, restart, join)
     }
 
-    /// The same, but it joins through `join` only.
+    /// Like [`restart`](World::restart), but joins through `join` only.
     ///
     /// # Panics
     /// The process has not stopped, or its address is taken.

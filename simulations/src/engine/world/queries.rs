@@ -15,7 +15,7 @@ use crate::net::network::Tally;
 /// A member event emitted by a node.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberNews<'a> {
-    /// When, in the world's time.
+    /// The world time of the event.
     pub at: Instant,
     /// The emitting process.
     pub observer: ProcessId,
@@ -24,7 +24,7 @@ pub struct MemberNews<'a> {
 }
 
 impl World {
-    /// How many deliveries and deadlines were handled so far.
+    /// The number of deliveries and deadlines handled so far.
     #[must_use]
     pub fn events(&self) -> u64 {
         self.events
@@ -52,7 +52,7 @@ impl World {
         self.processes.iter().filter(|process| process.is_up())
     }
 
-    /// Where a process listens.
+    /// The gossip address of a process.
     #[must_use]
     pub fn address(&self, id: ProcessId) -> SocketAddr {
         self.processes[id.0].address

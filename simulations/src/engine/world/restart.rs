@@ -11,36 +11,36 @@ pub enum GenerationChoice {
     Next,
     /// The clock's seconds, as a node without one does it.
     Clock,
-    /// This one.
+    /// A fixed generation.
     Exactly(Generation),
 }
 
 /// The node id of a restarted node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeIdChoice {
-    /// The same: it has a data directory, and with it the members that it knew.
+    /// The previous id and peer cache, restored from a data directory.
     Kept,
-    /// Another: it has none, or it is another machine.
+    /// A new id, as without a data directory or on another machine.
     Fresh,
 }
 
 /// The address of a restarted node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddressChoice {
-    /// The same.
+    /// The previous address.
     Kept,
-    /// One that was never used.
+    /// An unused address.
     Fresh,
 }
 
 /// The identity that a node keeps across a restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restart {
-    /// Its generation.
+    /// The choice of generation.
     pub generation: GenerationChoice,
-    /// Its node id.
+    /// The choice of node id.
     pub node_id: NodeIdChoice,
-    /// Its address.
+    /// The choice of address.
     pub address: AddressChoice,
 }
 

@@ -13,7 +13,7 @@ use rumord::wire::{
 use super::World;
 use crate::engine::process::ProcessId;
 
-/// Names a claim that is watched.
+/// Identifies a watched claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchId(usize);
 
@@ -165,7 +165,7 @@ impl World {
         Some(watch)
     }
 
-    /// `accuser` tells `listener`, and nobody else, that it suspects `subject`.
+    /// Sends a suspicion of `subject` from `accuser` to `listener` only.
     pub fn tell_suspicion(&mut self, accuser: ProcessId, listener: ProcessId, subject: ProcessId) {
         let from = self.address(accuser);
         let (accuser, subject) = (&self.processes[accuser.0], &self.processes[subject.0]);

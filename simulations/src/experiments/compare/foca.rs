@@ -281,7 +281,7 @@ impl Contender for FocaWorld {
         };
         self.told = Some((member, new.bump));
         self.act(member, Duration::ZERO, |foca, runtime| {
-            // It differs from the old one and fits into a datagram.
+            // The new identity differs from the old one and fits into a datagram.
             let _ = foca.change_identity(new, runtime);
         });
     }

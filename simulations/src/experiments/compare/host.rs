@@ -11,7 +11,7 @@ use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
 /// The port of every member.
 const PORT: u16 = 7480;
 
-/// Where `member` listens.
+/// The address of `member`.
 #[must_use]
 pub fn address_of(member: Member) -> SocketAddrV4 {
     let [_, a, b, c] = (member.0 as u32 + 1).to_be_bytes();
@@ -37,9 +37,9 @@ pub enum Condition {
     Running,
     /// Suspended: datagrams and timers are queued.
     Paused,
-    /// Its timers run, and nothing goes in or out.
+    /// Timers run, but IO is blocked.
     Blocked,
-    /// It has ended.
+    /// The process has ended.
     Stopped,
 }
 

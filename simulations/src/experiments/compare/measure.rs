@@ -27,7 +27,7 @@ const POLL_DIVISOR: u32 = 1000;
 pub enum Protocol {
     /// Our own core.
     Rumord,
-    /// The same with SWIM's shuffled round-robin for a probe schedule.
+    /// rumord with SWIM's shuffled round-robin probe schedule.
     RoundRobin,
     /// foca 2.0.
     Foca,
@@ -55,7 +55,7 @@ impl Protocol {
         ("foca", Protocol::Foca),
     ];
 
-    /// Its name.
+    /// The display name.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -172,10 +172,10 @@ impl Figure {
 /// One value per figure. `None` means a timeout, or that no formula exists.
 pub type Values = Vec<Option<f64>>;
 
-/// Something that is measured of every protocol in the same way.
+/// A measurement taken in the same way for every protocol.
 #[derive(Clone, Copy)]
 pub struct Measure {
-    /// Its name.
+    /// The name used on the command line.
     pub word: &'static str,
     /// The figures it produces.
     pub figures: &'static [Figure],
@@ -223,7 +223,7 @@ impl Stage {
         }
     }
 
-    /// All changes of views so far, in the order of time.
+    /// All status changes so far, oldest first.
     fn log(&mut self) -> &[Change] {
         self.log.append(&mut self.contender.take_changes());
         &self.log
@@ -297,7 +297,7 @@ impl Stage {
         [suspicions, deaths]
     }
 
-    /// How often a running member was forced to take a new identity so far.
+    /// The number of times that a running member was forced to take a new identity.
     #[must_use]
     pub fn forced_rejoins(&self) -> f64 {
         let rejoins = self.contender.rejoins();

@@ -1,4 +1,4 @@
-//! Everything that is measured, one file each.
+//! The measures, one per file.
 
 mod change;
 mod crash;

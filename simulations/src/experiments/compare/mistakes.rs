@@ -21,7 +21,7 @@ const EXAMPLES_MAX: usize = 20;
 pub struct Mistakes {
     /// Verdicts that observers reached from their own evidence.
     pub accusations: u64,
-    /// How long each mistake about a member lasted, in seconds.
+    /// The duration of each mistake in seconds.
     pub lengths: Vec<f64>,
     /// Seconds spent in error, summed over all observer-member pairs.
     pub pair_seconds: f64,
@@ -31,7 +31,7 @@ pub struct Mistakes {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wrong {
-    /// When, in seconds since the run began.
+    /// Seconds since the start of the run.
     pub at: f64,
     /// The observer's index.
     pub observer: usize,

@@ -68,12 +68,12 @@ impl RumordWorld {
 }
 
 /// The member of this name: all are numbered from 1.
-fn numbered(name: &NodeName) -> Option<Member> {
+fn member_named(name: &NodeName) -> Option<Member> {
     let number: usize = name.as_str().strip_prefix(PREFIX)?.parse().ok()?;
     Some(Member(number.checked_sub(1)?))
 }
 
-/// What the table says after `event`; `None` if it is not about a member's status.
+/// The status after `event`; `None` if the event is not a status change.
 fn view(event: &MemberEvent) -> Option<View> {
     if matches!(event.kind, EventKind::Conflict | EventKind::Isolated) {
         return None;
@@ -175,8 +175,8 @@ impl Contender for RumordWorld {
         let change = |(at, observer, event): (Instant, ProcessId, MemberEvent)| {
             Some(Change {
                 at,
-                observer: numbered(&self.world.process(observer).name)?,
-                subject: numbered(&event.member)?,
+                observer: member_named(&self.world.process(observer).name)?,
+                subject: member_named(&event.member)?,
                 to: view(&event)?,
                 why: why(&event),
             })

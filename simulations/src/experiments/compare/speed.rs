@@ -1,4 +1,4 @@
-//! How fast the simulation of an idle cluster is: node-periods per second of wall time.
+//! The simulation speed of an idle cluster, in node-periods per second of wall time.
 //!
 //! The result depends on the machine. The protocols alternate on one thread, so that load affects
 //! both equally.
@@ -26,7 +26,7 @@ pub struct Speeds {
     pub foca: Vec<f64>,
 }
 
-/// Lets both contenders simulate an idle cluster of `nodes` that know each other, `turns` times.
+/// Simulates an idle cluster of `nodes` with rumord and with foca, `turns` times each.
 #[must_use]
 pub fn speeds(nodes: usize, turns: usize, seed: u64) -> Speeds {
     let mut speeds = Speeds::default();

@@ -39,7 +39,7 @@ pub struct Host {
     pub run: u64,
     /// The identity number of each member that it lists as active.
     pub shown: Vec<Option<u64>>,
-    /// How often it was forced to take a new identity.
+    /// The number of forced identity changes.
     pub rejoins: u64,
     /// Buffers IO and timers during stalls.
     pub gate: Gate<Timer>,
@@ -65,7 +65,7 @@ pub struct SimRuntime<'a> {
     pub now: Instant,
     /// The member being driven.
     pub member: Member,
-    /// Its run.
+    /// The host's start count.
     pub run: u64,
     /// The member's start offset, added to its timers.
     pub delay: Duration,

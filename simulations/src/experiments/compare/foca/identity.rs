@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// declared down increments the counter and rejoins immediately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Identity {
-    /// Where it listens.
+    /// The gossip address.
     pub address: SocketAddrV4,
     /// Increases with every renewal.
     pub bump: u64,

@@ -15,7 +15,7 @@ use super::message::{Kind, Message, Update};
 use super::settings::Settings;
 use crate::experiments::compare::contender::{Member, View};
 
-/// How long dead members still receive gossip, as in memberlist.
+/// The time for which dead members still receive gossip, as in memberlist.
 const GOSSIP_TO_DEAD: Duration = Duration::from_secs(30);
 /// The nack timeout as a share of the direct probe timeout.
 const NACK_AFTER: f64 = 0.8;
@@ -57,7 +57,7 @@ struct Entry {
     incarnation: u32,
     /// The time of the change.
     since: Instant,
-    /// Who suspects it: the first, and those that have confirmed it.
+    /// The original accuser and the members that confirmed the suspicion.
     accusers: Vec<Member>,
     /// The suspicion's deadline.
     ends: Instant,
@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    /// Its present incarnation.
+    /// The current incarnation.
     #[must_use]
     pub fn incarnation(&self) -> u32 {
         self.incarnation

@@ -12,7 +12,7 @@ const UPDATES_MAX: usize = 76;
 pub struct Settings {
     /// The probe interval, which is also the probe deadline.
     pub period: Duration,
-    /// How long a direct ping may take before helpers are asked.
+    /// The ack timeout before indirect probes are sent.
     pub direct: Duration,
     /// Members that are asked to ping one that did not answer: k.
     pub helpers: usize,
@@ -22,7 +22,7 @@ pub struct Settings {
     pub nacks: bool,
     /// Whether a ping of a suspect carries the suspicion.
     pub buddy: bool,
-    /// How long a suspicion lasts.
+    /// The suspicion timeout.
     pub suspicion: Suspicion,
     /// The gossip interval and fanout. `None` uses piggybacking only.
     pub gossip: Option<(Duration, usize)>,
@@ -56,7 +56,7 @@ impl Logarithm {
     }
 }
 
-/// How long a suspicion lasts before it is a verdict.
+/// The timeout after which a suspect is declared dead.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Suspicion {
     /// A number of periods: SWIM, figure 3c.
@@ -65,7 +65,7 @@ pub enum Suspicion {
     Confirmed {
         /// The factor before the logarithm.
         alpha: f64,
-        /// How much longer it lasts without confirmations.
+        /// The timeout multiplier for an unconfirmed suspicion.
         beta: f64,
         /// Confirmations that count.
         confirmations: usize,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::experiments::compare::contender::{Contender, Member};
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
-/// How long the halves are apart.
+/// The duration of the partition.
 const APART: Duration = Duration::from_secs(30);
 /// A cluster still split by then counts as never recovering.
 const LIMIT: Duration = Duration::from_secs(300);

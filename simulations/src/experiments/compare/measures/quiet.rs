@@ -6,7 +6,7 @@ use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 use crate::experiments::compare::mistakes::Mistakes;
 use crate::experiments::compare::swim;
 
-/// How long it is measured.
+/// The measurement window.
 const LENGTH: Duration = Duration::from_secs(180);
 /// IP and UDP headers of one datagram.
 pub const HEADER_BYTES: f64 = 28.0;

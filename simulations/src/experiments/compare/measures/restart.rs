@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::experiments::compare::measure::{Figure, Measure, Stage, Values};
 
-/// How long it is away.
+/// The downtime.
 const AWAY: Duration = Duration::from_secs(1);
 /// A timeout longer than any protocol's anti-entropy interval.
 const LIMIT: Duration = Duration::from_secs(120);

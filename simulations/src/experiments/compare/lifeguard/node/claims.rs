@@ -143,7 +143,7 @@ impl Node {
         self.set(now, update, Some(why), out);
     }
 
-    /// Its whole table.
+    /// The full member table.
     #[must_use]
     pub fn all(&self) -> Vec<Update> {
         let update = |(place, entry): (usize, &Option<Entry>)| {
