@@ -15,6 +15,7 @@ use super::conditions::{Conditions, defaults};
 use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::converge::{Dissemination, Spreader, Trial, converge_in, timeout};
+use crate::report::svg::short;
 
 /// Loss rates and the extra periods per doubling of the cluster. Fitted from 16 to 4096 members,
 /// with at least 10,000 simulated infections each: round-robin targets at fixed random phases,
@@ -150,7 +151,7 @@ pub(super) fn export(groups: &[Group], output: &Output) -> Result<(), Trouble> {
 }
 
 fn print(group: &Group, out: &mut dyn Write) -> Result<(), Trouble> {
-    let (unit, percent) = (group.unit(Metric::Time), group.loss * 100.0);
+    let (unit, percent) = (group.unit(Metric::Time), short(group.loss * 100.0));
     writeln!(
         out,
         "time for a change to reach all members, in {unit}, loss {percent} %"

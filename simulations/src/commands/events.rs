@@ -10,6 +10,7 @@ use super::measurement::{Measurement, Output};
 use super::{Trouble, files};
 use crate::experiments::events::{KNOWN_LATEST, Spread, Trial, spread_in};
 use crate::report::fit::Sample;
+use crate::report::svg::short;
 
 /// Bounds on the median latency in milliseconds, by maximum loss rate.
 const MEDIANS: [(f64, f64); 2] = [(0.0, 100.0), (0.1, 500.0)];
@@ -85,7 +86,7 @@ impl Measurement for EventsArguments {
                 writeln!(
                     output.text,
                     "{:>5}% {:>5} {half:>9.1} {most:>9.1} {:>7.1} {:>7.1} {:>10.0} {:>10} {:>6}",
-                    cell.loss * 100.0,
+                    short(cell.loss * 100.0),
                     cell.runs,
                     cell.asked,
                     cell.acks,
@@ -131,7 +132,7 @@ impl EventsArguments {
     }
 
     fn broken_in(&self, cell: &Cell) -> Vec<String> {
-        let (nodes, percent) = (cell.nodes, cell.loss * 100.0);
+        let (nodes, percent) = (cell.nodes, short(cell.loss * 100.0));
         let mut broken = Vec::new();
         if cell.failed > 0 {
             broken.push(format!(

@@ -15,7 +15,7 @@ use crate::experiments::compare::contender::Profile;
 use crate::experiments::compare::measure::Protocol;
 use crate::experiments::interval::{Anomaly, Experiment, Finding, interval_in};
 use crate::report::fit::Sample;
-use crate::report::svg::{Chart, Series, Shape};
+use crate::report::svg::{Chart, Series, Shape, short};
 
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
@@ -185,7 +185,7 @@ impl IntervalArguments {
              deaths of members that never stalled",
             cells[0].experiment.nodes,
             self.lasting,
-            cells[0].loss * 100.0
+            short(cells[0].loss * 100.0)
         )?;
         writeln!(
             output.text,
@@ -362,7 +362,7 @@ fn chart(slow: &[usize], cells: &[Cell]) -> Chart {
         let name = format!(
             "{} members, loss {} %, {}, {}",
             cell.experiment.nodes,
-            cell.loss * 100.0,
+            short(cell.loss * 100.0),
             cell.experiment.protocol.word(),
             cell.experiment.anomaly.as_str()
         );

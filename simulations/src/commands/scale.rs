@@ -12,6 +12,7 @@ use super::conditions::{Conditions, defaults};
 use super::measurement::Output;
 use super::{Trouble, files};
 use crate::experiments::scale::{Scale, detection_time, scale_in};
+use crate::report::svg::short;
 
 const GIBIBYTE: f64 = (1_u64 << 30) as f64;
 
@@ -56,7 +57,7 @@ pub fn scale(arguments: &ScaleArguments, out: &mut impl Write) -> Result<(), Tro
             Duration::from_secs(seconds),
             arguments.seed,
         );
-        let percent = loss * 100.0;
+        let percent = short(loss * 100.0);
         writeln!(
             out,
             "{nodes} members, {seconds} virtual seconds, one crash, loss {percent} %"

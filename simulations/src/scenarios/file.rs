@@ -51,6 +51,9 @@ impl Script {
     pub fn parse(input: &Input, overrides: Overrides) -> Result<Self, String> {
         let file: File = input.toml()?;
         let mut spec = file.spec(input)?;
+        if file.faults.is_empty() && file.checks.is_empty() && file.duration.0.is_zero() {
+            return Err(input.error(0..0, "nothing to run; add faults, checks or a duration"));
+        }
         let sizes = [
             overrides.nodes,
             Vec::from_iter(overrides.spec.size()),

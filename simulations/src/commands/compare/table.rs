@@ -7,6 +7,7 @@ use crate::commands::Trouble;
 use crate::experiments::compare::measure::{Measure, Protocol, Unit};
 use crate::experiments::compare::swim;
 use crate::report::fit::Sample;
+use crate::report::svg::short;
 
 /// Writes the table of one size and share of loss.
 pub fn print(
@@ -17,7 +18,7 @@ pub fn print(
     out: &mut dyn Write,
 ) -> Result<(), Trouble> {
     let (nodes, loss) = place;
-    let percent = loss * 100.0;
+    let percent = short(loss * 100.0);
     writeln!(
         out,
         "\n{nodes} members, loss {percent} %, {runs} runs: median (worst); counts are totals"

@@ -43,7 +43,7 @@ pub fn by_size(groups: &[Group], metric: Metric) -> Chart {
             let tail = group.points(metric, |sample| sample.quantile(0.999));
             add(
                 format!("{}: p99.9", group.label()),
-                groups.len() + colour,
+                groups.len() + colour + 1,
                 Shape::Points(tail),
             );
         }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::commands::conditions::Conditions;
 use crate::experiments::converge::{Dissemination, Spreader, Trial};
 use crate::report::fit::{Line, Sample};
+use crate::report::svg::short;
 
 /// Above this size, the first push round has a larger fanout.
 const NARROW_MAX: usize = 2000;
@@ -163,7 +164,7 @@ impl Group {
     }
 
     pub fn label(&self) -> String {
-        format!("{}, loss {} %", self.protocol(), self.loss * 100.0)
+        format!("{}, loss {} %", self.protocol(), short(self.loss * 100.0))
     }
 
     pub fn unit(&self, metric: Metric) -> &'static str {

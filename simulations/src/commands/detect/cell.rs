@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::Run;
 use crate::experiments::detect::{Course, Crash, Finding, Mistakes, Watchfulness};
 use crate::report::fit::Sample;
+use crate::report::svg::short;
 
 /// IP and UDP headers of one datagram.
 const HEADER_BYTES: f64 = 28.0;
@@ -122,7 +123,7 @@ impl<'a> Cell<'a> {
 
     /// The loss model, formatted for display.
     pub fn loss(&self) -> String {
-        let percent = self.trial.loss * 100.0;
+        let percent = short(self.trial.loss * 100.0);
         match self.trial.burst {
             Some(mean) if self.trial.loss > 0.0 => {
                 format!("loss {percent} % in bursts of {} s", mean.as_secs_f64())

@@ -13,10 +13,10 @@ const CONVERGENCE: &str = "A random member changes its record. rumord pushes the
     95 % confidence bands. In the 2^k model, each informed member informs one more per round.";
 const COST: &str = "Datagrams and bytes are per member and change, and include the probes sent \
     meanwhile. rumord's changes run one at a time; up to ten piggybacked changes share probes.";
-const DETECTION: &str = "One host in 128 fails silently, as in a power cut, so that only missed \
+const DETECTION: &str = "One host in 128 (at least one) fails silently, so that only missed \
     probes reveal the failure. Times are counted from the failure.";
 const BANDWIDTH: &str = "Traffic that each member sends while nothing changes, including IPv4 and \
-    UDP headers.";
+    UDP headers. TCP keepalives are not simulated.";
 
 /// A curve's name and its value in a cell.
 type Curve = (&'static str, fn(&Cell) -> f64);
@@ -83,6 +83,12 @@ pub fn headlines(summary: &Summary) -> Vec<(&'static str, String)> {
 fn convergence(page: &mut Page, groups: &[Group]) {
     page.element("h2", "Convergence");
     page.element("p", CONVERGENCE);
+    let mut rounds: Vec<String> = groups.iter().map(Group::round_definition).collect();
+    rounds.dedup();
+    page.element(
+        "p",
+        &format!("Rounds differ in length. {}.", rounds.join(". ")),
+    );
     let rumord = groups.partition_point(|group| group.spreader == Spreader::Product);
     page.charts(&[
         chart::by_size(groups, Metric::Rounds),
@@ -116,7 +122,7 @@ fn convergence(page: &mut Page, groups: &[Group]) {
             "Lost",
         ];
         page.table(&group.label(), columns, rows);
-        let mut text = group.round_definition() + ".";
+        let mut text = String::new();
         for (name, metric) in [("Hops", Metric::Hops), ("Rounds", Metric::Rounds)] {
             for (_, line) in group.fits(metric) {
                 text += &format!(

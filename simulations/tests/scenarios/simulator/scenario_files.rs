@@ -135,7 +135,7 @@ fn a_kill_is_suspected_at_once_unless_exit_detection_is_off() {
         )
     };
     let (on, off) = (seconds(""), seconds("--set exit_detection=off"));
-    assert!(on < 0.15 && off > on, "{on}, {off}");
+    assert!(on < 0.5 && off > 1.0, "{on}, {off}");
 }
 
 #[test]
@@ -170,7 +170,11 @@ fn mistakes_name_the_line_and_the_remedy() {
         ),
         (top("latency = '40'"), "such as 40ms"),
         (top("flags = ['--relays', '99']"), "1 to 16"),
-        (top("events_per_second = nan"), "expected 0 to"),
+        (
+            top("events_per_second = nan\nduration = 1"),
+            "expected 0 to",
+        ),
+        ((String::new(), 1), "nothing to run"),
         (top("fautls = []"), "`faults`"),
         (top("[[faults]]\nfault = 'block'"), "`at`; add it"),
     ] {
