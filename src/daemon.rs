@@ -8,10 +8,10 @@
 
 #[cfg(feature = "daemon")]
 mod agent;
-#[cfg(feature = "status")]
-mod catalog;
 #[cfg(feature = "daemon")]
 mod checks;
+#[cfg(feature = "daemon")]
+mod consul_format;
 #[cfg(feature = "store")]
 pub mod credentials;
 #[cfg(feature = "store")]

@@ -60,6 +60,8 @@ pub use events::store::{
 pub use net::accept_errors::Refusals;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 pub use net::interfaces::is_of_this_host;
+#[cfg(feature = "daemon")]
+pub(crate) use net::packet_info;
 pub use options::{Observer, Options};
 pub use queries::query::Query;
 pub use queries::replies::QueryReplies;

@@ -171,12 +171,10 @@ pub(crate) async fn run_configured(
         dns: names.as_ref().map(|sockets| sockets.address),
     };
     let registry = registry(restored, node.clone());
-    let services = (
-        registry.clone(),
-        Arc::new(Views::new(settings.keep_suspects)),
-    );
+    let views = Arc::new(Views::new(settings.keep_suspects));
+    let services = (registry.clone(), Arc::clone(&views));
     let dns = state.dns;
-    let names = names.map(|sockets| serve_dns(sockets, &state, &settings.dns_zone));
+    let names = names.map(|sockets| serve_dns(sockets, &state, views, &settings.dns_zone));
     let server =
         listener.map(|(listener, address)| Server::start(listener, address, state, services));
     announce(&node, server.as_ref().map(|server| server.address), dns);
@@ -325,10 +323,15 @@ async fn bind_dns(address: Option<SocketAddr>) -> Result<Option<dns::Sockets>, R
 }
 
 /// Serves DNS until the set is dropped.
-fn serve_dns(sockets: dns::Sockets, state: &State, zone: &dns::Zone) -> JoinSet<()> {
+fn serve_dns(
+    sockets: dns::Sockets,
+    state: &State,
+    views: Arc<Views>,
+    zone: &dns::Zone,
+) -> JoinSet<()> {
     let node = Arc::clone(&state.node);
     let served = dns::Served {
-        table: Arc::new(move || node.snapshot()),
+        table: Arc::new(move || views.of(node.snapshot())),
         zone: zone.clone(),
         metrics: Arc::clone(&state.metrics),
     };

@@ -13,6 +13,7 @@ mod outcome;
 mod tests;
 
 pub(crate) use self::definition::{Check, CheckSpec, InvalidField, Kind, Target};
+pub(super) use self::http::basic_auth;
 pub(crate) use self::outcome::{Outcome, Status};
 
 use std::time::Duration;

@@ -2,17 +2,18 @@
 //!
 //! The zone, `rumord.` by default, contains:
 //!
-//! - `NAME.node`: A or AAAA for a member that has not left, whatever its status;
+//! - `NAME.node`: A or AAAA for a member that has not left, whatever its status, and its tags as TXT;
 //! - `SERVICE.service` and `TAG.SERVICE.service`: A, AAAA and SRV for the healthy instances, in
-//!   random order;
-//! - `_SERVICE._tcp.service` and `_SERVICE._TAG.service`: SRV only (RFC 2782);
-//! - `HEX.addr`: a member's address, used as the SRV target if its name is not a valid host name;
+//!   random order, or a CNAME if they all have host names;
+//! - `_SERVICE._tcp` and `_SERVICE._TAG`, with or without `.service`: SRV only (RFC 2782);
+//! - `HEX.addr`: an address of a member or instance, used as an SRV target that has no other name;
 //! - `ns`: this node, the zone's name server.
 //!
-//! An instance is healthy while its member is alive and not in maintenance. A service with no
-//! healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response comes from one
-//! snapshot and has a TTL of 0. The server returns SERVFAIL while the node is not ready, and when
-//! an answer would be empty only because the node is isolated.
+//! PTR queries are answered for the addresses of members and instances.
+//!
+//! A service with no healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response
+//! comes from one snapshot and has a TTL of 0. The server returns SERVFAIL while the node is not
+//! ready, and when an answer would be empty only because the node is isolated.
 //!
 //! UDP responses are limited to 512 bytes, or up to 4096 with EDNS. To limit amplification, ANY
 //! queries get a minimal response (RFC 8482), other zones are refused, and responses are ignored.
@@ -24,6 +25,7 @@ mod fuzz;
 mod lookup;
 mod message;
 mod question;
+mod reverse;
 mod server;
 mod zone;
 

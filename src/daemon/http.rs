@@ -17,6 +17,8 @@ mod middleware;
 mod openapi;
 mod page;
 mod problem;
+#[cfg(feature = "daemon")]
+mod response_cache;
 mod route;
 #[cfg(feature = "daemon")]
 mod router;

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod choices;
+mod consul;
 mod diff;
 mod environment;
 mod error;

@@ -7,7 +7,7 @@ pub(super) mod checksums;
 pub(super) mod inbound;
 pub(super) mod interfaces;
 pub(super) mod outbound;
-mod packet_info;
+pub(crate) mod packet_info;
 pub(super) mod rate_limit;
 mod recent;
 pub(super) mod sockets;

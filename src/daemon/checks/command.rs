@@ -4,36 +4,25 @@ use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
 use super::outcome::OUTPUT_BYTES_MAX;
 use super::{Status, describe};
-use crate::daemon::process::children::Child;
+use crate::daemon::process::children::{Child, KillOnDrop};
 use crate::daemon::process::supervisor::MANAGER_VARIABLES;
 
 /// How long to wait for the rest of the output. A process that has left the command's process
 /// group can keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Kills a process group when dropped.
-struct KillOnDrop(Pid);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        // The group may already be empty.
-        let _ = kill_process_group(self.0, Signal::KILL);
-    }
-}
-
 /// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical.
 pub(super) async fn run(words: &[String]) -> Result<(Status, String), String> {
     let (program, arguments) = words.split_first().ok_or("the command is empty")?;
     let (mut child, mut pipe) =
         spawn(program, arguments).map_err(|error| format!("cannot run {program:?} ({error})"))?;
-    let group = KillOnDrop(child.pid());
+    let group = KillOnDrop(Some(child.pid()));
     let mut output = Vec::new();
     let exit = tokio::select! {
         exit = child.wait() => exit,

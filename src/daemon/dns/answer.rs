@@ -5,12 +5,12 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 
-use super::super::catalog::Catalog;
-use super::super::telemetry::DnsOutcome;
-use super::lookup::{Found, is_inside, look_up};
+use super::lookup::{Data, Found, is_served, look_up};
 use super::message::{Reply, Written, refusal, set_truncated, write};
 use super::question::{Parsed, Question, read};
 use super::zone::Zone;
+use crate::daemon::services::catalog::Catalog;
+use crate::daemon::telemetry::DnsOutcome;
 
 /// Maximum UDP response size without EDNS (RFC 1035 2.3.4).
 const PLAIN_BYTES_MAX: u16 = 512;
@@ -64,6 +64,9 @@ pub(super) fn answer(
     reply
         .data
         .shuffle(&mut Xoshiro256PlusPlus::seed_from_u64(seed));
+    if let [Data::Alias(_), ..] = reply.data[..] {
+        reply.data.truncate(1);
+    }
     // The low 32 bits suffice, because the zone is never transferred.
     let serial = catalog.map_or(0, |catalog| catalog.index as u32);
     let bytes_max = usize::from(bytes_max(&question, transport));
@@ -105,7 +108,7 @@ fn decide(question: &Question, zone: &Zone, catalog: Option<Catalog<'_>>) -> (Re
     let refused = (failed(OptRcode::REFUSED), DnsOutcome::Refused);
     let transfer = matches!(question.kind, Rtype::AXFR | Rtype::IXFR);
     let class = matches!(question.class, Class::IN | Class::ANY);
-    if transfer || !class || !is_inside(zone, &question.name) {
+    if transfer || !class || !is_served(zone, &question.name, question.kind) {
         return refused;
     }
     let Some(catalog) = catalog else {

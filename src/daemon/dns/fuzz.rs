@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use super::super::catalog::Catalog;
 use super::answer::{Transport, answer};
 use super::zone::Zone;
+use crate::daemon::services::Directory;
+use crate::daemon::services::catalog::Catalog;
 use crate::member::{
     Generation, Incarnation, Metadata, NodeId, NodeName, Service, Status, Tags, Version, WireRange,
 };
@@ -32,7 +33,8 @@ pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
     let (Ok(zone), Some(local)) = ("rumord".parse::<Zone>(), members.first()) else {
         return [None, None];
     };
-    let catalog = Catalog::new(("default", &local.name), 7, &members);
+    let directory = Directory::new(&members);
+    let catalog = Catalog::new(("default", &local.name), 7, &members, &directory);
     [Transport::Udp, Transport::Tcp]
         .map(|transport| answer(bytes, transport, &zone, Some(catalog), 1).bytes)
 }

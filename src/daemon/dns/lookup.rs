@@ -1,13 +1,15 @@
 //! Resolves names in the zone against the catalog, without IO.
 
+use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use domain::base::iana::Rtype;
 
-use super::super::catalog::{Catalog, Host, Instance, tag};
+use super::reverse;
 use super::zone::{ADDRESS, DnsName, NAME_SERVER, NODE, SERVICE, Zone};
 use crate::daemon::json::full_name;
-use crate::member::NAME_BYTES_MAX;
+use crate::daemon::services::catalog::{Catalog, Host, Instance, routable};
+use crate::member::Tags;
 
 /// The protocol label that matches every instance, whatever its tags.
 const TCP: &str = "tcp";
@@ -28,16 +30,23 @@ pub(super) enum Found {
 }
 
 /// One record's data.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Data {
     /// A or AAAA.
     Address(IpAddr),
-    /// SRV, with the address of its target.
+    /// SRV, with the address of its target unless that is outside the zone.
     Service {
         port: u16,
+        weight: u16,
         host: DnsName,
-        ip: IpAddr,
+        ip: Option<IpAddr>,
     },
+    /// CNAME. A response has at most one.
+    Alias(DnsName),
+    /// PTR.
+    Pointer(DnsName),
+    /// TXT.
+    Text(String),
     /// SOA of the zone.
     Authority,
     /// NS of the zone, and the address of the name server if it is known.
@@ -53,6 +62,8 @@ enum Target<'a> {
     Empty,
     /// A single address.
     Host(IpAddr),
+    /// A member's address and tags.
+    Member(IpAddr, &'a Tags),
     /// A service's instances.
     Service(Vec<Instance<'a>>),
     /// A service's instances, named as in RFC 2782. Has only SRV records.
@@ -63,14 +74,21 @@ enum Target<'a> {
 /// Looks `name` up in one table.
 pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Found {
     let Some(labels) = zone.below(name) else {
-        return Found::Outside;
+        let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));
+        return owner.map_or(Found::Outside, |name| {
+            Found::Data(vec![Data::Pointer(name)])
+        });
     };
     let data = match resolve(catalog, &labels) {
         Target::Unknown => return Found::NoName,
         _ if kind == Rtype::ANY => vec![Data::MinimalAny],
         Target::Empty => Vec::new(),
         Target::Apex => at_apex(catalog, kind),
-        Target::Host(ip) => addresses([ip].into_iter(), kind),
+        Target::Member(_, tags) if kind == Rtype::TXT => tags
+            .iter()
+            .map(|(key, value)| Data::Text(format!("{key}={value}")))
+            .collect(),
+        Target::Host(ip) | Target::Member(ip, _) => addresses([ip].into_iter(), kind),
         Target::Service(found) => return look_up_service(zone, &found, kind),
         Target::Port(found) if kind == Rtype::SRV => return look_up_service(zone, &found, kind),
         Target::Port(_) => Vec::new(),
@@ -81,9 +99,9 @@ pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: R
     }
 }
 
-/// Whether `name` is in the zone.
-pub(super) fn is_inside(zone: &Zone, name: &DnsName) -> bool {
-    zone.below(name).is_some()
+/// Whether `name` is in the zone, or the query is a reverse lookup.
+pub(super) fn is_served(zone: &Zone, name: &DnsName, kind: Rtype) -> bool {
+    name.ends_with(zone.apex()) || reverse::address(name, kind).is_some()
 }
 
 fn at_apex(catalog: Catalog<'_>, kind: Rtype) -> Vec<Data> {
@@ -113,35 +131,79 @@ fn addresses(ips: impl Iterator<Item = IpAddr>, kind: Rtype) -> Vec<Data> {
     ips.into_iter().map(Data::Address).collect()
 }
 
-/// The records of the healthy `instances`.
-fn look_up_service<'a>(zone: &Zone, instances: &'a [Instance<'a>], kind: Rtype) -> Found {
-    let records = |include: fn(&Instance<'a>) -> bool| {
-        let included = instances.iter().filter(|instance| include(instance));
-        match kind {
-            Rtype::SRV => services(zone, included),
-            _ => addresses(included.map(|instance| instance.host.ip), kind),
-        }
-    };
-    let healthy = records(Instance::is_healthy);
+/// The records of the `instances` that receive traffic.
+fn look_up_service(zone: &Zone, instances: &[Instance<'_>], kind: Rtype) -> Found {
+    let healthy = service_records(zone, &routable(instances.iter().copied()), kind);
     if !healthy.is_empty() {
-        Found::Data(healthy)
-    } else if records(Instance::is_hidden_by_isolation).is_empty() {
-        Found::NoData
-    } else {
-        Found::Isolated
+        return Found::Data(healthy);
+    }
+    let hidden = instances
+        .iter()
+        .copied()
+        .filter(Instance::is_hidden_by_isolation);
+    match service_records(zone, &hidden.collect::<Vec<_>>(), kind).is_empty() {
+        true => Found::NoData,
+        false => Found::Isolated,
     }
 }
 
-fn services<'a>(zone: &Zone, found: impl Iterator<Item = &'a Instance<'a>>) -> Vec<Data> {
-    let data = |one: &Instance<'_>| {
-        let Host { member, ip } = one.host;
-        Some(Data::Service {
-            port: one.service.port,
-            host: zone.host(&member.name, ip)?,
-            ip,
-        })
+fn service_records(zone: &Zone, instances: &[Instance<'_>], kind: Rtype) -> Vec<Data> {
+    let instances = instances.iter();
+    match kind {
+        Rtype::SRV => {
+            let mut seen = HashSet::new();
+            let records = instances.filter_map(|one| srv_record(zone, one));
+            records
+                .filter(|record| seen.insert(record.clone()))
+                .collect()
+        }
+        // An alias cannot be mixed with addresses, so it is used only if no instance has one.
+        Rtype::A | Rtype::AAAA | Rtype::CNAME if instances.clone().find_map(ip_of).is_none() => {
+            instances.filter_map(host_name).map(Data::Alias).collect()
+        }
+        _ => addresses(instances.filter_map(ip_of), kind),
+    }
+}
+
+fn srv_record(zone: &Zone, one: &Instance<'_>) -> Option<Data> {
+    let ip = ip_of(one);
+    let host = match ip {
+        Some(ip) if one.service.address.is_none() => zone.host(&one.host.member.name, ip),
+        Some(ip) => zone.address(ip),
+        None => host_name(one),
     };
-    found.filter_map(data).collect()
+    Some(Data::Service {
+        port: one.service.port,
+        weight: one.weight(),
+        host: host?,
+        ip,
+    })
+}
+
+/// The instance's IP address, or `None` if it has a host name instead.
+fn ip_of(one: &Instance<'_>) -> Option<IpAddr> {
+    match &one.service.address {
+        Some(address) => address.parse().ok().map(|ip: IpAddr| ip.to_canonical()),
+        None => Some(one.host.ip),
+    }
+}
+
+fn host_name(one: &Instance<'_>) -> Option<DnsName> {
+    DnsName::vec_from_str(one.service.address.as_ref()?).ok()
+}
+
+/// The name of the member with the address `ip`, or else of a service with it.
+fn name_of(zone: &Zone, catalog: Catalog<'_>, ip: IpAddr) -> Option<DnsName> {
+    // A dead member's address may have been given to another.
+    let hosts = catalog.hosts().filter(|host| host.ip == ip);
+    match hosts.min_by_key(|host| host.health()) {
+        Some(host) => zone.host(&host.member.name, ip),
+        None => zone.service(&instance_at(catalog, ip)?.service.name, ip),
+    }
+}
+
+fn instance_at(catalog: Catalog<'_>, ip: IpAddr) -> Option<Instance<'_>> {
+    catalog.all_instances().find(|one| ip_of(one) == Some(ip))
 }
 
 fn resolve<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
@@ -174,9 +236,17 @@ fn labelled<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
         (last, rest) if last.eq_ignore_ascii_case(catalog.cluster) => match rest.split_last() {
             None => Target::Empty,
             Some((&kind @ (NODE | SERVICE | ADDRESS), rest)) => labelled(catalog, kind, rest),
-            Some(_) => Target::Unknown,
+            Some((last, rest)) => of_short_form(catalog, last, rest),
         },
-        _ => Target::Unknown,
+        _ => of_short_form(catalog, last, rest),
+    }
+}
+
+/// `_SERVICE._TAG` without the `service` label.
+fn of_short_form<'a>(catalog: Catalog<'a>, last: &str, rest: &[&str]) -> Target<'a> {
+    match last.starts_with('_') {
+        true => of_service(catalog, &[rest, &[last]].concat()),
+        false => Target::Unknown,
     }
 }
 
@@ -186,13 +256,13 @@ fn of_member<'a>(catalog: Catalog<'a>, name: &str) -> Target<'a> {
             || full_name(host.member).is_some_and(|full| is_below(full, name))
     };
     match catalog.host(name) {
-        Some(host) => Target::Host(host.ip),
+        Some(host) => Target::Member(host.ip, host.tags()),
         None if catalog.hosts().any(above) => Target::Empty,
         None => Target::Unknown,
     }
 }
 
-/// Resolves only members' addresses, so the zone cannot be used to name arbitrary hosts.
+/// Resolves only addresses in the catalog, so the zone cannot be used to name arbitrary hosts.
 fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
     let digits = hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     let ip = match hex.len() {
@@ -204,7 +274,9 @@ fn of_address<'a>(catalog: Catalog<'a>, hex: &str) -> Target<'a> {
             .map(|bits| IpAddr::V6(Ipv6Addr::from_bits(bits))),
         _ => None,
     };
-    let held = |ip: &IpAddr| catalog.hosts().any(|host| host.ip == *ip);
+    let held = |ip: &IpAddr| {
+        catalog.hosts().any(|host| host.ip == *ip) || instance_at(catalog, *ip).is_some()
+    };
     ip.filter(held).map_or(Target::Unknown, Target::Host)
 }
 
@@ -215,9 +287,6 @@ fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
     }
     for begin in 0..labels.len() {
         let name = labels[begin..].join(".");
-        if name.len() > NAME_BYTES_MAX {
-            continue;
-        }
         let wanted = labels[..begin].join(".");
         let found = instances(catalog, &name, &wanted);
         if !found.is_empty() {
@@ -250,12 +319,11 @@ fn instances<'a>(catalog: Catalog<'a>, name: &str, wanted: &str) -> Vec<Instance
 
 /// Whether `fits` accepts any lower-case spelling of one of the service's tags.
 fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
-    let mut tags = one.service.tags.iter();
-    tags.any(|(key, value)| {
-        let spellings = ['-', '=', ':'].map(|separator| tag(key, value, separator));
-        spellings
+    one.service.tags.iter().any(|tag| {
+        let tag = tag.to_ascii_lowercase();
+        ["=", "-", ":"]
             .iter()
-            .any(|text| fits(&text.to_ascii_lowercase()))
+            .any(|separator| fits(&tag.replacen('=', separator, 1)))
     })
 }
 

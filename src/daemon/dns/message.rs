@@ -1,5 +1,6 @@
 //! Encodes responses within the client's size limit.
 
+use std::collections::HashSet;
 use std::net::IpAddr;
 
 use domain::base::iana::{Class, OptRcode};
@@ -7,7 +8,7 @@ use domain::base::message_builder::{
     AdditionalBuilder, AnswerBuilder, OptBuilder, PushError, StaticCompressor,
 };
 use domain::base::{CharStr, Header, MessageBuilder, Record, Serial, Ttl};
-use domain::rdata::{A, Aaaa, Hinfo, Ns, Soa, Srv, ZoneRecordData};
+use domain::rdata::{A, Aaaa, Cname, Hinfo, Ns, Ptr, Soa, Srv, Txt, ZoneRecordData};
 
 use super::lookup::Data;
 use super::question::{Edns, Question};
@@ -87,9 +88,12 @@ pub(super) fn write(
         let _ = builder.push(record(zone.apex(), authority(zone, serial)?));
     }
     let mut builder = builder.additional();
+    // Instances on one member share a target.
+    let mut targets = HashSet::new();
     for (name, ip) in reply.data[..written]
         .iter()
         .filter_map(|data| glue(zone, data))
+        .filter(|(name, _)| targets.insert(name.clone()))
     {
         if builder.push(record(&name, address(ip))).is_err() {
             break;
@@ -148,7 +152,14 @@ fn record(owner: &DnsName, data: Rdata) -> Record<&DnsName, Rdata> {
 fn rdata((zone, serial): (&Zone, u32), data: &Data) -> Option<Rdata> {
     Some(match data {
         Data::Address(ip) => address(*ip),
-        Data::Service { port, host, .. } => Srv::new(1, 1, *port, host.clone()).into(),
+        Data::Service {
+            port, weight, host, ..
+        } => Srv::new(1, *weight, *port, host.clone()).into(),
+        Data::Alias(name) => Cname::new(name.clone()).into(),
+        Data::Pointer(name) => Ptr::new(name.clone()).into(),
+        Data::Text(text) => Txt::<Vec<u8>>::build_from_slice(text.as_bytes())
+            .ok()?
+            .into(),
         Data::Authority => authority(zone, serial)?,
         Data::NameServer(_) => Ns::new(zone.name_server()?).into(),
         Data::MinimalAny => {
@@ -175,7 +186,7 @@ fn authority(zone: &Zone, serial: u32) -> Option<Rdata> {
 /// The additional address record for an SRV or NS target.
 fn glue(zone: &Zone, data: &Data) -> Option<(DnsName, IpAddr)> {
     match data {
-        Data::Service { host, ip, .. } => Some((host.clone(), *ip)),
+        Data::Service { host, ip, .. } => Some((host.clone(), (*ip)?)),
         Data::NameServer(ip) => Some((zone.name_server()?, (*ip)?)),
         _ => None,
     }

@@ -11,12 +11,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::super::catalog::Catalog;
-use super::super::telemetry::{DnsOutcome, Metrics};
 use super::answer::{Answer, Transport, answer};
 use super::datagrams::Datagrams;
 use super::zone::Zone;
-use crate::node::Snapshot;
+use crate::daemon::services::View;
+use crate::daemon::services::catalog::Catalog;
+use crate::daemon::telemetry::{DnsOutcome, Metrics};
 
 /// Maximum TCP connections. Beyond this, the oldest is closed.
 const STREAMS_MAX: usize = 128;
@@ -37,8 +37,8 @@ pub(in crate::daemon) struct Sockets {
 /// State shared by the UDP and TCP servers.
 #[derive(Clone)]
 pub(in crate::daemon) struct Served {
-    /// Returns the latest snapshot.
-    pub(in crate::daemon) table: Arc<dyn Fn() -> Arc<Snapshot> + Send + Sync>,
+    /// Returns the view of the latest snapshot.
+    pub(in crate::daemon) table: Arc<dyn Fn() -> View + Send + Sync>,
     /// The zone.
     pub(in crate::daemon) zone: Zone,
     pub(in crate::daemon) metrics: Arc<Metrics>,
@@ -76,8 +76,8 @@ pub(in crate::daemon) async fn serve(sockets: Sockets, served: Served) {
 
 impl Served {
     fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let snapshot = (self.table)();
-        let catalog = Catalog::of(&snapshot);
+        let view = (self.table)();
+        let catalog = Catalog::of(&view);
         // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
         let Answer { bytes, outcome } = answer(bytes, transport, &self.zone, catalog, seed);

@@ -12,10 +12,13 @@ use domain::rdata::{A, Aaaa, AllRecordData, Ns, Soa, Srv};
 
 use super::answer::{DATAGRAM_BYTES_MAX, STREAM_BYTES_MAX, Transport, answer};
 use super::zone::Zone;
-use crate::daemon::catalog::Catalog;
-use crate::daemon::catalog::tests::{LONG_NAME, give_long_name, isolate, offering, service};
+use crate::daemon::services::Views;
+use crate::daemon::services::catalog::Catalog;
+use crate::daemon::services::catalog::tests::{
+    LONG_NAME, give_long_name, isolate, offering, service,
+};
 use crate::daemon::telemetry::DnsOutcome;
-use crate::member::Status;
+use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_metadata};
 use crate::node::{Readiness, Snapshot};
 
 /// Encodes a query, optionally with an EDNS version and payload size.
@@ -99,7 +102,8 @@ fn ask_raw(
     seed: u64,
 ) -> (Response, DnsOutcome) {
     let zone: Zone = "rumord".parse().expect("a zone");
-    let answer = answer(bytes, transport, &zone, Catalog::of(snapshot), seed);
+    let view = Views::default().of(Arc::new(snapshot.clone()));
+    let answer = answer(bytes, transport, &zone, Catalog::of(&view), seed);
     let bytes = answer.bytes.expect("it answers");
     let message = Message::from_octets(bytes).expect("a message");
     assert!(message.header().qr());
@@ -177,6 +181,8 @@ fn services_resolve_to_healthy_instances() {
         "web.service.rumord.",
         "_web._tcp.service.rumord.",
         "_WEB._TCP.Service.RUMORD.",
+        "_web._tcp.rumord.",
+        "_web._tcp.default.rumord.",
     ];
     for name in names {
         assert_eq!(texts(&snapshot, name, Rtype::SRV), all, "{name}");
@@ -232,14 +238,15 @@ fn the_apex_has_soa_and_ns_records() {
 #[test]
 fn nodata_is_distinguished_from_nxdomain() {
     let mut snapshot = offering();
-    for member in [0, 1, 2] {
+    for member in [0, 1, 2, 3] {
         snapshot.members[member].status = Status::Dead;
     }
     let gone = "web.service.rumord.";
     for (name, kind) in [
         ("n1.node.rumord.", Rtype::AAAA),
         ("n1.node.rumord.", Rtype::SRV),
-        ("n1.node.rumord.", Rtype::TXT),
+        ("n1.node.rumord.", Rtype::MX),
+        ("_tcp.rumord.", Rtype::SRV),
         ("rumord.", Rtype::A),
         ("node.rumord.", Rtype::A),
         ("service.rumord.", Rtype::SRV),
@@ -417,7 +424,8 @@ fn invalid_messages_are_rejected_or_ignored() {
         bytes
     };
     let zone: Zone = "rumord".parse().expect("a zone");
-    let answer = |bytes: &[u8]| answer(bytes, Transport::Udp, &zone, Catalog::of(&snapshot), 1);
+    let view = Views::default().of(Arc::new(snapshot.clone()));
+    let answer = |bytes: &[u8]| answer(bytes, Transport::Udp, &zone, Catalog::of(&view), 1);
     for silent in [
         Vec::new(),
         good[..11].to_vec(),
@@ -581,12 +589,13 @@ fn records_are_shuffled_before_truncation() {
 fn servfail_replaces_nodata_only_when_isolation_is_the_cause() {
     let mut snapshot = offering();
     isolate(&mut snapshot);
+    snapshot.members[3].status = Status::Dead;
     for (name, kind, code) in [
         ("web.service", Rtype::A, OptRcode::SERVFAIL),
         ("web.service", Rtype::AAAA, OptRcode::SERVFAIL),
         ("v-1.web.service", Rtype::SRV, OptRcode::SERVFAIL),
         ("_web._tcp.service", Rtype::SRV, OptRcode::SERVFAIL),
-        // The IPv4 instances with this tag are suspect, dead or in maintenance.
+        // The IPv4 instances with this tag are dead or in maintenance.
         ("green.web.service", Rtype::A, OptRcode::NOERROR),
         ("web.service", Rtype::TXT, OptRcode::NOERROR),
         ("other.service", Rtype::A, OptRcode::NXDOMAIN),
@@ -625,4 +634,84 @@ fn a_tag_label_accepts_every_separator() {
         let name = format!("{tag}.web.service.rumord.");
         assert_eq!(texts(&offering(), &name, Rtype::A), ["10.0.0.2"]);
     }
+}
+
+#[test]
+fn suspect_members_answer_only_if_no_others_remain() {
+    let mut snapshot = offering();
+    for member in &mut snapshot.members[..3] {
+        member.status = Status::Dead;
+    }
+    assert_eq!(
+        texts(&snapshot, "web.service.rumord.", Rtype::A),
+        ["10.0.0.4"]
+    );
+}
+
+#[test]
+fn member_tags_are_text_records() {
+    let found = texts(&offering(), "n2.node.rumord.", Rtype::TXT);
+    assert_eq!(found, ["\"canary=\"", "\"zone=b\""]);
+}
+
+#[test]
+fn reverse_lookups_answer_only_for_known_addresses() {
+    let v6 = format!("3.{}8.B.D.0.1.0.0.2.ip6.arpa.", "0.".repeat(23));
+    for (name, member) in [("2.0.0.10.IN-ADDR.arpa.", "n2"), (&v6, "n3")] {
+        assert_eq!(
+            texts(&offering(), name, Rtype::PTR),
+            [format!("{member}.node.rumord.")]
+        );
+    }
+    for name in [
+        "9.0.0.10.in-addr.arpa.",
+        "0.10.in-addr.arpa.",
+        "3.ip6.arpa.",
+    ] {
+        assert_eq!(ask(&offering(), name, Rtype::PTR).1, DnsOutcome::Refused);
+    }
+}
+
+#[test]
+fn instances_have_their_own_addresses_and_weights() {
+    let instance = |name, id, port| ServiceInstance::new(name, port).with_id(id);
+    let instances = vec![
+        instance("api", "a", 1).with_weight(7),
+        instance("api", "b", 2)
+            .with_weight(7)
+            .with_health(Health::Warning, ""),
+        instance("api", "c", 3).with_health(Health::Critical, ""),
+        instance("api", "d", 4).with_address("192.0.2.1"),
+        instance("api", "e", 5).with_address("a.example"),
+        instance("sql", "f", 6).with_address("b.example"),
+        instance("sql", "g", 7).with_address("c.example."),
+    ];
+    let metadata = initial_metadata(&Tags::new(), &ServiceSet::new(instances, Vec::new()));
+    let mut snapshot = offering();
+    snapshot.members[0].metadata = Some(Arc::new(metadata.expect("valid")));
+
+    let (response, _) = ask(&snapshot, "api.service.rumord.", Rtype::SRV);
+    let expected = [
+        "1 1 2 n1.node.rumord",
+        "1 1 4 c0000201.addr.rumord",
+        "1 1 5 a.example",
+        "1 7 1 n1.node.rumord",
+    ];
+    assert_eq!(response.texts(), expected);
+    assert_eq!(response.counts(), [4, 0, 3], "two addresses and OPT");
+    let found = |name, kind| texts(&snapshot, name, kind);
+    assert_eq!(
+        found("api.service.rumord.", Rtype::A),
+        ["10.0.0.1", "192.0.2.1"]
+    );
+    assert_eq!(found("c0000201.addr.rumord.", Rtype::A), ["192.0.2.1"]);
+    assert_eq!(
+        found("1.2.0.192.in-addr.arpa.", Rtype::PTR),
+        ["api.service.rumord."]
+    );
+    let alias = found("sql.service.rumord.", Rtype::A);
+    assert!(
+        alias == ["b.example."] || alias == ["c.example."],
+        "{alias:?}"
+    );
 }

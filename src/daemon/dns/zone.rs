@@ -104,10 +104,22 @@ impl Zone {
 
     /// The SRV target for a member: its name if that is a valid host name, otherwise its address.
     pub(super) fn host(&self, member: &NodeName, ip: IpAddr) -> Option<DnsName> {
-        let name = member.as_str();
-        if name.split('.').all(is_host_label) {
-            return self.child(&format!("{name}.{NODE}"));
-        }
+        self.host_name(member.as_str(), NODE)
+            .or_else(|| self.address(ip))
+    }
+
+    /// The PTR target for a service, chosen in the same way.
+    pub(super) fn service(&self, name: &str, ip: IpAddr) -> Option<DnsName> {
+        self.host_name(name, SERVICE).or_else(|| self.address(ip))
+    }
+
+    fn host_name(&self, name: &str, subdomain: &str) -> Option<DnsName> {
+        let valid = name.split('.').all(is_host_label);
+        valid.then(|| self.child(&format!("{name}.{subdomain}")))?
+    }
+
+    /// The name `HEX.addr` of an address.
+    pub(super) fn address(&self, ip: IpAddr) -> Option<DnsName> {
         let hex = match ip {
             IpAddr::V4(v4) => format!("{:08x}", v4.to_bits()),
             IpAddr::V6(v6) => format!("{:032x}", v6.to_bits()),

@@ -4,7 +4,6 @@ use std::io::{self, PipeWriter};
 use std::process::Stdio;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::process::{ChildStdin, Command};
@@ -12,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
-use crate::daemon::process::children::Child;
+use crate::daemon::process::children::{Child, KillOnDrop};
 use crate::daemon::process::supervisor::MANAGER_VARIABLES;
 
 /// How long to wait for the rest of a handler's output after it has exited. Its background jobs can
@@ -46,18 +45,6 @@ pub(super) enum Capture {
     Stdout(usize),
     /// Stdout and stderr, in the order in which they were written.
     Merged(usize),
-}
-
-/// Kills a process group when dropped, unless it is set to `None` first.
-struct KillOnDrop(Option<Pid>);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        if let Some(group) = self.0 {
-            // The group may already be empty.
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-    }
 }
 
 /// Runs `command` and returns the captured output. It must exit with status 0 within `timeout`.

@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::{Duration, SystemTime};
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use percent_encoding::percent_decode_str;
 use ureq::http::header::{AUTHORIZATION, DATE, LOCATION, RETRY_AFTER};
 use ureq::http::uri::Scheme;
 use ureq::http::{HeaderMap, Response, StatusCode, Uri};
@@ -14,6 +11,7 @@ use ureq::{Agent, Body};
 
 use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
 use super::{Call, SIGNATURE_HEADERS, SigningKeys, payload};
+use crate::daemon::checks;
 use crate::daemon::credentials::tls;
 
 /// Upper bound for `Retry-After`, so that one wrong response cannot stop a webhook for days.
@@ -92,11 +90,7 @@ fn client(uri: &Uri, timeout: Duration) -> Result<Agent, Failure> {
 /// Builds the `Authorization` value for credentials in the URL. ureq would not percent-decode them.
 fn basic_auth(uri: &Uri) -> Option<String> {
     let (userinfo, _) = uri.authority()?.as_str().rsplit_once('@')?;
-    let mut credentials: Vec<u8> = percent_decode_str(userinfo).collect();
-    if !userinfo.contains(':') {
-        credentials.push(b':');
-    }
-    Some(format!("Basic {}", BASE64_STANDARD.encode(credentials)))
+    Some(checks::basic_auth(userinfo))
 }
 
 /// Summarises an unsuccessful response in one line.
@@ -166,6 +160,9 @@ mod tests {
     use std::io::Write;
     use std::net::TcpListener;
     use std::thread;
+
+    use base64::Engine;
+    use base64::prelude::BASE64_STANDARD;
 
     use super::*;
 

@@ -123,6 +123,9 @@ pub(super) fn router(app: App) -> Router {
 }
 
 async fn unknown_route(uri: Uri) -> Problem {
+    if let Some(problem) = consul::unsupported(uri.path()) {
+        return problem;
+    }
     let detail = format!(
         "no route matches {:?}; see /openapi.json for the available routes",
         uri.path()

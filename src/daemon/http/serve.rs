@@ -76,6 +76,7 @@ async fn run(
         registry,
         views,
         tables: Arc::default(),
+        responses: Arc::default(),
         blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         working: Arc::default(),

@@ -8,6 +8,8 @@ use std::time::Duration;
 use tokio::sync::{RwLock, Semaphore, watch};
 
 use super::access::{Hosts, Writes};
+#[cfg(feature = "daemon")]
+use super::response_cache::ResponseCache;
 use super::table::cache::TableCache;
 #[cfg(feature = "daemon")]
 use crate::daemon::credentials::Credentials;
@@ -254,6 +256,8 @@ pub(crate) struct App {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
     pub(crate) tables: Arc<TableCache>,
+    #[cfg(feature = "daemon")]
+    pub(crate) responses: Arc<ResponseCache>,
     /// Permits for blocking queries.
     pub(crate) blocked: Arc<Semaphore>,
     /// Permits for event streams.

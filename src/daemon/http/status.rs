@@ -81,6 +81,8 @@ pub(in crate::daemon) fn router<S>(
         registry: super::state::empty_registry(Arc::new(node.clone())),
         views: Arc::default(),
         tables: Arc::default(),
+        #[cfg(feature = "daemon")]
+        responses: Arc::default(),
         blocked: Arc::new(Semaphore::new(BLOCKED_READS_MAX)),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         working: Arc::default(),

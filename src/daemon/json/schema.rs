@@ -2,6 +2,7 @@
 //!
 //! Use one as `#[schema(value_type = schema::Status)]`.
 
+use utoipa::openapi::schema::AnyOfBuilder;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
@@ -65,7 +66,9 @@ schemas! {
     KeySource = one_of(["key-file", "ring"]);
     RejectionReason = one_of(["key", "plain", "no-key"]);
 
-    ConsulCheckId = one_of(["serfHealth", "_node_maintenance"]);
+    ConsulCheckId = AnyOfBuilder::new()
+        .item(one_of(["serfHealth", "_node_maintenance"]))
+        .item(of_type(Type::String));
     ConsulCheckStatus = one_of(["passing", "warning", "critical"]);
     ConsulMemberStatus = of_type(Type::Integer).enum_values(Some([1, 3, 4]));
 }

@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rustix::process::{Pid, RawPid, WaitOptions, getpid, wait};
+use rustix::process::{Pid, RawPid, Signal, WaitOptions, getpid, kill_process_group, wait};
 use tokio::process::{ChildStderr, ChildStdin, Command};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -58,6 +58,18 @@ impl Child {
 impl Drop for Child {
     fn drop(&mut self) {
         statuses().remove(&self.pid.as_raw_pid());
+    }
+}
+
+/// Kills a process group when dropped, unless it is set to `None` first.
+pub(in crate::daemon) struct KillOnDrop(pub(in crate::daemon) Option<Pid>);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        if let Some(group) = self.0 {
+            // The group may already be empty.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
     }
 }
 

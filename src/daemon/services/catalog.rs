@@ -7,9 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::directory::{Decoded, Directory};
-use crate::member::{
-    Availability, Check, Health, Metadata, NodeName, ServiceInstance, Status, Tags,
-};
+use crate::member::{Availability, Check, Health, NodeName, ServiceInstance, Status, Tags};
 use crate::node::{MemberView, Readiness};
 
 /// A view of the members in a snapshot that have not left.
@@ -157,11 +155,6 @@ impl<'a> Host<'a> {
         self.member.maintenance_until.is_some()
     }
 
-    /// `None` for a member that has not been seen since this node restarted.
-    pub(crate) fn metadata(self) -> Option<&'a Metadata> {
-        self.member.metadata.as_deref()
-    }
-
     /// The member's tags, without attributes.
     pub(crate) fn tags(self) -> &'a Tags {
         &self.decoded.tags
@@ -241,3 +234,6 @@ impl Instance<'_> {
             && self.check_health() != Health::Critical
     }
 }
+
+#[cfg(test)]
+pub(in crate::daemon) mod tests;

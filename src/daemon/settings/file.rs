@@ -11,12 +11,12 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, services, suggest, targets};
+use super::{Phase, Profile, consul, services, suggest, targets};
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// Reads and merges `paths` in order. A directory stands for its `*.toml` files.
+/// Reads and merges `paths` in order. A directory stands for its `*.toml` and `*.json` files.
 pub(super) fn read(
     paths: impl IntoIterator<Item = impl AsRef<Path>>,
     phase: Phase,
@@ -24,7 +24,7 @@ pub(super) fn read(
     let mut raw = RawSettings::default();
     for path in paths {
         let path = path.as_ref();
-        let files = expand(path, ".toml").map_err(|error| unreadable(path, &error))?;
+        let files = expand(path, &[".toml", ".json"]).map_err(|error| unreadable(path, &error))?;
         if files.is_empty() {
             let path = path.display();
             raw.warnings
@@ -47,7 +47,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<RawSettings, SettingsErro
 }
 
 /// Lists a directory's files by name. Hidden files, such as editors' lock files, are skipped.
-pub(super) fn expand(path: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
+pub(super) fn expand(path: &Path, suffixes: &[&str]) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.into()]);
     }
@@ -55,7 +55,8 @@ pub(super) fn expand(path: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
-        if name.ends_with(suffix) && !name.starts_with('.') && !entry.path().is_dir() {
+        let wanted = suffixes.iter().any(|suffix| name.ends_with(suffix));
+        if wanted && !name.starts_with('.') && !entry.path().is_dir() {
             files.push(entry.path());
         }
     }
@@ -135,6 +136,9 @@ struct File<'a> {
 impl File<'_> {
     /// Validates the values in line order and merges them into those of earlier files.
     fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
+        if consul::describes(self.text) {
+            return consul::read(self.path, self.text, raw);
+        }
         let table = DeTable::parse(self.text).map_err(|error| self.syntax_error(&error))?;
         let mut entries: Vec<_> = table.get_ref().iter().collect();
         entries.sort_by_key(|(name, _)| name.span().start);

@@ -29,7 +29,7 @@ impl Import {
         let mut options = BTreeMap::new();
         for path in paths {
             let files =
-                file::expand(path, ".json").map_err(|error| file::unreadable(path, &error))?;
+                file::expand(path, &[".json"]).map_err(|error| file::unreadable(path, &error))?;
             if files.is_empty() {
                 let problem = "directory has no *.json files; check the path";
                 return Err(SettingsError::file(path.clone(), problem));

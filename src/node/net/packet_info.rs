@@ -1,6 +1,6 @@
 //! Reads and sets the local address of a datagram (`IP_PKTINFO`, `IPV6_PKTINFO`).
 
-pub(super) use platform::{enable, try_receive, try_send};
+pub(crate) use platform::{enable, try_receive, try_send};
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]
 mod platform {

@@ -1,6 +1,7 @@
 //! Checks the OpenAPI document against live agents: every route, every status that a client can
 //! provoke, each response's media type and schema, and the examples.
 
+mod consul;
 mod document;
 mod wire;
 
@@ -100,6 +101,9 @@ impl Walk {
             "/v1/sd/prometheus",
             "/v1/agent/self",
             "/v1/agent/members",
+            "/v1/status/leader",
+            "/v1/status/peers",
+            "/v1/coordinate/nodes",
             "/v1/catalog/datacenters",
             "/v1/catalog/nodes",
             "/v1/catalog/services",
@@ -113,10 +117,15 @@ impl Walk {
         }
         self.get("/v1/members/{name}", "/v1/members/n2");
         self.get("/v1/members/{name}/explain", "/v1/members/n3/explain");
+        self.get("/v1/coordinate/node/{name}", "/v1/coordinate/node/n1");
         self.get("/v1/ring/{key}", "/v1/ring/user-42?n=2");
         for (route, path) in [
             ("/v1/catalog/service/{name}", "/v1/catalog/service/api"),
             ("/v1/catalog/node/{name}", "/v1/catalog/node/n1"),
+            (
+                "/v1/catalog/node-services/{name}",
+                "/v1/catalog/node-services/n1",
+            ),
             ("/v1/health/service/{name}", "/v1/health/service/api"),
             ("/v1/health/node/{name}", "/v1/health/node/n1"),
             ("/v1/health/checks/{name}", "/v1/health/checks/api"),
@@ -243,15 +252,19 @@ impl Walk {
                             true => "filter=x",
                             false => "nonsense=1",
                         };
-                        let path = match route.starts_with("/page/") {
-                            // Page files ignore the query string.
-                            true => "/page/%ff".to_owned(),
-                            false => format!("{path}?{nonsense}"),
+                        let path = match route.split_once('{') {
+                            // These routes ignore the query string.
+                            Some((prefix, _))
+                                if prefix == "/page/" || prefix.starts_with("/v1/agent/") =>
+                            {
+                                format!("{prefix}%ff")
+                            }
+                            _ => format!("{path}?{nonsense}"),
                         };
                         Request::new(&method, &path).body_of(&plain())
                     }
                     "403" => plain().header("Host", "elsewhere.example"),
-                    "404" if route.contains('{') => {
+                    "404" if route.contains('{') && !consul::needs_valid_input(&route) => {
                         Request::new(&method, &filled(&route, true)).body_of(&plain())
                     }
                     "412" => plain_change(&method, &path).header("If-Match", "\"1-1\""),
@@ -328,9 +341,14 @@ fn filled(route: &str, unknown: bool) -> String {
 
 /// Whether this is a Consul route, which ignores unknown parameters.
 fn is_consul_route(route: &str) -> bool {
-    ["/v1/agent/", "/v1/catalog/", "/v1/health/"]
-        .iter()
-        .any(|prefix| route.starts_with(prefix))
+    [
+        "/v1/agent/",
+        "/v1/catalog/",
+        "/v1/coordinate/",
+        "/v1/health/",
+    ]
+    .iter()
+    .any(|prefix| route.starts_with(prefix))
 }
 
 /// A minimal valid metadata write.
@@ -366,6 +384,7 @@ fn every_response_matches_the_openapi_document() {
     walk.events();
     walk.reads();
     walk.metadata();
+    walk.consul_agent();
     walk.control(&other.gossip);
     walk.assert_complete();
 }

@@ -12,8 +12,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Response, large_cluster, question};
-use crate::daemon::catalog::tests::offering;
 use crate::daemon::dns::{Served, Sockets, serve};
+use crate::daemon::services::Views;
+use crate::daemon::services::catalog::tests::offering;
 use crate::daemon::telemetry::Metrics;
 use crate::node::Snapshot;
 
@@ -37,8 +38,9 @@ async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
     let snapshot = Arc::new(Mutex::new(Arc::new(snapshot)));
     let table = Arc::clone(&snapshot);
     let metrics = Arc::new(Metrics::new());
+    let views = Views::default();
     let served = Served {
-        table: Arc::new(move || table.lock().expect("unpoisoned").clone()),
+        table: Arc::new(move || views.of(table.lock().expect("unpoisoned").clone())),
         zone: "rumord".parse().expect("a zone"),
         metrics: Arc::clone(&metrics),
     };

@@ -74,11 +74,7 @@ impl Parameters {
 
     /// A boolean parameter. It is false if absent, and true if given without a value.
     pub(crate) fn flag(&self, name: &'static str) -> Result<bool, Problem> {
-        match self.one(name)? {
-            Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
-            None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
-            Some(_) => Err(Problem::parameter(name, "expected true or false")),
-        }
+        parse_flag(name, self.one(name)?)
     }
 
     /// The unsigned integer under `name`.
@@ -100,5 +96,14 @@ impl Parameters {
         self.one(name)?
             .map(|text| humantime::parse_duration(text).map_err(refuse))
             .transpose()
+    }
+}
+
+/// Parses the value of the boolean parameter `name`.
+pub(crate) fn parse_flag(name: &str, value: Option<&str>) -> Result<bool, Problem> {
+    match value {
+        Some("" | "1" | "t" | "T" | "true" | "TRUE" | "True") => Ok(true),
+        None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
+        Some(_) => Err(Problem::parameter(name, "expected true or false")),
     }
 }

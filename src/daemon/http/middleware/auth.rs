@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use axum::extract::Request;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::{Query, Request};
+use axum::http::{StatusCode, header};
 
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
@@ -18,6 +18,7 @@ use crate::daemon::telemetry::Refusal;
 /// Challenges for a missing and an invalid token (RFC 6750).
 const CHALLENGE: &str = "Bearer realm=\"rumord\"";
 const WRONG_CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"invalid_token\"";
+const CONSUL_TOKEN: &str = "x-consul-token";
 
 /// Adds the [`Principal`] to `request`. Fails if required credentials are missing or invalid.
 pub(crate) fn authenticate(
@@ -27,23 +28,26 @@ pub(crate) fn authenticate(
     let state = request.extensions().get::<Arc<ConnectionState>>();
     let certified = state.and_then(|state| state.principal().map(str::to_owned));
     let principal = match credentials.tokens() {
-        Some(tokens) => by_token(&tokens, request.headers(), certified)?,
+        Some(tokens) => by_token(&tokens, request, certified)?,
         None if credentials.takes_certificates() => certified.ok_or_else(no_certificate)?,
         None => String::new(),
     };
     // Remove the token so that no handler can leak it.
     request.headers_mut().remove(header::AUTHORIZATION);
+    request.headers_mut().remove(CONSUL_TOKEN);
     request.extensions_mut().insert(Principal(principal));
     Ok(())
 }
 
 fn by_token(
     tokens: &Tokens,
-    headers: &HeaderMap,
+    request: &Request,
     certified: Option<String>,
 ) -> Result<String, (Refusal, Problem)> {
-    let mut shown = headers.get_all(header::AUTHORIZATION).iter();
+    let consul_token = consul_token(request);
+    let mut shown = request.headers().get_all(header::AUTHORIZATION).iter();
     let token = match (shown.next(), shown.next(), certified) {
+        (None, _, _) if consul_token.is_some() => consul_token.as_deref(),
         (None, _, Some(certified)) => return Ok(certified),
         (None, _, None) => return Err(no_token()),
         (Some(header), None, _) => bearer(header.as_bytes()),
@@ -51,6 +55,21 @@ fn by_token(
     };
     let principal = token.and_then(|token| tokens.principal_of(token));
     principal.map(str::to_owned).ok_or_else(wrong_token)
+}
+
+/// The token in `X-Consul-Token`, or on Consul's routes in the `token` parameter of older clients.
+fn consul_token(request: &Request) -> Option<Vec<u8>> {
+    let in_query = || {
+        let uri = Some(request.uri()).filter(|uri| uri.path().starts_with("/v1/agent/"))?;
+        let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
+        let (_, token) = pairs.into_iter().find(|(name, _)| name == "token")?;
+        Some(token.into_bytes())
+    };
+    let header = request.headers().get(CONSUL_TOKEN);
+    let token = header
+        .map(|value| value.as_bytes().to_vec())
+        .or_else(in_query);
+    token.filter(|token| !token.is_empty())
 }
 
 /// The token of `Bearer TOKEN`; the scheme's case does not matter.

@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::api::{Answer, Api, SOON};
-use crate::daemon::catalog::tests::{isolate, offering, service};
 use crate::daemon::http::Writes;
 use crate::daemon::http::server::connection::Listener;
+use crate::daemon::services::catalog::tests::{isolate, offering, service};
 use crate::member::Status;
 use crate::node::{Readiness, Snapshot};
 
@@ -86,7 +86,9 @@ async fn this_agent_and_the_members_have_the_promised_shape() {
     assert_eq!(
         members[2],
         json!({"Name": "n3", "Addr": "2001:db8::3", "Port": 7480,
-            "Tags": {"canary": "", "zone": "b"}, "Status": 1,
+            "Tags": {"canary": "", "zone": "b", "role": "node", "dc": "default",
+                "build": "rumord", "vsn": "1"},
+            "Status": 1,
             "ProtocolMin": 1, "ProtocolMax": 1, "ProtocolCur": 1,
             "DelegateMin": 1, "DelegateMax": 1, "DelegateCur": 1})
     );
@@ -143,7 +145,8 @@ async fn health_follows_status_and_maintenance() {
         all[5]["Checks"][1],
         json!({"Node": "n7", "CheckID": "_node_maintenance", "Name": "Node Maintenance Mode",
             "Status": "critical", "Notes": "a new disk", "Output": "in maintenance",
-            "ServiceID": "", "ServiceName": "", "ServiceTags": [], "Type": "", "Definition": {},
+            "ServiceID": "", "ServiceName": "", "ServiceTags": [], "Type": "maintenance",
+            "Definition": {},
             "CreateIndex": 1_764_516_000, "ModifyIndex": 1_764_516_000})
     );
     assert_eq!(all[0]["Service"]["Service"], "web");
@@ -187,7 +190,13 @@ async fn filters_narrow_and_near_sorts() {
         ("node-meta=zone:c", vec!["n2"]),
         ("node-meta=zone:b&passing", vec!["n1", "n3"]),
         ("near=_agent&passing", vec!["n1", "n3", "n2"]),
-        ("near=n2&passing", vec!["n1", "n2", "n3"]),
+        ("near=n2&passing", vec!["n2", "n1", "n3"]),
+        ("near=nobody&passing", vec!["n1", "n2", "n3"]),
+        ("tag=v:1", vec!["n2"]),
+        ("filter=Node.Meta.zone==c", vec!["n2"]),
+        // A suspect member is offered only when the filter leaves no other.
+        ("filter=Node.Node+matches+%22n[345]%22&passing", vec!["n3"]),
+        ("filter=Node.Node+matches+%22n[45]%22&passing", vec!["n4"]),
     ] {
         let answer = api.get(&format!("/v1/health/service/web?{query}")).await;
         assert_eq!(each(&answer.json(), "/Node/Node"), expected, "{query}");
@@ -196,6 +205,13 @@ async fn filters_narrow_and_near_sorts() {
     assert_eq!(each(&nodes, "/Node"), ["n2"]);
     let services = api.get("/v1/catalog/services?node-meta=zone:c").await;
     assert_eq!(services.json(), json!({"Web": ["v=1"]}));
+    let filtered = api
+        .get("/v1/catalog/services?filter=NodeMeta.zone==c")
+        .await;
+    assert_eq!(filtered.json(), services.json());
+    api.get("/v1/catalog/services?filter=Zone==c")
+        .await
+        .problem(400);
     let filter = api.get("/v1/health/service/web?filter=x%20in%20y").await;
     assert!(filter.problem(400).contains("\"filter\""));
     let elsewhere = api.get("/v1/catalog/services?dc=dc9").await;
@@ -205,6 +221,7 @@ async fn filters_narrow_and_near_sorts() {
 #[tokio::test]
 async fn an_unready_node_serves_no_catalog() {
     let api = serve().await;
+    assert_eq!(api.get("/v1/status/leader").await.json(), "10.0.0.1:7480");
     api.node
         .change(|shown| shown.node.readiness = Readiness::Joining);
     for path in [
@@ -215,6 +232,7 @@ async fn an_unready_node_serves_no_catalog() {
         api.get(path).await.problem(503);
     }
     assert_eq!(api.get("/v1/agent/self").await.status, 200);
+    assert_eq!(api.get("/v1/status/leader").await.json(), "");
 }
 
 /// Waits until a reader is blocked.
@@ -342,6 +360,7 @@ async fn a_list_emptied_by_isolation_is_an_error() {
     let api = serve().await;
     api.node.change(|shown| {
         isolate(shown);
+        shown.members[3].status = Status::Dead;
         shown.members[0].metadata = None;
     });
     for path in [
@@ -365,9 +384,20 @@ async fn a_list_emptied_by_isolation_is_an_error() {
 #[tokio::test]
 async fn isolation_ends_a_blocking_query_with_an_error() {
     let api = serve().await;
+    api.node
+        .change(|shown| shown.members[3].status = Status::Dead);
     let path = "/v1/health/service/web?passing";
     let answer = while_blocked(&api, path, || api.node.change(isolate)).await;
     answer.problem(503);
     let local = api.get("/v1/health/service/db?passing").await.json();
     assert_eq!(each(&local, "/Node/Node"), ["n1"]);
+}
+
+#[tokio::test]
+async fn key_value_and_session_routes_explain_their_absence() {
+    let api = serve().await;
+    for path in ["/v1/kv/?recurse", "/v1/kv/a/b?index=1", "/v1/session/list"] {
+        assert!(api.get(path).await.problem(501).contains("consensus"));
+    }
+    api.get("/v1/kvetch").await.problem(404);
 }

@@ -1,4 +1,4 @@
-//! The JSON of the Consul-compatible routes. No list is ever null.
+//! Nodes, services and checks in Consul's JSON format. No list is ever null.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,18 +6,17 @@ use std::net::IpAddr;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::daemon::catalog::{Catalog, Health, Host, Instance, tag};
 use crate::daemon::json::schema;
-use crate::member::{NodeId, Service, Status, Tags};
+use crate::daemon::services::catalog::{Catalog, Host, Instance};
+use crate::member::{Check, Health, NodeId, ServiceInstance, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
-/// The id and name of Consul's membership check.
-const MEMBERSHIP_CHECK: (&str, &str) = ("serfHealth", "Serf Health Status");
-/// The id and name of Consul's maintenance check.
-const MAINTENANCE_CHECK: (&str, &str) = ("_node_maintenance", "Node Maintenance Mode");
+/// The type of maintenance checks.
+pub(super) const MAINTENANCE: &str = "maintenance";
+const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
 
 type Addresses = BTreeMap<&'static str, String>;
-type EmptyObject = BTreeMap<&'static str, &'static str>;
+pub(super) type EmptyObject = BTreeMap<&'static str, &'static str>;
 
 /// A catalog node.
 #[derive(Serialize, ToSchema)]
@@ -50,15 +49,18 @@ struct IndexesJson {
     modify_index: u64,
 }
 
-/// A service instance.
+/// A service instance as it was registered.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
-#[schema(as = ConsulService)]
-pub(super) struct ServiceJson<'a> {
+#[schema(as = ConsulLocalService)]
+pub(super) struct LocalServiceJson<'a> {
+    #[schema(value_type = schema::AlwaysEmpty)]
+    kind: &'static str,
     #[serde(rename = "ID")]
-    id: &'a str,
+    pub(super) id: &'a str,
     service: &'a str,
-    tags: Vec<String>,
+    tags: &'a [String],
+    /// Without an address of its own, the node's address; below `/v1/agent`, an empty string.
     address: String,
     #[schema(value_type = Object)]
     tagged_addresses: EmptyObject,
@@ -66,8 +68,16 @@ pub(super) struct ServiceJson<'a> {
     meta: &'a Tags,
     port: u16,
     weights: WeightsJson,
-    #[schema(value_type = schema::AlwaysFalse)]
     enable_tag_override: bool,
+}
+
+/// A service instance in the catalog.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulService)]
+pub(super) struct ServiceJson<'a> {
+    #[serde(flatten)]
+    definition: LocalServiceJson<'a>,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
@@ -92,7 +102,7 @@ pub(super) struct CatalogServiceJson<'a> {
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
-    service_tags: Vec<String>,
+    service_tags: &'a [String],
     service_address: String,
     #[schema(value_type = Object)]
     service_tagged_addresses: EmptyObject,
@@ -100,19 +110,18 @@ pub(super) struct CatalogServiceJson<'a> {
     #[schema(value_type = schema::Tags)]
     service_meta: &'a Tags,
     service_port: u16,
-    #[schema(value_type = schema::AlwaysFalse)]
     service_enable_tag_override: bool,
     #[serde(flatten)]
     indexes: IndexesJson,
 }
 
-/// DNS weights, which are always 1.
+/// Load-balancing weights, by the state of the checks.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "PascalCase")]
 #[schema(as = ConsulWeights)]
 struct WeightsJson {
-    passing: u8,
-    warning: u8,
+    passing: u16,
+    warning: u16,
 }
 
 /// A node with its services.
@@ -122,6 +131,17 @@ struct WeightsJson {
 pub(super) struct NodeEntryJson<'a> {
     node: NodeJson<'a>,
     services: BTreeMap<&'a str, ServiceJson<'a>>,
+}
+
+/// A node with a list of its services.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulNodeServices)]
+pub(super) struct NodeServicesJson<'a> {
+    /// Null if the node is unknown.
+    #[schema(required)]
+    pub(super) node: Option<NodeJson<'a>>,
+    pub(super) services: Vec<ServiceJson<'a>>,
 }
 
 /// A service instance with its node and checks.
@@ -144,75 +164,21 @@ pub(super) struct CheckJson<'a> {
     /// `_node_maintenance` exists, and is critical, during maintenance.
     #[serde(rename = "CheckID")]
     #[schema(value_type = schema::ConsulCheckId)]
-    check_id: &'static str,
-    name: &'static str,
+    pub(super) check_id: &'a str,
+    name: &'a str,
     #[schema(value_type = schema::ConsulCheckStatus)]
-    pub(super) status: &'static str,
+    pub(super) status: Health,
     notes: &'a str,
-    output: &'static str,
+    output: &'a str,
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     service_name: &'a str,
-    service_tags: Vec<String>,
-    r#type: &'static str,
+    service_tags: &'a [String],
+    pub(super) r#type: &'a str,
     #[schema(value_type = Object)]
     definition: EmptyObject,
     #[serde(flatten)]
     indexes: IndexesJson,
-}
-
-/// A member of the gossip pool.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schema(as = ConsulMember)]
-pub(super) struct MemberJson<'a> {
-    name: &'a str,
-    addr: String,
-    /// The gossip port.
-    port: u16,
-    #[schema(value_type = schema::Tags)]
-    tags: Tags,
-    /// 1 for alive or suspect, 3 for left, 4 for dead.
-    #[schema(value_type = schema::ConsulMemberStatus)]
-    status: u8,
-    protocol_min: u8,
-    protocol_max: u8,
-    protocol_cur: u8,
-    delegate_min: u8,
-    delegate_max: u8,
-    delegate_cur: u8,
-}
-
-/// This node.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schema(as = ConsulSelf)]
-pub(super) struct SelfJson<'a> {
-    config: ConfigJson<'a>,
-    #[schema(value_type = Object)]
-    coord: EmptyObject,
-    #[schema(required)]
-    member: Option<MemberJson<'a>>,
-    #[schema(value_type = schema::Tags)]
-    meta: Tags,
-    #[schema(value_type = Object)]
-    stats: EmptyObject,
-}
-
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "PascalCase")]
-#[schema(as = ConsulConfig)]
-struct ConfigJson<'a> {
-    /// The cluster name.
-    datacenter: &'a str,
-    primary_datacenter: &'a str,
-    node_name: &'a str,
-    #[serde(rename = "NodeID")]
-    node_id: String,
-    revision: &'static str,
-    #[schema(value_type = schema::AlwaysFalse)]
-    server: bool,
-    version: &'static str,
 }
 
 impl<'a> NodeJson<'a> {
@@ -224,16 +190,19 @@ impl<'a> NodeJson<'a> {
             datacenter: catalog.cluster,
             tagged_addresses: tagged(host.ip),
             meta: host.tags(),
-            indexes: IndexesJson::new(host),
+            indexes: IndexesJson::new(host.member),
         }
     }
 }
 
 impl IndexesJson {
-    fn new(host: Host<'_>) -> Self {
-        let generation = host.member.generation.0;
-        let version = host.metadata().map_or(0, |metadata| metadata.version);
-        let refuted = host.member.incarnation.0;
+    fn new(member: &MemberView) -> Self {
+        let generation = member.generation.0;
+        let version = member
+            .metadata
+            .as_ref()
+            .map_or(0, |metadata| metadata.version);
+        let refuted = member.incarnation.0;
         IndexesJson {
             create_index: generation,
             modify_index: generation
@@ -244,31 +213,46 @@ impl IndexesJson {
 }
 
 impl WeightsJson {
-    const EQUAL: WeightsJson = WeightsJson {
-        passing: 1,
-        warning: 1,
-    };
+    fn new(service: &ServiceInstance) -> Self {
+        WeightsJson {
+            passing: service.weight,
+            warning: service.warning_weight,
+        }
+    }
+}
+
+impl<'a> LocalServiceJson<'a> {
+    pub(super) fn new(service: &'a ServiceInstance) -> Self {
+        LocalServiceJson {
+            kind: "",
+            id: &service.id,
+            service: &service.name,
+            tags: &service.tags,
+            address: service.address.clone().unwrap_or_default(),
+            tagged_addresses: EmptyObject::new(),
+            meta: &service.meta,
+            port: service.port,
+            weights: WeightsJson::new(service),
+            enable_tag_override: service.enable_tag_override,
+        }
+    }
 }
 
 impl<'a> ServiceJson<'a> {
-    fn new(Instance { host, service }: Instance<'a>) -> Self {
+    pub(super) fn new(instance: Instance<'a>) -> Self {
         ServiceJson {
-            id: service.name.as_str(),
-            service: service.name.as_str(),
-            tags: texts(service),
-            address: host.ip.to_string(),
-            tagged_addresses: EmptyObject::new(),
-            meta: &service.tags,
-            port: service.port,
-            weights: WeightsJson::EQUAL,
-            enable_tag_override: false,
-            indexes: IndexesJson::new(host),
+            definition: LocalServiceJson {
+                address: instance.address(),
+                ..LocalServiceJson::new(instance.service)
+            },
+            indexes: IndexesJson::new(instance.host.member),
         }
     }
 }
 
 impl<'a> CatalogServiceJson<'a> {
-    pub(super) fn new(catalog: Catalog<'a>, Instance { host, service }: Instance<'a>) -> Self {
+    pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
+        let Instance { host, service } = instance;
         CatalogServiceJson {
             id: uuid(host.member.node_id),
             node: host.member.name.as_str(),
@@ -277,44 +261,76 @@ impl<'a> CatalogServiceJson<'a> {
             tagged_addresses: tagged(host.ip),
             node_meta: host.tags(),
             service_kind: "",
-            service_id: service.name.as_str(),
-            service_name: service.name.as_str(),
-            service_tags: texts(service),
-            service_address: host.ip.to_string(),
+            service_id: &service.id,
+            service_name: &service.name,
+            service_tags: &service.tags,
+            service_address: instance.address(),
             service_tagged_addresses: EmptyObject::new(),
-            service_weights: WeightsJson::EQUAL,
-            service_meta: &service.tags,
+            service_weights: WeightsJson::new(service),
+            service_meta: &service.meta,
             service_port: service.port,
-            service_enable_tag_override: false,
-            indexes: IndexesJson::new(host),
+            service_enable_tag_override: service.enable_tag_override,
+            indexes: IndexesJson::new(host.member),
         }
     }
 }
 
 impl<'a> NodeEntryJson<'a> {
-    pub(super) fn new(catalog: Catalog<'a>, host: Host<'a>) -> Self {
-        let service = |one: Instance<'a>| (one.service.name.as_str(), ServiceJson::new(one));
-        NodeEntryJson {
-            node: NodeJson::new(catalog, host),
-            services: host.instances().map(service).collect(),
-        }
+    pub(super) fn new(list: NodeServicesJson<'a>) -> Option<Self> {
+        let services = list.services.into_iter();
+        Some(NodeEntryJson {
+            node: list.node?,
+            services: services.map(|one| (one.definition.id, one)).collect(),
+        })
     }
 }
 
 impl<'a> HealthEntry<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
+        let own = CheckJson::of_service(instance.host.member, instance.service);
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
             service: ServiceJson::new(instance),
-            checks: CheckJson::of_host(instance.host),
+            checks: CheckJson::of_host(instance.host).chain(own).collect(),
         }
     }
 }
 
 impl<'a> CheckJson<'a> {
-    /// A member's membership check, and its maintenance check if any.
-    pub(super) fn of_host(host: Host<'a>) -> Vec<Self> {
-        let (status, output) = match host.member.status {
+    /// The checks of a member and of all its instances.
+    pub(super) fn all(host: Host<'a>) -> impl Iterator<Item = Self> {
+        let own = |one: Instance<'a>| Self::of_service(one.host.member, one.service);
+        Self::of_host(host).chain(host.instances().flat_map(own))
+    }
+
+    /// An instance's checks. If it has none, its member's checks are attributed to it.
+    pub(super) fn own_or_inherited(Instance { host, service }: Instance<'a>) -> Vec<Self> {
+        if service.checks.is_empty() {
+            return Self::of_host(host)
+                .map(|check| check.for_service(service))
+                .collect();
+        }
+        Self::of_service(host.member, service).collect()
+    }
+
+    /// This node's checks and those of `services`, without `serfHealth`.
+    pub(super) fn local(
+        snapshot: &'a Snapshot,
+        node_checks: &'a [Check],
+        services: &'a [ServiceInstance],
+    ) -> Vec<Self> {
+        let Some(member) = snapshot.members.iter().find(|member| member.local) else {
+            return Vec::new();
+        };
+        let own = services
+            .iter()
+            .flat_map(|one| Self::of_service(member, one));
+        Self::of_node(member, node_checks).chain(own).collect()
+    }
+
+    /// `serfHealth`, followed by the node checks.
+    fn of_host(host: Host<'a>) -> impl Iterator<Item = Self> {
+        let (status, output) = match host.status {
             Status::Alive => (Health::Passing, "alive"),
             Status::Suspect => (Health::Warning, "suspected of being dead"),
             Status::Dead if host.member.isolated_verdict => {
@@ -323,92 +339,80 @@ impl<'a> CheckJson<'a> {
             Status::Dead => (Health::Critical, "dead"),
             Status::Left => (Health::Critical, "has left"),
         };
-        let membership = Self::new(host, MEMBERSHIP_CHECK, status, output);
-        let lease = host.metadata().and_then(|it| it.maintenance.as_ref());
-        let maintenance = host.is_in_maintenance().then(|| CheckJson {
+        let membership = CheckJson {
+            output,
+            ..Self::new(host.member, "serfHealth", "Serf Health Status", status)
+        };
+        std::iter::once(membership).chain(Self::of_node(host.member, host.checks()))
+    }
+
+    /// The node checks. A maintenance window appears as Consul's maintenance check.
+    fn of_node(member: &'a MemberView, checks: &'a [Check]) -> impl Iterator<Item = Self> {
+        let lease = member
+            .metadata
+            .as_ref()
+            .and_then(|it| it.maintenance.as_ref());
+        let listed = checks.iter().any(|check| check.id == NODE_MAINTENANCE_ID);
+        let window = (member.maintenance_until.is_some() && !listed).then(|| CheckJson {
             notes: lease.map_or("", |lease| &lease.reason),
-            ..Self::new(host, MAINTENANCE_CHECK, Health::Critical, "in maintenance")
+            output: "in maintenance",
+            r#type: MAINTENANCE,
+            ..Self::new(
+                member,
+                NODE_MAINTENANCE_ID,
+                "Node Maintenance Mode",
+                Health::Critical,
+            )
         });
-        [membership].into_iter().chain(maintenance).collect()
+        let checks = checks
+            .iter()
+            .map(move |check| Self::registered(member, check));
+        window.into_iter().chain(checks)
     }
 
-    /// The member's checks, attributed to one of its services.
-    pub(super) fn of_instance(Instance { host, service }: Instance<'a>) -> Vec<Self> {
-        let mut checks = Self::of_host(host);
-        for check in &mut checks {
-            check.service_id = service.name.as_str();
-            check.service_name = service.name.as_str();
-            check.service_tags = texts(service);
-        }
-        checks
+    fn of_service(
+        member: &'a MemberView,
+        service: &'a ServiceInstance,
+    ) -> impl Iterator<Item = Self> {
+        let checks = service.checks.iter();
+        checks.map(move |check| Self::registered(member, check).for_service(service))
     }
 
-    fn new(
-        host: Host<'a>,
-        (check_id, name): (&'static str, &'static str),
-        status: Health,
-        output: &'static str,
-    ) -> Self {
+    fn for_service(self, service: &'a ServiceInstance) -> Self {
         CheckJson {
-            node: host.member.name.as_str(),
+            service_id: &service.id,
+            service_name: &service.name,
+            service_tags: &service.tags,
+            ..self
+        }
+    }
+
+    fn registered(member: &'a MemberView, check: &'a Check) -> Self {
+        CheckJson {
+            notes: &check.notes,
+            output: &check.output,
+            r#type: match check.kind.as_str() {
+                "command" => "script",
+                kind => kind,
+            },
+            ..Self::new(member, &check.id, &check.name, check.status)
+        }
+    }
+
+    fn new(member: &'a MemberView, check_id: &'a str, name: &'a str, status: Health) -> Self {
+        CheckJson {
+            node: member.name.as_str(),
             check_id,
             name,
-            status: status.as_str(),
+            status,
             notes: "",
-            output,
+            output: "",
             service_id: "",
             service_name: "",
-            service_tags: Vec::new(),
+            service_tags: &[],
             r#type: "",
             definition: EmptyObject::new(),
-            indexes: IndexesJson::new(host),
-        }
-    }
-}
-
-impl<'a> MemberJson<'a> {
-    pub(super) fn new(member: &'a MemberView) -> Self {
-        let metadata = member.metadata.as_deref();
-        let wire = metadata.map_or((0, 0), |metadata| (metadata.wire.min, metadata.wire.max));
-        let address = member.address;
-        MemberJson {
-            name: member.name.as_str(),
-            addr: address.map_or(String::new(), |it| it.ip().to_canonical().to_string()),
-            port: address.map_or(0, |address| address.port()),
-            tags: metadata.map_or(Tags::new(), |metadata| metadata.tags.clone()),
-            status: match member.status {
-                Status::Alive | Status::Suspect => 1,
-                Status::Left => 3,
-                Status::Dead => 4,
-            },
-            protocol_min: wire.0,
-            protocol_max: wire.1,
-            protocol_cur: wire.1,
-            delegate_min: wire.0,
-            delegate_max: wire.1,
-            delegate_cur: wire.1,
-        }
-    }
-}
-
-impl<'a> SelfJson<'a> {
-    pub(super) fn new(snapshot: &'a Snapshot) -> Self {
-        let own = snapshot.members.iter().find(|member| member.local);
-        let metadata = own.and_then(|member| member.metadata.as_deref());
-        SelfJson {
-            config: ConfigJson {
-                datacenter: &snapshot.cluster,
-                primary_datacenter: &snapshot.cluster,
-                node_name: snapshot.local.as_str(),
-                node_id: uuid(snapshot.node.node_id),
-                revision: "",
-                server: false,
-                version: env!("CARGO_PKG_VERSION"),
-            },
-            coord: EmptyObject::new(),
-            member: own.map(MemberJson::new),
-            meta: metadata.map_or(Tags::new(), |metadata| metadata.tags.clone()),
-            stats: EmptyObject::new(),
+            indexes: IndexesJson::new(member),
         }
     }
 }
@@ -422,14 +426,8 @@ fn tagged(ip: IpAddr) -> Addresses {
     names.map(|name| (name, ip.to_string())).into()
 }
 
-/// A service's tags as Consul-style strings.
-fn texts(service: &Service) -> Vec<String> {
-    let tags = service.tags.iter();
-    tags.map(|(key, value)| tag(key, value, '=')).collect()
-}
-
 /// Formats a 64-bit node id as a UUID.
-fn uuid(id: NodeId) -> String {
+pub(super) fn uuid(id: NodeId) -> String {
     let (high, low) = (id.0 >> 48, id.0 & 0xffff_ffff_ffff);
     format!("00000000-0000-0000-{high:04x}-{low:012x}")
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use serde::Serialize;
 
-use crate::daemon::catalog::{Catalog, Host};
-use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::extract::values::split_tag;
+use super::filter::Filter;
+use crate::daemon::http::extract::query::{Parameters, parse_flag};
 use crate::daemon::http::problem::Problem;
-use crate::member::{NodeName, Service};
+use crate::daemon::services::catalog::Host;
+use crate::member::ServiceInstance;
 use crate::node::Snapshot;
 
 /// The default `wait` of a blocking query.
@@ -17,11 +18,8 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// Waits are extended by up to 1/16, so that clients do not all return at once.
 const JITTER_SHARE: u32 = 16;
-/// Means this node in `near`.
-const NEAR_AGENT: &str = "_agent";
 /// Unsupported parameters that would change the result, each with its accepted default.
-const UNSUPPORTED: [(&str, &str); 6] = [
-    ("filter", ""),
+const UNSUPPORTED: [(&str, &str); 5] = [
     ("ns", "default"),
     ("partition", "default"),
     ("peer", ""),
@@ -39,8 +37,9 @@ pub(crate) struct ConsulQuery {
     /// Required service tags, ignoring case.
     tags: Vec<String>,
     /// Required member tags.
-    meta: Vec<(String, String)>,
-    near: Option<String>,
+    meta: Vec<String>,
+    pub(super) near: Option<String>,
+    filter: Option<Filter>,
 }
 
 impl ConsulQuery {
@@ -48,8 +47,8 @@ impl ConsulQuery {
     /// Consistency options such as `stale` are ignored too.
     pub(super) fn of(query: &Parameters, snapshot: &Snapshot) -> Result<Self, Problem> {
         let cluster = &snapshot.cluster;
-        match query.one("dc")? {
-            Some(dc) if !dc.is_empty() && !dc.eq_ignore_ascii_case(cluster) => {
+        match first(query, "dc") {
+            Some(dc) if !dc.eq_ignore_ascii_case(cluster) => {
                 let detail =
                     format!("No path to datacenter {dc:?}; the only datacenter is {cluster:?}");
                 Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail))
@@ -61,20 +60,27 @@ impl ConsulQuery {
     /// Parses a query without checking its datacenter.
     pub(crate) fn read(query: &Parameters) -> Result<Self, Problem> {
         for (name, harmless) in UNSUPPORTED {
-            let given = query.one(name)?.unwrap_or_default();
-            if !given.is_empty() && given != harmless {
+            if first(query, name).is_some_and(|given| given != harmless) {
                 let remedy = "not supported; omit it and filter the response in the client";
                 return Err(Problem::parameter(name, remedy));
             }
         }
-        let wait = query.duration("wait")?.unwrap_or(WAIT_DEFAULT);
+        let duration = "expected a duration with a unit, such as 500ms, 30s or 5m";
+        let wait = parse(query, "wait", |text| {
+            humantime::parse_duration(text).map_err(|_| duration)
+        })?;
+        let integer = "expected an integer from 0 to 2^64 - 1";
+        let after = parse(query, "index", |text| {
+            text.parse::<u64>().map_err(|_| integer)
+        })?;
         Ok(ConsulQuery {
-            after: query.integer("index")?.unwrap_or(0),
-            wait: wait.min(WAIT_MAX),
-            passing: query.flag("passing")?,
+            after: after.unwrap_or(0),
+            wait: wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX),
+            passing: parse_flag("passing", query.all("passing").next())?,
             tags: query.all("tag").map(str::to_owned).collect(),
-            meta: query.all("node-meta").map(pair).collect::<Result<_, _>>()?,
-            near: query.one("near")?.map(str::to_owned),
+            meta: query.all("node-meta").map(str::to_owned).collect(),
+            near: first(query, "near").map(str::to_owned),
+            filter: parse(query, "filter", Filter::parse)?,
         })
     }
 
@@ -86,48 +92,65 @@ impl ConsulQuery {
 
     /// Whether `host` has the required tags.
     pub(super) fn keeps(&self, host: Host<'_>) -> bool {
-        let tags = host.tags();
-        let held = |(key, value): &(String, String)| tags.get(key) == Some(value);
-        self.meta.iter().all(held)
+        let held =
+            |(key, value): (&str, &str)| host.tags().get(key).is_some_and(|own| own == value);
+        self.meta.iter().all(|wanted| splits(wanted).any(held))
     }
 
     /// Whether `service` has the required tags.
-    pub(super) fn keeps_service(&self, service: &Service) -> bool {
-        let held = |wanted: &String| {
-            let (key, value) = split_tag(wanted);
-            service.tags.iter().any(|tag| {
-                tag.0.eq_ignore_ascii_case(key)
-                    && tag.1.eq_ignore_ascii_case(value.unwrap_or_default())
-            })
+    pub(super) fn keeps_service(&self, service: &ServiceInstance) -> bool {
+        let held = |(key, value): (&str, &str)| {
+            let mut tags = service.tag_pairs();
+            tags.any(|tag| tag.0.eq_ignore_ascii_case(key) && tag.1.eq_ignore_ascii_case(value))
         };
-        self.tags.iter().all(held)
+        self.tags.iter().all(|wanted| splits(wanted).any(held))
     }
 
-    /// Sorts by distance if `near` names this node. Distances between other nodes are unknown.
-    pub(super) fn sort_by_distance<T>(
-        &self,
-        catalog: Catalog<'_>,
-        found: &mut [T],
-        host: impl Fn(&T) -> Host<'_>,
-    ) {
-        let here = |near: &String| {
-            near == NEAR_AGENT
-                || NodeName::shorten(near).is_ok_and(|name| name.hash() == catalog.local.hash())
+    /// Whether an item passes `filter`. The item is built only if there is a filter.
+    pub(super) fn accepts<T: Serialize>(&self, item: impl FnOnce() -> T) -> Result<bool, Problem> {
+        let Some(filter) = &self.filter else {
+            return Ok(true);
         };
-        if self.near.as_ref().is_some_and(here) {
-            found.sort_by(|one, other| host(one).compare_distance(&host(other)));
+        let accepted = filter.accepts(&serde_json::to_value(item())?);
+        accepted.map_err(|problem| Problem::parameter("filter", &problem))
+    }
+
+    /// The items that pass `filter`.
+    pub(super) fn select<T: Serialize>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+    ) -> Result<Vec<T>, Problem> {
+        let mut selected = Vec::new();
+        for item in items {
+            if self.accepts(|| &item)? {
+                selected.push(item);
+            }
         }
+        Ok(selected)
     }
 }
 
-fn pair(text: &str) -> Result<(String, String), Problem> {
-    let (key, Some(value)) = split_tag(text) else {
-        return Err(Problem::parameter(
-            "node-meta",
-            "expected KEY=VALUE or KEY:VALUE",
-        ));
-    };
-    Ok((key.to_owned(), value.to_owned()))
+/// Every reading of `text` as `KEY=VALUE`, `KEY:VALUE` or a key with an empty value. Keys and
+/// values can both contain colons.
+fn splits(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = text
+        .match_indices(['=', ':'])
+        .map(|(at, _)| (&text[..at], &text[at + 1..]));
+    pairs.chain([(text, "")])
+}
+
+/// As in Consul, the first value of a parameter counts, and an empty one is absent.
+fn first<'a>(query: &'a Parameters, name: &'static str) -> Option<&'a str> {
+    query.all(name).next().filter(|text| !text.is_empty())
+}
+
+fn parse<T, E: AsRef<str>>(
+    query: &Parameters,
+    name: &'static str,
+    parser: impl Fn(&str) -> Result<T, E>,
+) -> Result<Option<T>, Problem> {
+    let parsed = first(query, name).map(parser).transpose();
+    parsed.map_err(|remedy| Problem::parameter(name, remedy.as_ref()))
 }
 
 #[cfg(test)]
@@ -160,23 +183,22 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_filters_are_rejected_and_other_parameters_ignored() {
+    fn invalid_values_are_rejected_and_unknown_parameters_ignored() {
         for good in [
             "stale&consistent=&cached&token=x&pretty&ns=default&filter=&partition=",
             "passing=1&tag=a&tag=b&node-meta=zone:a&near=_agent&max-age=5",
+            "index=&wait=&passing&passing=1&node-meta=zone&near=a&near=b",
         ] {
             assert!(read(good).is_ok(), "{good}");
         }
         for bad in [
-            "filter=Service.Tags%20contains%20x",
+            "filter=Service.Tags%20contains",
             "ns=team",
             "partition=other",
             "peer=x",
             "passing=maybe",
             "index=-1",
             "wait=5",
-            "node-meta=zone",
-            "near=a&near=b",
         ] {
             assert!(read(bad).is_err(), "{bad}");
         }

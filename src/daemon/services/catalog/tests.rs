@@ -5,7 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use super::*;
 use crate::daemon::http::tests::snapshot;
-use crate::member::{Attribute, Lease};
+use crate::daemon::services::{View, Views};
+use crate::member::{Attribute, Lease, Metadata, Service};
+use crate::node::Snapshot;
 
 /// A service for tests.
 pub(in crate::daemon) fn service(name: &str, port: u16, tags: &[(&str, &str)]) -> Service {
@@ -96,6 +98,10 @@ fn metadata_mut(member: &mut MemberView) -> &mut Metadata {
     Arc::make_mut(member.metadata.as_mut().expect("metadata"))
 }
 
+fn view(snapshot: &Snapshot) -> View {
+    Views::default().of(Arc::new(snapshot.clone()))
+}
+
 fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
     let name = |one: Instance<'a>| one.host.member.name.as_str();
     instances.map(name).collect()
@@ -104,10 +110,11 @@ fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
 #[test]
 fn only_alive_members_outside_maintenance_are_healthy() {
     let snapshot = offering();
-    let catalog = Catalog::of(&snapshot).expect("ready");
+    let view = view(&snapshot);
+    let catalog = Catalog::of(&view).expect("ready");
     let all = names(catalog.instances("WEB"));
     assert_eq!(all, ["n1", "n2", "n3", "n4", "n5", "n7"], "n6 has left");
-    let ready = catalog.instances("web").filter(Instance::is_healthy);
+    let ready = routable(catalog.instances("web")).into_iter();
     assert_eq!(names(ready), ["n1", "n2", "n3"]);
     let health = |name| catalog.host(name).expect("listed").health();
     assert_eq!(health("N4"), Health::Warning);
@@ -121,8 +128,9 @@ fn only_alive_members_outside_maintenance_are_healthy() {
 #[test]
 fn names_that_differ_in_case_are_one_service_with_all_tags() {
     let snapshot = offering();
-    let services = Catalog::of(&snapshot).expect("ready").services(|_| true);
-    let tags = ["green", "v=1", "v=2"].map(String::from);
+    let view = view(&snapshot);
+    let services = Catalog::of(&view).expect("ready").services(|_| true);
+    let tags = ["green", "v=1", "v=2"];
     let expected = [("db", BTreeSet::new()), ("web", BTreeSet::from(tags))];
     assert_eq!(services, BTreeMap::from(expected));
 }
@@ -131,7 +139,8 @@ fn names_that_differ_in_case_are_one_service_with_all_tags() {
 fn a_member_without_an_address_or_metadata_offers_nothing() {
     let mut snapshot = snapshot();
     snapshot.members[0].metadata = None;
-    let catalog = Catalog::of(&snapshot).expect("ready");
+    let view = view(&snapshot);
+    let catalog = Catalog::of(&view).expect("ready");
     let hosts: Vec<_> = catalog.hosts().collect();
     assert_eq!(hosts.len(), 2, "n3 has no address");
     assert_eq!(catalog.all_instances().count(), 0);
@@ -143,7 +152,8 @@ fn ipv4_mapped_addresses_are_canonicalised() {
     let mut snapshot = offering();
     let mapped = "[::ffff:10.0.0.2]:7480".parse().expect("an address");
     snapshot.members[1].address = Some(mapped);
-    let catalog = Catalog::of(&snapshot).expect("ready");
+    let view = view(&snapshot);
+    let catalog = Catalog::of(&view).expect("ready");
     let host = catalog.host("n2").expect("listed");
     assert_eq!(host.ip.to_string(), "10.0.0.2");
 }
@@ -161,7 +171,7 @@ fn the_catalog_requires_a_ready_node() {
         Readiness::Forgotten,
     ] {
         snapshot.node.readiness = readiness;
-        assert!(Catalog::of(&snapshot).is_none(), "{readiness:?}");
+        assert!(Catalog::of(&view(&snapshot)).is_none(), "{readiness:?}");
     }
 }
 
@@ -170,11 +180,11 @@ fn the_catalog_requires_a_ready_node() {
 fn there_is_no_catalog_while_reconnecting_after_a_restart() {
     let mut snapshot = offering();
     assert!(
-        Catalog::of(&snapshot).is_some(),
+        Catalog::of(&view(&snapshot)).is_some(),
         "it has found some, or never had any"
     );
     snapshot.node.returning = true;
-    assert!(Catalog::of(&snapshot).is_none());
+    assert!(Catalog::of(&view(&snapshot)).is_none());
 }
 
 #[test]
@@ -182,7 +192,8 @@ fn hosts_sort_by_round_trip_time() {
     let mut snapshot = offering();
     snapshot.members[1].rtt = None;
     snapshot.members[2].rtt = Some(Duration::from_micros(100));
-    let catalog = Catalog::of(&snapshot).expect("ready");
+    let view = view(&snapshot);
+    let catalog = Catalog::of(&view).expect("ready");
     let mut hosts: Vec<_> = catalog.hosts().collect();
     hosts.sort_by(Host::compare_distance);
     let names: Vec<_> = hosts.iter().map(|it| it.member.name.as_str()).collect();

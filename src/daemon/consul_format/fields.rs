@@ -1,0 +1,141 @@
+//! Reads JSON objects as leniently as Consul does.
+//!
+//! Field names ignore case and underscores. Go clients send zero values for unset fields, so `null`,
+//! `false`, `0`, `""`, `[]` and `{}` all count as absent.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+/// The unread fields of a JSON object. Every error starts with the path of its field.
+pub(crate) struct Fields {
+    /// Empty, or ends with a dot.
+    prefix: String,
+    unread: Map<String, Value>,
+}
+
+impl Fields {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        // Windows tools often write a byte order mark.
+        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        let unread = serde_json::from_slice(bytes);
+        Ok(Fields {
+            prefix: String::new(),
+            unread: unread.map_err(|error| format!("expected a JSON object ({error})"))?,
+        })
+    }
+
+    pub(super) fn error(&self, name: &str, problem: impl Display) -> String {
+        format!("{}{name}: {problem}", self.prefix)
+    }
+
+    /// Removes every spelling of `name` and returns a value that is not empty.
+    fn remove(&mut self, name: &str) -> Option<Value> {
+        let mut found = None;
+        self.unread.retain(|key, value| {
+            let matches = key.replace('_', "").eq_ignore_ascii_case(name);
+            if matches && !is_empty(value) {
+                found = Some(value.take());
+            }
+            !matches
+        });
+        found
+    }
+
+    pub(crate) fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, String> {
+        let value = self.remove(name).map(serde_json::from_value);
+        value.transpose().map_err(|error| self.error(name, error))
+    }
+
+    pub(crate) fn require<T: DeserializeOwned>(&mut self, name: &str) -> Result<T, String> {
+        self.take(name)?
+            .ok_or_else(|| self.error(name, "must not be missing, empty or zero"))
+    }
+
+    pub(super) fn flag(&mut self, name: &str) -> Result<bool, String> {
+        Ok(self.take(name)?.unwrap_or(false))
+    }
+
+    /// Reads a Go duration or a number of nanoseconds, raises it to `min` and formats it.
+    pub(super) fn duration(&mut self, name: &str, min: Duration) -> Result<Option<String>, String> {
+        let duration = match self.remove(name) {
+            None => return Ok(None),
+            Some(Value::String(text)) => humantime::parse_duration(&text).ok(),
+            Some(value) => value.as_u64().map(Duration::from_nanos),
+        };
+        let problem = "expected a duration with a unit, such as \"10s\"";
+        let duration = duration.ok_or_else(|| self.error(name, problem))?;
+        Ok(
+            (!duration.is_zero())
+                .then(|| humantime::format_duration(duration.max(min)).to_string()),
+        )
+    }
+
+    pub(super) fn nested(&self, name: &str, value: Value) -> Result<Fields, String> {
+        let Value::Object(unread) = value else {
+            return Err(self.error(name, "expected an object"));
+        };
+        let prefix = format!("{}{name}.", self.prefix);
+        Ok(Fields { prefix, unread })
+    }
+
+    pub(super) fn object(&mut self, name: &str) -> Result<Option<Fields>, String> {
+        self.remove(name)
+            .map(|value| self.nested(name, value))
+            .transpose()
+    }
+
+    /// Reads the object `one` and the list of objects `many`, skipping objects that set nothing.
+    pub(crate) fn one_and_many(&mut self, one: &str, many: &str) -> Result<Vec<Fields>, String> {
+        let mut objects = Vec::from_iter(self.object(one)?);
+        let list: Vec<Value> = self.take(many)?.unwrap_or_default();
+        for (index, value) in list.into_iter().enumerate() {
+            objects.push(self.nested(&format!("{many}[{index}]"), value)?);
+        }
+        objects.retain(|object| !object.unread.values().all(is_empty));
+        Ok(objects)
+    }
+
+    pub(super) fn ignore(&mut self, names: &[&str]) {
+        for name in names {
+            self.remove(name);
+        }
+    }
+
+    /// Fails if one of `names` is set.
+    pub(super) fn refuse(&mut self, names: &[&str]) -> Result<(), String> {
+        match names.iter().find(|name| self.remove(name).is_some()) {
+            Some(name) => Err(self.error(name, "rumord does not support this field; remove it")),
+            None => Ok(()),
+        }
+    }
+
+    /// The name of a field that has not been read.
+    pub(crate) fn first_unread(&self) -> Option<&str> {
+        self.unread.keys().next().map(String::as_str)
+    }
+
+    /// Fails if a field has not been read.
+    pub(crate) fn finish(self) -> Result<(), String> {
+        match self.first_unread() {
+            Some(name) => Err(self.error(
+                &name.escape_debug().to_string(),
+                "unknown field; check its spelling",
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    }
+}

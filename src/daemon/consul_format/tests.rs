@@ -1,0 +1,80 @@
+//! Parses definitions as different clients spell them.
+
+use serde_json::json;
+
+use super::*;
+
+fn parse(mut definition: Value) -> Result<Definition, String> {
+    definition["name"] = "web".into();
+    service(
+        Fields::parse(definition.to_string().as_bytes())?,
+        Source::Api,
+    )
+}
+
+#[test]
+fn zero_values_count_as_absent() {
+    let parsed = parse(json!({
+        "ID": "", "Address": "", "Tags": null, "Kind": "", "Connect": {}, "Namespace": "default",
+        "Check": {"TTL": "", "Interval": 0}, "Checks": [{}],
+    }));
+    assert_eq!(parsed, Ok(ServiceInstance::new("web", 0).into()));
+}
+
+#[test]
+fn field_names_are_lenient_but_map_keys_are_kept() {
+    let Definition { instance, checks } = parse(json!({
+        "enable_tag_override": true, "META": {"Git_Ref": ""},
+        "check": {
+            "http": "https://localhost", "header": {"X_Y": ["z"]}, "tls_skip_verify": true,
+            "interval": "100ms", "deregister_critical_service_after": "1s",
+        },
+    }))
+    .expect("valid");
+    assert!(instance.enable_tag_override && instance.meta.contains_key("Git_Ref"));
+    let spec = &checks[0].spec;
+    assert!(spec.tls_skip_verify && spec.headers.contains_key("X_Y"));
+    assert_eq!(spec.interval.as_deref(), Some("1s"));
+    assert_eq!(checks[0].deregister_after, Some(DEREGISTER_MIN));
+}
+
+#[test]
+fn durations_have_go_syntax() {
+    for (ttl, expected) in [
+        (json!("150.0s"), "2m 30s"),
+        (json!("1h30m0s"), "1h 30m"),
+        (json!("1500µs"), "1ms 500us"),
+        (json!(2_000_000_000), "2s"),
+    ] {
+        let Definition { checks, .. } = parse(json!({"Check": {"TTL": ttl}})).expect(expected);
+        assert_eq!(checks[0].spec.ttl.as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn errors_start_with_the_path_of_the_field() {
+    for (path, definition) in [
+        ("Port", json!({"port": 70_000})),
+        ("prot", json!({"prot": 80})),
+        ("Weights.Passing", json!({"weights": {"passing": 0}})),
+        ("Meta", json!({"meta": {"consul-x": ""}})),
+        ("Connect", json!({"connect": {"sidecar_service": {}}})),
+        (
+            "TaggedAddresses",
+            json!({"tagged_addresses": {"wan": {"port": 1}}}),
+        ),
+        ("Check.Interval", json!({"check": {"tcp": "localhost:1"}})),
+        ("Check.htp", json!({"check": {"htp": "http://localhost"}})),
+        (
+            "Check.Args",
+            json!({"check": {"args": ["true"], "interval": "1s"}}),
+        ),
+        (
+            "Checks[1].TTL",
+            json!({"checks": [{"ttl": "1s"}, {"ttl": "5"}]}),
+        ),
+    ] {
+        let error = parse(definition).expect_err(path);
+        assert!(error.starts_with(&format!("{path}: ")), "{error}");
+    }
+}

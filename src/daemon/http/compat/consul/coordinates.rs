@@ -1,0 +1,96 @@
+//! `/v1/coordinate`: network coordinates, from which clients estimate round-trip times.
+
+use axum::http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::doc::{blocking_doc, named_node_doc};
+use super::lookup::{Lookup, encode};
+use super::{Answer, Named};
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::route::Route;
+use crate::daemon::json::schema;
+use crate::daemon::services::catalog::{Catalog, Host};
+
+/// The number of dimensions that Consul's clients expect. Zero padding changes no distance.
+const DIMENSIONS: usize = 8;
+
+/// A node's network coordinate.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulNodeCoordinate)]
+struct EntryJson<'a> {
+    node: &'a str,
+    #[schema(value_type = schema::AlwaysEmpty)]
+    segment: &'static str,
+    coord: CoordinateJson,
+}
+
+/// A Vivaldi coordinate, in seconds.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulCoordinate)]
+struct CoordinateJson {
+    vec: Vec<f64>,
+    error: f64,
+    adjustment: f64,
+    height: f64,
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/coordinate/nodes", nodes, nodes_doc),
+        Route::get("/v1/coordinate/node/{name}", node, node_doc),
+    ]
+}
+
+async fn nodes(mut lookup: Lookup) -> Answer {
+    lookup.load_coordinates().await;
+    let render = |catalog: Catalog<'_>| {
+        let entries = catalog.hosts().filter_map(|host| entry(&lookup, host));
+        encode(&lookup.query.select(entries)?)
+    };
+    lookup.answer(render).await
+}
+
+fn nodes_doc() -> Operation {
+    blocking_doc("consulCoordinates", "list network coordinates")
+        .json_list::<EntryJson<'_>>(200, "The members whose coordinates are known.")
+}
+
+async fn node(name: Named, mut lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    lookup.load_coordinates().await;
+    let render = |catalog: Catalog<'_>| {
+        let host = catalog.host(&name).ok_or_else(|| {
+            let detail = format!("unknown node {name:?}; GET /v1/catalog/nodes lists the nodes");
+            Problem::new(StatusCode::NOT_FOUND, detail)
+        })?;
+        encode(&lookup.query.select(entry(&lookup, host))?)
+    };
+    lookup.answer(render).await
+}
+
+fn node_doc() -> Operation {
+    named_node_doc("consulCoordinate", "get a node's network coordinate")
+        .json_list::<EntryJson<'_>>(200, "The coordinate, if it is known.")
+        .error(404, "The node is unknown.")
+}
+
+fn entry<'a>(lookup: &Lookup, host: Host<'a>) -> Option<EntryJson<'a>> {
+    let coordinate = lookup.coordinates.get(&host.member.name)?;
+    let mut vec = coordinate.vector().to_vec();
+    vec.resize(DIMENSIONS, 0.0);
+    Some(EntryJson {
+        node: host.member.name.as_str(),
+        segment: "",
+        coord: CoordinateJson {
+            vec,
+            error: coordinate.error(),
+            adjustment: 0.0,
+            height: coordinate.height(),
+        },
+    })
+}

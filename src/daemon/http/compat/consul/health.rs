@@ -1,0 +1,127 @@
+//! `/v1/health`: instances and checks across the cluster.
+
+use axum::http::StatusCode;
+use serde_json::json;
+
+use super::doc::{instances_doc, named_node_doc, sorted_doc};
+use super::json::{CheckJson, HealthEntry};
+use super::lookup::{Lookup, encode};
+use super::{Answer, Named};
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::problem::{Problem, isolated};
+use crate::daemon::http::route::Route;
+use crate::daemon::services::catalog::{Catalog, Instance, routable};
+use crate::member::Health;
+
+/// No check is ever `unknown`, but Consul accepts the word.
+const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
+const ISOLATED: &str = "The list would be empty only because this node is isolated.";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/health/service/{*name}", service, service_doc),
+        Route::get("/v1/health/node/{name}", node, node_doc),
+        Route::get("/v1/health/checks/{*name}", checks, checks_doc),
+        Route::get("/v1/health/state/{state}", state, state_doc),
+    ]
+}
+
+async fn service(name: Named, lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    let render = |catalog: Catalog<'_>| {
+        let entry = |one| HealthEntry::new(catalog, one);
+        let mut instances = Vec::new();
+        for one in lookup.instances(catalog, &name) {
+            if lookup.query.accepts(|| entry(one))? {
+                instances.push(one);
+            }
+        }
+        if lookup.query.passing {
+            instances.retain(|one| one.check_health() == Health::Passing);
+            let hidden = instances.iter().any(Instance::is_hidden_by_isolation);
+            instances = routable(instances);
+            if instances.is_empty() && hidden {
+                return Err(isolated());
+            }
+        }
+        encode(&instances.into_iter().map(entry).collect::<Vec<_>>())
+    };
+    lookup.answer(render).await
+}
+
+fn service_doc() -> Operation {
+    instances_doc("consulHealthService", "list instances with their health")
+        .flag(
+            "passing",
+            "Only instances whose checks all pass. Those on suspect members are included if \
+             there are no others.",
+        )
+        .json_list::<HealthEntry<'_>>(200, "The instances.")
+        .error(503, ISOLATED)
+}
+
+async fn node(name: Named, lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    let render = |catalog: Catalog<'_>| {
+        let checks = catalog.host(&name).into_iter().flat_map(CheckJson::all);
+        encode(&lookup.query.select(checks)?)
+    };
+    lookup.answer(render).await
+}
+
+fn node_doc() -> Operation {
+    named_node_doc("consulHealthNode", "list a node's checks")
+        .json_list::<CheckJson<'_>>(200, "The checks of the node and of its instances.")
+}
+
+async fn checks(name: Named, lookup: Lookup) -> Answer {
+    let name = path_text(name)?;
+    let render = |catalog: Catalog<'_>| {
+        let instances = lookup.instances(catalog, &name).into_iter();
+        encode(
+            &lookup
+                .query
+                .select(instances.flat_map(CheckJson::own_or_inherited))?,
+        )
+    };
+    lookup.answer(render).await
+}
+
+fn checks_doc() -> Operation {
+    instances_doc("consulHealthChecks", "list a service's checks").json_list::<CheckJson<'_>>(
+        200,
+        "The checks of each instance, or of its node if it has none.",
+    )
+}
+
+async fn state(state: Named, lookup: Lookup) -> Answer {
+    let state = path_text(state)?.to_ascii_lowercase();
+    if !STATES.contains(&state.as_str()) {
+        let detail = format!("invalid state {state:?}: expected any, passing, warning or critical");
+        return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
+    }
+    let render = |catalog: Catalog<'_>| {
+        let hosts = lookup.hosts(catalog);
+        let hidden = hosts.iter().any(|host| host.member.isolated_verdict);
+        let checks = hosts.into_iter().flat_map(CheckJson::all);
+        let checks = checks.filter(|check| state == "any" || state == check.status.as_str());
+        let checks = lookup.query.select(checks)?;
+        if checks.is_empty() && hidden && state == "passing" {
+            return Err(isolated());
+        }
+        encode(&checks)
+    };
+    lookup.answer(render).await
+}
+
+fn state_doc() -> Operation {
+    sorted_doc("consulHealthState", "list checks by state")
+        .path(
+            "state",
+            json!({"type": "string", "enum": STATES}),
+            "The state.",
+        )
+        .json_list::<CheckJson<'_>>(200, "The checks.")
+        .error(503, ISOLATED)
+}

@@ -1,0 +1,237 @@
+//! `/v1/agent`: reads of this node's instances and checks. They work before the node has joined.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::IntoResponse;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::doc::{consul_doc, filterable_doc};
+use super::json::{CheckJson, LocalServiceJson, MAINTENANCE};
+use super::lookup::{answer_now, encode, hash};
+use super::{Answer, ConsulQuery, Named};
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::route::Route;
+use crate::daemon::http::state::App;
+use crate::daemon::services::RegistryError;
+use crate::member::{Health, ServiceInstance, ServiceSet};
+use crate::node::Snapshot;
+
+/// The responses of the local health routes.
+const HEALTH_RESPONSES: [(u16, &str); 3] = [
+    (200, "All checks pass."),
+    (429, "A check warns."),
+    (503, "A check is critical, or maintenance is on."),
+];
+
+/// Instances by ID.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ConsulLocalServices)]
+struct ServicesJson<'a>(BTreeMap<&'a str, LocalServiceJson<'a>>);
+
+/// Checks by ID.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ConsulLocalChecks)]
+struct ChecksJson<'a>(BTreeMap<&'a str, CheckJson<'a>>);
+
+/// An instance with a hash of its definition.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulHashedService)]
+struct HashedServiceJson<'a> {
+    #[serde(flatten)]
+    service: LocalServiceJson<'a>,
+    content_hash: String,
+}
+
+/// An instance with its own checks and those of the node.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "PascalCase")]
+#[schema(as = ConsulLocalHealth)]
+struct HealthJson<'a> {
+    /// `maintenance`, or else the worst state of the checks.
+    aggregated_status: &'static str,
+    service: LocalServiceJson<'a>,
+    checks: Vec<CheckJson<'a>>,
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/agent/services", services, services_doc),
+        Route::get("/v1/agent/checks", checks, checks_doc),
+        Route::get("/v1/agent/service/{*id}", service, service_doc),
+        Route::get(
+            "/v1/agent/health/service/id/{*id}",
+            health_by_id,
+            health_by_id_doc,
+        ),
+        Route::get(
+            "/v1/agent/health/service/name/{*name}",
+            health_by_name,
+            health_by_name_doc,
+        ),
+    ]
+}
+
+async fn services(State(app): State<App>, query: Parameters) -> Answer {
+    let set = app.registry.local().await;
+    let services = set.instances().iter().map(LocalServiceJson::new);
+    let services = ConsulQuery::read(&query)?.select(services)?.into_iter();
+    answer_now(
+        &app,
+        &ServicesJson(services.map(|one| (one.id, one)).collect()),
+    )
+}
+
+fn services_doc() -> Operation {
+    filterable_doc("consulAgentServices", "list this node's instances")
+        .json::<ServicesJson<'_>>(200, "The instances.")
+}
+
+async fn checks(State(app): State<App>, query: Parameters) -> Answer {
+    let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
+    let checks = CheckJson::local(&snapshot, set.node_checks(), set.instances());
+    let checks = ConsulQuery::read(&query)?.select(checks)?.into_iter();
+    answer_now(
+        &app,
+        &ChecksJson(checks.map(|one| (one.check_id, one)).collect()),
+    )
+}
+
+fn checks_doc() -> Operation {
+    filterable_doc("consulAgentChecks", "list this node's checks")
+        .json::<ChecksJson<'_>>(200, "The checks, with the output of their latest run.")
+}
+
+async fn service(State(app): State<App>, id: Named) -> Answer {
+    let set = app.registry.local().await;
+    let service = LocalServiceJson::new(find(&set, id)?);
+    let content_hash = format!("{:016x}", hash(&encode(&service)?));
+    answer_now(
+        &app,
+        &HashedServiceJson {
+            service,
+            content_hash,
+        },
+    )
+}
+
+fn service_doc() -> Operation {
+    consul_doc("consulAgentService", "get one of this node's instances")
+        .path("id", string(), "The instance's ID.")
+        .json::<HashedServiceJson<'_>>(200, "The instance.")
+        .error(404, "There is no such instance.")
+}
+
+async fn health_by_id(
+    State(app): State<App>,
+    id: Named,
+    query: Parameters,
+    headers: HeaderMap,
+) -> Answer {
+    let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
+    let entry = health(&snapshot, &set, find(&set, id)?);
+    let (code, word) = aggregate(&entry.checks);
+    if wants_text(&query, &headers) {
+        return Ok((code, word).into_response());
+    }
+    Ok((code, answer_now(&app, &entry)?).into_response())
+}
+
+fn health_by_id_doc() -> Operation {
+    let doc = consul_doc("consulAgentHealthById", "get a local instance's health");
+    health_doc(doc, Operation::json::<HealthJson<'_>>).path("id", string(), "The instance's ID.")
+}
+
+async fn health_by_name(
+    State(app): State<App>,
+    name: Named,
+    query: Parameters,
+    headers: HeaderMap,
+) -> Answer {
+    let name = path_text(name)?;
+    let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
+    let instances = set.instances().iter().filter(|one| one.is_named(&name));
+    let entries: Vec<_> = instances.map(|one| health(&snapshot, &set, one)).collect();
+    if entries.is_empty() {
+        return Err(RegistryError::UnknownService(name).into());
+    }
+    let (code, word) = aggregate(entries.iter().flat_map(|entry| &entry.checks));
+    if wants_text(&query, &headers) {
+        return Ok((code, word).into_response());
+    }
+    Ok((code, answer_now(&app, &entries)?).into_response())
+}
+
+fn health_by_name_doc() -> Operation {
+    let doc = consul_doc("consulAgentHealthByName", "get a local service's health");
+    health_doc(doc, Operation::json_list::<HealthJson<'_>>).path(
+        "name",
+        string(),
+        "The service name.",
+    )
+}
+
+fn health_doc(mut doc: Operation, json: fn(Operation, u16, &str) -> Operation) -> Operation {
+    for (code, text) in HEALTH_RESPONSES {
+        doc = json(doc, code, text).content(code, "text/plain", string());
+    }
+    doc.query(
+        "format",
+        string(),
+        "`text` returns only the aggregated status.",
+    )
+    .error(404, "There is no such instance.")
+}
+
+fn find(set: &ServiceSet, id: Named) -> Result<&ServiceInstance, Problem> {
+    let id = path_text(id)?;
+    Ok(set.instance(&id).ok_or(RegistryError::UnknownService(id))?)
+}
+
+fn health<'a>(
+    snapshot: &'a Snapshot,
+    set: &'a ServiceSet,
+    instance: &'a ServiceInstance,
+) -> HealthJson<'a> {
+    let checks = CheckJson::local(snapshot, set.node_checks(), std::slice::from_ref(instance));
+    HealthJson {
+        aggregated_status: aggregate(&checks).1,
+        service: LocalServiceJson::new(instance),
+        checks,
+    }
+}
+
+/// The response code and the aggregated status for `checks`.
+fn aggregate<'a>(
+    checks: impl IntoIterator<Item = &'a CheckJson<'a>>,
+) -> (StatusCode, &'static str) {
+    let states = checks
+        .into_iter()
+        .map(|check| (check.r#type == MAINTENANCE, check.status));
+    let (in_maintenance, worst) = states.max().unwrap_or((false, Health::Passing));
+    let code = match worst {
+        Health::Passing => StatusCode::OK,
+        Health::Warning => StatusCode::TOO_MANY_REQUESTS,
+        Health::Critical => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (
+        code,
+        if in_maintenance {
+            MAINTENANCE
+        } else {
+            worst.as_str()
+        },
+    )
+}
+
+fn wants_text(query: &Parameters, headers: &HeaderMap) -> bool {
+    let accept = headers.get(header::ACCEPT);
+    query.all("format").any(|format| format == "text")
+        || accept.is_some_and(|accept| accept.as_bytes().starts_with(b"text/plain"))
+}
