@@ -20,6 +20,11 @@ pub fn has(program: &str, package: &str) -> bool {
 
 /// The path of `program`. If it is missing, [`skip`] names the Debian `package` to install.
 pub fn find(program: &str, package: &str) -> Option<PathBuf> {
+    find_with_hint(program, &format!("apt-get install {package}"))
+}
+
+/// Like [`find`], with a `hint` on how to install the program.
+pub fn find_with_hint(program: &str, hint: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // Daemons are not on the PATH of ordinary users.
     let mut dirs = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);
@@ -28,9 +33,7 @@ pub fn find(program: &str, package: &str) -> Option<PathBuf> {
         file.is_file().then_some(file)
     });
     if found.is_none() {
-        skip(&format!(
-            "{program} is not installed (apt-get install {package})"
-        ));
+        skip(&format!("{program} is not installed ({hint})"));
     }
     found
 }

@@ -1,5 +1,6 @@
-//! Service discovery with third-party clients: dig, Prometheus, VictoriaMetrics and HAProxy.
+//! Service discovery with third-party clients.
 
+mod consul;
 mod dig;
 mod haproxy;
 mod isolation;

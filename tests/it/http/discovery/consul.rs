@@ -1,0 +1,54 @@
+//! Consul's API, exercised by real clients and compared with a real Consul agent.
+
+mod backend;
+mod clients;
+mod comparison;
+mod proxies;
+mod registration;
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use super::programs::json;
+use crate::agent::{Agent, own_address};
+use crate::support::all_alive;
+use crate::tools;
+
+/// Finds a program that Debian does not package.
+fn find(program: &str) -> Option<PathBuf> {
+    tools::find_with_hint(program, "see .ci/install-tools")
+}
+
+/// Two agents: one to register with, and one to discover through.
+fn pair() -> [Agent; 2] {
+    let first = Agent::start("n1", &[]);
+    let dns = own_address().to_string();
+    let second = Agent::start("n2", &["--join", &first.gossip, "--dns", &dns]);
+    let agents = [first, second];
+    all_alive(&agents);
+    agents[1].wait_for_status("/v1/catalog/nodes", 200);
+    agents
+}
+
+/// Sends a write below `/v1/agent` and asserts that it succeeds.
+fn put(agent: &Agent, path: &str, body: &Value) {
+    let answer = agent.put(&format!("/v1/agent/{path}"), &body.to_string());
+    let answer = answer.expect("the agent responds");
+    assert_eq!((answer.status, answer.body.as_str()), (200, ""), "{path}");
+}
+
+/// Reads a route below `/v1`. An error gives null.
+fn get(agent: &Agent, path: &str) -> Value {
+    json(&format!("http://{}/v1/{path}", agent.http)).unwrap_or_default()
+}
+
+/// The sorted lines of `dig +short`.
+fn dig(server: &str, question: &str) -> Vec<String> {
+    let (ip, port) = server.split_once(':').expect("an address");
+    let arguments = format!("-r @{ip} -p {port} +short +time=10 {question}");
+    let output = tools::run("dig", &arguments.split(' ').collect::<Vec<_>>(), "");
+    let mut lines: Vec<_> = tools::clean(&output).lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}

@@ -1,0 +1,170 @@
+//! Sends `requests.txt` to a Consul development agent and to rumord, and compares the answers.
+
+use std::fmt::Debug;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use ureq::http::Request;
+
+use super::{dig, find};
+use crate::agent::{Agent, BOUND, own_address, poll};
+use crate::http::discovery::programs::{self, Dir, Program};
+use crate::tools::has;
+
+/// Fields that depend on the implementation, and Consul's entries about itself.
+const IGNORED: [&str; 4] = ["CreateIndex", "ModifyIndex", "ContentHash", "consul"];
+
+/// The HTTP and DNS addresses of one of the two agents.
+struct Server {
+    http: String,
+    dns: String,
+}
+
+impl Server {
+    /// Returns the status and the normalised body.
+    fn send(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
+        let url = format!("http://{}/v1/{}", self.http, path.replace('~', "%22"));
+        let request = Request::builder().method(method).uri(url).body(body);
+        let config = ureq::Agent::config_builder()
+            .proxy(None)
+            .http_status_as_error(false)
+            .timeout_global(Some(BOUND));
+        let response = config.build().new_agent().run(request.expect(path));
+        let mut response = response.expect(path);
+        let text = response.body_mut().read_to_string().expect(path);
+        let mut body = serde_json::from_str(&text).unwrap_or(Value::String(text));
+        normalise(&mut body, path.starts_with("catalog/services"));
+        (response.status().as_u16(), body)
+    }
+
+    fn resolve(&self, question: &str) -> Vec<String> {
+        let records = dig(&self.dns, question).into_iter();
+        let records = records.filter(|record| !record.contains("consul-network-segment"));
+        records.map(|record| record.replace(".dc1.", ".")).collect()
+    }
+}
+
+/// Removes the documented differences and empty fields, and sorts lists of objects. Lists of
+/// strings keep their order unless they are `sets`.
+fn normalise(value: &mut Value, sets: bool) {
+    match value {
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| normalise(item, sets));
+            if sets || items.iter().all(Value::is_object) {
+                items.sort_by_key(Value::to_string);
+            }
+        }
+        Value::Object(fields) => {
+            let differing = match fields.get("CheckID") {
+                Some(id) if id == "serfHealth" => &["Output"][..],
+                _ if fields.contains_key("Datacenter") => &["ID", "ServiceTaggedAddresses"],
+                _ => &["TaggedAddresses"],
+            };
+            fields.retain(|key, value| {
+                normalise(value, sets);
+                let empty = !sets && [json!(null), json!(""), json!([]), json!({})].contains(value);
+                !empty && !IGNORED.iter().chain(differing).any(|name| name == key)
+            });
+        }
+        _ => {}
+    }
+}
+
+fn start_consul(program: &Path, address: SocketAddr, dir: &Dir) -> (Program, Server) {
+    let reserve = || {
+        let tcp = TcpListener::bind(address).ok()?;
+        Some((UdpSocket::bind(tcp.local_addr().ok()?).ok()?, tcp))
+    };
+    let reserved = [(); 4].map(|()| poll("a free port", reserve));
+    let [http, dns, server, serf] = reserved.map(|(_, tcp)| tcp.local_addr().expect("bound"));
+    let settings = json!({
+        "node_name": "n1", "node_meta": {"zone": "a"}, "disable_update_check": true,
+        "bind_addr": address.ip(), "client_addr": address.ip(), "log_level": "warn",
+        "ports": {
+            "http": http.port(), "dns": dns.port(), "server": server.port(),
+            "serf_lan": serf.port(), "serf_wan": -1, "grpc": -1,
+        },
+    });
+    let file = dir.write("consul.json", &settings.to_string());
+    let arguments = ["agent", "-dev", "-config-file", &file].map(str::to_owned);
+    let mut consul = Program::start(program, &arguments, dir);
+    poll("Consul's first sync", || {
+        consul.must_run();
+        programs::json(&format!("http://{http}/v1/catalog/nodes?node-meta=zone:a"))?
+            .get(0)
+            .cloned()
+    });
+    let [http, dns] = [http, dns].map(|address| address.to_string());
+    (consul, Server { http, dns })
+}
+
+/// Repeats a read until the answers are equal, because Consul updates its catalog asynchronously.
+fn agree<T: PartialEq + Debug>(
+    line: &str,
+    servers: &[Server; 2],
+    read: impl Fn(&Server) -> T,
+) -> T {
+    let start = Instant::now();
+    loop {
+        let [consul, rumord] = servers.each_ref().map(&read);
+        if consul == rumord {
+            return rumord;
+        }
+        assert!(
+            start.elapsed() < BOUND,
+            "{line}\nConsul: {consul:?}\nrumord: {rumord:?}"
+        );
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn compare(line: &str, servers: &[Server; 2]) {
+    match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        ["DNS", count, question] => {
+            let records = agree(line, servers, |server| server.resolve(question));
+            assert_eq!(records.len().to_string(), count, "{line}: {records:?}");
+        }
+        [expected @ ("200" | "429" | "503"), "GET", path] => {
+            let (status, _) = agree(line, servers, |server| server.send("GET", path, ""));
+            assert_eq!(status.to_string(), expected, "{line}");
+        }
+        [statuses, method, rest] => {
+            let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
+            let answers = servers
+                .each_ref()
+                .map(|server| server.send(method, path, body));
+            for ((status, body), expected) in answers.iter().zip(statuses.split('/').cycle()) {
+                assert_eq!(status.to_string(), expected, "{line}: {answers:?}");
+                assert!(statuses != "200" || body == "", "{line}: {answers:?}");
+            }
+        }
+        _ => panic!("invalid line {line:?}"),
+    }
+}
+
+#[test]
+fn answers_match_a_real_consul_agent() {
+    let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
+        return;
+    };
+    let (address, dir) = (own_address(), Dir::new("consul"));
+    let (_process, consul) = start_consul(&program, address, &dir);
+    let flags =
+        format!("--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address}");
+    let agent = Agent::start("n1", &flags.split(' ').collect::<Vec<_>>());
+    let rumord = Server {
+        http: agent.http.clone(),
+        dns: agent.dns.clone(),
+    };
+    let servers = [consul, rumord];
+    let requests = include_str!("requests.txt").replace("IP", &address.ip().to_string());
+    for line in requests
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
+        compare(line, &servers);
+    }
+}

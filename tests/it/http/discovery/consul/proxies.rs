@@ -1,0 +1,83 @@
+//! Load balancers stop sending requests to an instance whose check fails. Neither has health checks
+//! or retries of its own here, so a request to the failed instance would be an error.
+
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::backend::{Backend, assert_failover};
+use super::{find, pair, put};
+use crate::agent::{Agent, BOUND};
+use crate::http::discovery::programs::{Dir, Program, free};
+use crate::tools;
+
+/// Runs `program` with `flag` and a file made by `settings` from an agent and a listen address.
+fn assert_proxy_follows(program: &Path, flag: &str, settings: impl Fn(&Agent, &str) -> String) {
+    let ([owner, reader], backends) = (pair(), Backend::pair());
+    for backend in &backends {
+        put(&owner, "service/register", &backend.definition());
+    }
+    let (dir, front) = (Dir::new("proxy"), free());
+    let file = dir.write("settings.yml", &settings(&reader, &front));
+    let mut proxy = Program::start(program, &[flag.to_owned(), file], &dir);
+    let request = |_| {
+        let config = ureq::get(format!("http://{front}/")).config();
+        let response = config
+            .proxy(None)
+            .timeout_global(Some(BOUND))
+            .build()
+            .call();
+        let body = response.and_then(|mut response| response.body_mut().read_to_string());
+        body.unwrap_or_else(|error| error.to_string())
+    };
+    assert_failover(backends, || {
+        proxy.must_run();
+        thread::sleep(Duration::from_millis(100));
+        (0..20).map(request).collect()
+    });
+}
+
+#[test]
+fn traefik_routes_only_to_healthy_instances() {
+    let Some(program) = find("traefik") else {
+        return;
+    };
+    assert_proxy_follows(&program, "--configfile", |agent, front| {
+        let catalog = json!({"endpoint": {"address": agent.http}, "watch": true});
+        let settings = json!({
+            "global": {"checkNewVersion": false, "sendAnonymousUsage": false},
+            "entryPoints": {"web": {"address": front}},
+            "providers": {"providersThrottleDuration": "100ms", "consulCatalog": catalog},
+        });
+        settings.to_string()
+    });
+}
+
+#[test]
+fn haproxy_routes_only_to_healthy_instances() {
+    let Some(program) = tools::find("haproxy", "haproxy") else {
+        return;
+    };
+    assert_proxy_follows(&program, "-f", |agent, front| {
+        format!(
+            "global
+                maxconn 100
+            resolvers rumord
+                nameserver local {}
+                hold valid 1s
+                hold obsolete 1s
+            listen web
+                bind {front}
+                mode http
+                balance roundrobin
+                retries 0
+                timeout connect 10s
+                timeout client 10s
+                timeout server 10s
+                server-template w 4 _web._tcp.service.rumord resolvers rumord init-addr none\n",
+            agent.dns
+        )
+    });
+}
