@@ -1,0 +1,101 @@
+//! HTTP and DNS clients of one agent.
+
+use std::io::Read;
+use std::net::UdpSocket;
+
+use domain::base::iana::{Rcode, Rtype};
+use domain::base::{Message, MessageBuilder, Name};
+use serde::de::IgnoredAny;
+
+use crate::agent::{BOUND, poll};
+
+/// The ports of agent 0. Other agents add their index.
+pub const HTTP_PORT: usize = 11_000;
+pub const DNS_PORT: usize = 12_000;
+
+pub fn address(port: usize) -> String {
+    format!("127.0.0.1:{port}")
+}
+
+/// An HTTP client that keeps its connection open.
+pub struct Http {
+    client: ureq::Agent,
+    origin: String,
+    body: Vec<u8>,
+}
+
+impl Http {
+    pub fn new(index: usize) -> Self {
+        let config = ureq::Agent::config_builder()
+            .proxy(None)
+            .timeout_recv_response(Some(BOUND));
+        Http {
+            client: config.build().into(),
+            origin: format!("http://{}", address(HTTP_PORT + index)),
+            body: Vec::new(),
+        }
+    }
+
+    /// Returns the body of a successful response.
+    pub fn get(&mut self, path: &str) -> Option<&[u8]> {
+        let response = self.client.get(format!("{}{path}", self.origin)).call();
+        self.body.clear();
+        response
+            .ok()?
+            .into_body()
+            .into_reader()
+            .read_to_end(&mut self.body)
+            .ok()?;
+        Some(&self.body)
+    }
+
+    pub fn put(&mut self, path: &str, body: &str) {
+        self.client
+            .put(format!("{}{path}", self.origin))
+            .send(body)
+            .expect(path);
+    }
+
+    /// Waits until `path` returns a JSON list of this length.
+    pub fn await_list(&mut self, path: &str, length: usize) {
+        poll(path, || {
+            let list: Vec<IgnoredAny> = serde_json::from_slice(self.get(path)?).ok()?;
+            (list.len() == length).then_some(())
+        });
+    }
+}
+
+/// Repeats an A query for one service, without EDNS.
+pub struct Dns {
+    socket: UdpSocket,
+    query: Vec<u8>,
+}
+
+impl Dns {
+    pub fn new(index: usize, service: &str) -> Self {
+        let socket = UdpSocket::bind(address(0)).expect("a free port");
+        socket
+            .connect(address(DNS_PORT + index))
+            .expect("loopback is up");
+        socket
+            .set_read_timeout(Some(BOUND))
+            .expect("a valid timeout");
+        let name = Name::vec_from_str(&format!("{service}.service.consul")).expect("a valid name");
+        let mut query = MessageBuilder::new_vec().question();
+        query.push((name, Rtype::A)).expect("the question fits");
+        Dns {
+            socket,
+            query: query.finish(),
+        }
+    }
+
+    /// Sends the query and counts the answer's records.
+    pub fn answers(&self) -> u16 {
+        let mut buffer = [0; 512];
+        self.socket.send(&self.query).expect("the query is sent");
+        let length = self.socket.recv(&mut buffer).expect("the agent answers");
+        let message = Message::from_slice(&buffer[..length]).expect("a DNS message");
+        assert_ne!(message.header().rcode(), Rcode::SERVFAIL);
+        message.header_counts().ancount()
+    }
+}
