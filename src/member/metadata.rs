@@ -177,7 +177,9 @@ impl Metadata {
     /// Whether the metadata is too large to send inline over UDP.
     #[must_use]
     pub fn is_large(&self) -> bool {
-        self.content_bytes() > METADATA_INLINE_BYTES_MAX
+        // This runs for every gossiped update. The first test avoids walking many services.
+        tags_bytes(&self.tags) > METADATA_INLINE_BYTES_MAX
+            || self.content_bytes() > METADATA_INLINE_BYTES_MAX
     }
 
     pub(super) fn content_bytes(&self) -> usize {

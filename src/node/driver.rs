@@ -243,6 +243,9 @@ impl Driver {
     /// Runs until the node has left, or every handle is gone.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         self.attach_store();
+        // No member event announces this node, so record its initial health here.
+        let local = self.publisher.slot().load().local.clone();
+        self.log_health(&local);
         self.execute(crate::protocol::Command::ServeQueries);
         loop {
             self.run_due();

@@ -302,3 +302,20 @@ fn suspects_are_a_fallback_unless_the_setting_keeps_them() {
         });
     }
 }
+
+#[test]
+fn the_first_health_change_is_logged_on_its_own_member_and_stored() {
+    let dir = Dir::new();
+    let flags = ["--service=web=80", "--data-dir", &dir.data("n1")];
+    let mut agent = Agent::start("n1", &flags);
+    let events = |agent: &Agent| {
+        get(agent, "/v1/events?after=0&kind=service-health&name=web")["events"].take()
+    };
+    run(&agent, "service disable web --reason upgrade");
+    let logged = events(&agent);
+    assert_eq!(logged[0]["previous"], "passing");
+    assert_eq!(logged[0]["reason"], "_service_maintenance:web: upgrade");
+    agent.signal(Signal::TERM);
+    agent.wait_for_end();
+    assert_eq!(events(&Agent::start("n1", &flags)), logged);
+}
