@@ -87,9 +87,11 @@ async fn put_accepts_the_body_that_get_returned() {
         let answer = put(&api, path, &body).await;
         assert_eq!((answer.status, answer.body), (200, body));
     }
-    let web = api.get("/v1/self/services/WEB").await.body;
+    let mut web = api.get("/v1/self/services/WEB").await.json();
+    web["id"] = "web".into();
+    let web = web.to_string();
     let detail = put(&api, "/v1/self/services/db", &web).await.problem(400);
-    assert!(detail.contains("the path names db"), "{detail}");
+    assert!(detail.contains(r#"the path has "db""#), "{detail}");
 }
 
 #[tokio::test]
