@@ -7,6 +7,7 @@ use rumord::protocol::{Config, Direction, EventKind, MetadataChange, Transport};
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 use rumord_sim::engine::world::AddressChoice;
+use rumord_sim::scenarios::{SCENARIOS, Stage};
 use rumord_sim::{Carried, Link, Options, ProcessId, Restart, World};
 
 use crate::support::{
@@ -302,4 +303,47 @@ fn churn_leaves_two_silent_watches_per_member() {
     // Only each node's TCP check remains: one ping and ack per minute.
     assert!(tcp_bytes(&mut world, seconds(60.0)) < 20 * 200);
     assert_no_deaths(&world);
+}
+
+/// Replays scenarios with exit detection on, while the network forges FINs and refusals.
+fn replay_with_forged_exits(selected: impl Fn(&str) -> bool) {
+    let mut failed = Vec::new();
+    for scenario in SCENARIOS.iter().filter(|it| selected(it.name)) {
+        let mut stage = Stage::new(1);
+        stage.world.enable_watches();
+        stage.world.forge_exits(seconds(1.0));
+        let outcome = (scenario.play)(&mut stage);
+        let violations = stage.world.violations();
+        println!("{}: {outcome:?} {violations:?}", scenario.name);
+        if outcome.is_err() || !violations.is_empty() {
+            failed.push(scenario.name);
+        }
+    }
+    assert_eq!(failed, [""; 0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_fault_scenarios_keep_their_bounds_under_forged_exits() {
+    let names = [
+        "crash",
+        "mass-crash",
+        "partition",
+        "one-way",
+        "pause",
+        "blocked-io",
+        "late-timers",
+        "churn",
+        "rolling-deploy",
+        "deaf",
+        "mute",
+        "cut-off",
+    ];
+    replay_with_forged_exits(|name| names.contains(&name));
+}
+
+#[test]
+#[ignore = "takes several minutes"]
+fn all_scenarios_keep_their_bounds_under_forged_exits() {
+    replay_with_forged_exits(|_| true);
 }
