@@ -31,7 +31,7 @@ const CRASH_ONE_IN: usize = 128;
 
 #[derive(Debug, Args, Serialize, Deserialize)]
 #[command(mut_args(defaults("16..4096", "0")))]
-#[command(mut_arg("out", |out| out.help("Directory for report.html and its data, or an .html file")))]
+#[command(mut_arg("out", |out| out.help("An .html file, or a directory for the page and data")))]
 pub struct ReportArguments {
     /// Runs per size and loss rate [default: 20 for small clusters, down to 1 for large ones]
     #[arg(long, value_parser = value_parser!(u64).range(1..))]

@@ -26,7 +26,7 @@ pub fn resolve(profile: &str, settings: &BTreeMap<String, String>) -> Result<Con
     serde_json::from_value(json!(table)).map_err(|error| error.to_string())
 }
 
-/// Records one of the agent's settings. Those that do not concern the protocol are noted as ignored.
+/// Records one of the agent's settings. Keys outside the protocol are noted as ignored.
 pub fn set(spec: &mut Spec, key: &str, value: &str) -> Result<(), String> {
     let key = key.trim().replace('-', "_");
     let defaults = json!(Config::lan());
