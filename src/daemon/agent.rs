@@ -161,6 +161,8 @@ pub(crate) async fn run_configured(
         },
     )
     .await?;
+    // Started at once, so that the first queries find their handlers.
+    let callers = Callers::start_on(&node, &settings.targets, &settings.signing, store.clone());
     node.sample_on_demand().await;
     let state = State {
         node: Arc::new(node.clone()),
@@ -194,7 +196,7 @@ pub(crate) async fn run_configured(
         log: log.level(),
         store: Arc::clone(&store),
         credentials,
-        callers: Callers::start_on(&node, &settings.targets, &settings.signing, store.clone()),
+        callers,
         supervisor: Arc::clone(&supervisor),
     };
     let mut reloads = JoinSet::new();

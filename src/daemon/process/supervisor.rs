@@ -6,6 +6,7 @@ mod watchdog;
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -135,6 +136,7 @@ impl Supervisor {
 /// Creates a socket for sending to `path`. A leading `@` selects the abstract namespace.
 fn connect(path: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
     let manager = match path.as_bytes() {
+        #[cfg(target_os = "linux")]
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         [b'/', ..] => SocketAddr::from_pathname(path)?,
         _ => {
@@ -182,6 +184,7 @@ mod tests {
 
     /// The manager would kill the agent if READY=1 were lost.
     #[test]
+    #[cfg(target_os = "linux")]
     fn notifications_are_retried_after_a_full_socket() {
         let name = format!("rumord-busy-manager-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).expect("a name");
