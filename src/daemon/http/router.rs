@@ -95,8 +95,9 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         Route::get("/openapi.json", openapi, openapi_doc),
     ];
-    own.into_iter()
-        .chain(status::routes())
+    status::routes()
+        .into_iter()
+        .chain(own)
         .chain(service_routes())
         .chain(consul::routes())
         .collect()
