@@ -1,5 +1,6 @@
 //! The simulation's event loop and control interface.
 
+mod commands;
 mod cpu;
 pub(crate) mod datagrams;
 mod encryption;
@@ -157,6 +158,8 @@ pub struct World {
     processes: Vec<Process>,
     listeners: BTreeMap<SocketAddr, ProcessId>,
     effects: Effects,
+    /// Set once a scenario runs commands of its own.
+    notifications: Option<Vec<(ProcessId, Notification)>>,
     checker: Checker,
     /// Every event that clients sent.
     published: Published,
@@ -191,6 +194,7 @@ impl World {
             processes: Vec::new(),
             listeners: BTreeMap::new(),
             effects: Effects::new(),
+            notifications: None,
             checker: Checker::default(),
             published: Published::new(),
             watches: Vec::new(),
@@ -361,6 +365,8 @@ impl World {
         for notification in notifications {
             if let Notification::ReadEvents { stream, ranges } = notification {
                 self.read_events(id, stream, &ranges);
+            } else if let Some(kept) = &mut self.notifications {
+                kept.push((id, notification));
             }
         }
     }

@@ -27,7 +27,8 @@ pub const BURST: u32 = 100;
 const QUERIES_PER_SECOND: u32 = 20;
 pub const WINDOW: usize = 128;
 pub const PUSH_CREDITS: usize = 128;
-const STREAMS_MAX: usize = 16;
+/// Half of the connections that the tokio driver opens at once.
+const STREAMS_MAX: usize = 32;
 const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
 /// The bounds of the retry interval, which is a quarter of the query's age.
 const RETRY_MIN: Duration = Duration::from_millis(100);

@@ -1,0 +1,222 @@
+//! Queries under packet loss, blocked paths and failing members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rumord::member::{NodeName, QUERY_BYTES_MAX, QueryOutcome, QueryReply, Version, WireRange};
+use rumord::protocol::{Command, Notification, QueryAnswer, QueryToken};
+use rumord::wire::{self, Age, ClusterTag, Gossip, Message, News, RecordUpdate, Sender, Update};
+use rumord_sim::net::network::Dropped;
+use rumord_sim::{Carried, Link, ProcessId, Restart, World};
+
+use crate::support::{quiet_cluster, seconds};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+const STEP: Duration = Duration::from_millis(1);
+
+/// A query to all members, whose handlers echo the payload. Panics on any duplicate.
+#[derive(Default)]
+struct Run {
+    payload: Vec<u8>,
+    handled: BTreeSet<ProcessId>,
+    unanswered: BTreeMap<ProcessId, QueryToken>,
+    replies: BTreeMap<NodeName, QueryReply>,
+    is_finished: bool,
+}
+
+impl Run {
+    /// Sends the query from the first of `nodes`.
+    fn start(world: &mut World, nodes: &[ProcessId], bytes: usize) -> Self {
+        for &node in nodes {
+            world.command(node, Command::ServeQueries);
+        }
+        let members = world.process(nodes[0]).node.members(world.now());
+        let members: Vec<_> = members.map(|member| member.name).collect();
+        let payload = vec![7; bytes];
+        world.command(
+            nodes[0],
+            Command::Query {
+                name: "echo",
+                payload: &payload,
+                members: &members,
+                timeout: TIMEOUT,
+            },
+        );
+        Run {
+            payload,
+            ..Run::default()
+        }
+    }
+
+    fn advance(&mut self, world: &mut World, length: Duration) {
+        world.run_for(length);
+        for (node, notification) in world.take_notifications() {
+            match notification {
+                Notification::QueryReceived(query) => {
+                    assert_eq!(query.payload, self.payload);
+                    assert!(self.handled.insert(node), "{node:?} handled it twice");
+                    self.unanswered.insert(node, query.token);
+                }
+                Notification::QueryReplied { reply, .. } => {
+                    assert_eq!(self.replies.insert(reply.member.clone(), reply), None);
+                }
+                Notification::QueryFinished { .. } => self.is_finished = true,
+                _ => {}
+            }
+        }
+    }
+
+    fn answer(&mut self, world: &mut World) {
+        while let Some((node, token)) = self.unanswered.pop_first() {
+            let answer = QueryAnswer::Response(self.payload.clone());
+            world.command(node, Command::AnswerQuery { token, answer });
+        }
+    }
+
+    /// Runs to the end of the query and returns the time that took.
+    fn finish(&mut self, world: &mut World) -> Duration {
+        let mut took = Duration::ZERO;
+        while !self.is_finished {
+            assert!(took < 2 * TIMEOUT, "the query never ended");
+            self.answer(world);
+            self.advance(world, STEP);
+            took += STEP;
+        }
+        // Lets delayed duplicates arrive.
+        self.advance(world, seconds(1.0));
+        took
+    }
+
+    /// The members that did not echo the payload, with their status.
+    fn exceptions(&self) -> Vec<(&str, &str)> {
+        let echo = QueryOutcome::Response(self.payload.clone());
+        let others = self.replies.values().filter(|reply| reply.outcome != echo);
+        others
+            .map(|reply| (reply.member.as_str(), reply.outcome.as_str()))
+            .collect()
+    }
+}
+
+/// Tells `node` about a member `old` that speaks only wire version 1.
+fn announce_version_1_member(world: &mut World, node: ProcessId) {
+    let process = world.process(node);
+    let mut record = Arc::clone(
+        process
+            .node
+            .record_of(&process.name)
+            .expect("its own record"),
+    );
+    let address = ([192, 0, 2, 1], 7480).into();
+    let edited = Arc::make_mut(&mut record);
+    edited.name = "old".parse().expect("a valid name");
+    let metadata = Arc::make_mut(edited.metadata.as_mut().expect("its own metadata"));
+    (metadata.address, metadata.wire) = (address, WireRange { min: 1, max: 1 });
+    let version = Version(1);
+    let sender = Sender {
+        member: record.name.hash(),
+        generation: record.standing.generation,
+        version,
+    };
+    let update = RecordUpdate {
+        record,
+        version,
+        age: Age(0),
+        lease_left: Duration::ZERO,
+    };
+    let gossip = Gossip {
+        updates: vec![Update::Record(update)].into(),
+        ..Gossip::default()
+    };
+    let frame = wire::encode(
+        ClusterTag::of(&process.cluster),
+        &Message::News(News { sender, gossip }),
+    );
+    world.inject(address, node, &frame);
+}
+
+#[test]
+fn a_thousand_members_respond_once_each_at_ten_percent_loss() {
+    for (seed, bytes, bound) in [(1, 100, 10.0), (2, 1000, 10.0), (3, 2000, 60.0)] {
+        let (mut world, nodes) = quiet_cluster(seed, 1000);
+        world.set_usual_link(Link {
+            duplicated: 0.05,
+            reordered: 0.05,
+            reordered_by: seconds(0.5),
+            ..Link::LAN.losing(0.1)
+        });
+        announce_version_1_member(&mut world, nodes[0]);
+        let mut run = Run::start(&mut world, &nodes, bytes);
+        let took = run.finish(&mut world);
+        println!("1,000 responses of {bytes} bytes at 10 % loss: {took:?}");
+        assert_eq!(run.exceptions(), [("old", "unsupported")]);
+        assert_eq!((run.handled.len(), run.replies.len()), (1000, 1001));
+        assert!(took < seconds(bound));
+        assert_eq!(world.tally().dropped.get(&Dropped::SocketFull), None);
+    }
+}
+
+#[test]
+fn simultaneous_responses_do_not_overflow_a_stalled_origin() {
+    let (mut world, nodes) = quiet_cluster(1, 1000);
+    world.set_usual_link(Link::LAN.losing(0.1));
+    let mut run = Run::start(&mut world, &nodes, 1000);
+    run.advance(&mut world, seconds(2.0));
+    assert_eq!(run.unanswered.len(), 1000);
+    world.block_io(nodes[0], seconds(0.05));
+    run.answer(&mut world);
+    run.advance(&mut world, seconds(0.04));
+    let queued = world.tally().open();
+    assert!((50..=256).contains(&queued), "{queued} datagrams");
+    run.finish(&mut world);
+    assert_eq!((run.exceptions(), run.replies.len()), (vec![], 1000));
+}
+
+#[test]
+fn a_query_ends_as_soon_as_all_have_responded() {
+    let (mut world, nodes) = quiet_cluster(1, 100);
+    for (bytes, bound) in [(0, 0.01), (QUERY_BYTES_MAX, 1.0)] {
+        let mut run = Run::start(&mut world, &nodes, bytes);
+        let took = run.finish(&mut world);
+        assert_eq!((run.exceptions(), run.replies.len()), (vec![], 100));
+        assert!(took < seconds(bound), "{bytes} bytes: {took:?}");
+    }
+}
+
+#[test]
+fn tcp_replaces_blocked_udp_and_a_small_mtu() {
+    let (mut world, nodes) = quiet_cluster(1, 5);
+    world.cut(nodes[0], nodes[1], Carried::Datagrams);
+    world.cut(nodes[2], nodes[0], Carried::Datagrams);
+    world.set_usual_link(Link {
+        datagram_bytes_max: 600,
+        ..Link::LAN
+    });
+    for bytes in [10, 1000] {
+        let mut run = Run::start(&mut world, &nodes, bytes);
+        run.finish(&mut world);
+        assert_eq!((run.exceptions(), run.replies.len()), (vec![], 5));
+    }
+}
+
+#[test]
+fn stuck_crashed_and_restarted_members_are_named() {
+    let (mut world, nodes) = quiet_cluster(1, 6);
+    let mut run = Run::start(&mut world, &nodes, 10);
+    run.advance(&mut world, seconds(0.05));
+    run.unanswered.retain(|node, _| !nodes[1..4].contains(node));
+    world.crash(nodes[2]);
+    world.crash(nodes[3]);
+    let restarted = world.restart(nodes[3], Restart::default());
+    world.command(restarted, Command::ServeQueries);
+    run.finish(&mut world);
+    assert_eq!(
+        run.exceptions(),
+        [
+            ("n2", "timed-out"),
+            ("n3", "unreachable"),
+            ("n4", "unreachable")
+        ]
+    );
+    assert!(!run.handled.contains(&restarted));
+}
