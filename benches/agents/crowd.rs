@@ -58,7 +58,7 @@ impl Scenario {
         let title = format!("{program}, {nodes} agents");
         eprintln!("measuring {title}");
         let packets = loopback_packets();
-        let crowd = Crowd::start(program, nodes, profile, self.gap);
+        let crowd = Crowd::start(program, nodes, profile, self.gap, &[]);
         let formed = crowd.wait_for_active(nodes);
         let packets_to_form = (loopback_packets() - packets) / nodes as f64;
         thread::sleep(DRAIN);
@@ -90,13 +90,20 @@ impl Scenario {
 }
 
 /// Running agents of one program. They are killed on drop.
-struct Crowd {
+pub struct Crowd {
     program: Program,
     agents: Vec<Child>,
 }
 
 impl Crowd {
-    fn start(program: Program, nodes: usize, profile: &str, gap: Duration) -> Self {
+    /// Starts an agent every `gap`, each with the additional `flags`.
+    pub fn start(
+        program: Program,
+        nodes: usize,
+        profile: &str,
+        gap: Duration,
+        flags: &[&str],
+    ) -> Self {
         let mut crowd = Crowd {
             program,
             agents: Vec::new(),
@@ -105,7 +112,10 @@ impl Crowd {
         for index in 0..nodes {
             thread::sleep((gap * index as u32).saturating_sub(start.elapsed()));
             let mut command = program.quiet_command(index, profile);
-            command.stdin(Stdio::null()).stdout(Stdio::null());
+            command
+                .args(flags)
+                .stdin(Stdio::null())
+                .stdout(Stdio::null());
             crowd
                 .agents
                 .push(command.spawn().expect("the agent starts"));
@@ -128,7 +138,7 @@ impl Crowd {
     }
 
     /// The time until every observer has listed exactly the first `count` agents as active.
-    fn wait_for_active(&self, count: usize) -> Option<Duration> {
+    pub fn wait_for_active(&self, count: usize) -> Option<Duration> {
         let start = Instant::now();
         let expected = Some((0..count).collect());
         for observer in (0..OBSERVERS).map(|n| n * self.survivors() / OBSERVERS) {

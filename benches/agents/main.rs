@@ -3,6 +3,7 @@
 //! ```text
 //! cargo bench --bench agents -- --nodes 20,50
 //! cargo bench --bench agents -- --crowd --nodes 500 --program rumord
+//! cargo bench --bench agents -- --query --nodes 100
 //! ```
 //!
 //! Both programs go through the same code: they are controlled by signals and observed through
@@ -13,6 +14,7 @@ mod crowd;
 #[path = "../../tests/support/flags.rs"]
 mod flags;
 mod program;
+mod query;
 mod report;
 mod usage;
 
@@ -102,7 +104,12 @@ fn main() {
     let programs = programs(&flags);
     let sizes = plan.sizes.iter();
     let runs = sizes.flat_map(|&nodes| programs.iter().map(move |&program| (program, nodes)));
-    if flags.has("--crowd") {
+    if flags.has("--query") {
+        let queries = flags.number("--queries", 9).max(1);
+        let results =
+            runs.map(|(program, nodes)| query::measure(program, nodes, &plan.profile, queries));
+        report::print_queries(&results.collect::<Vec<_>>());
+    } else if flags.has("--crowd") {
         let scenario = Scenario {
             gap: Duration::from_millis(flags.number("--gap", 20)),
             idle: plan.idle,

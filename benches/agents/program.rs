@@ -33,7 +33,8 @@ pub fn gossip_address(index: usize) -> String {
     format!("127.1.{}.{}:7480", index / 250, index % 250 + 1)
 }
 
-fn api_address(index: usize) -> String {
+/// The address at which agent `index` serves its clients.
+pub fn api_address(index: usize) -> String {
     format!("127.0.0.1:{}", 20_000 + index)
 }
 

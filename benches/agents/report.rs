@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::crowd::{self, CrowdResults, Incident};
+use crate::query::{self, QueryResults};
 use crate::usage::Usage;
 
 /// The measurements of one cluster: a column of the table.
@@ -66,6 +67,16 @@ pub fn print_crowds(columns: &[CrowdResults]) {
     incident("Resumed quarter alive, s", &|it| time(it.returned));
     let label = format!("Packets/s per agent {} s later", crowd::RECOVERY.as_secs());
     incident(&label, &|it| packets(&it.after));
+}
+
+/// Prints one column per queried cluster.
+pub fn print_queries(columns: &[QueryResults]) {
+    print_row("Median (worst)", columns, |it| it.title.clone());
+    println!("|---|{}", "--:|".repeat(columns.len()));
+    print_row("Last response to a query, s", columns, |it| {
+        summary(&it.last_response, query::TIMEOUT)
+    });
+    print_row("Missing responses", columns, |it| it.missing.to_string());
 }
 
 fn print_idle<T>(columns: &[T], usage: impl Fn(&T) -> &Usage) {
