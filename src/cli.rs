@@ -19,6 +19,8 @@ mod interrupts;
 mod join;
 mod keys;
 mod leave;
+#[cfg(feature = "locks")]
+mod locks;
 mod maintenance;
 mod man;
 mod members;
@@ -125,6 +127,9 @@ enum Command {
     Event(event::Arguments),
     /// Run a query handler on many members and collect the responses
     Query(query::Arguments),
+    #[cfg(feature = "locks")]
+    #[command(flatten)]
+    Locks(locks::Command),
     /// Stream membership changes and user events
     Watch(watch::Arguments),
     /// Monitor the cluster in an interactive terminal view
@@ -284,6 +289,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Wait(arguments) => wait::run(&arguments),
         Command::Event(arguments) => event::run(&arguments),
         Command::Query(arguments) => query::run(&arguments),
+        #[cfg(feature = "locks")]
+        Command::Locks(command) => locks::run(&command),
         Command::Keys(command) => keys::run(&command),
         Command::Keygen => keys::generate(),
         Command::Bench(command) => bench::run(&command),
@@ -314,7 +321,8 @@ mod tests {
         "man",
     ];
     /// Commands without a `--format` flag.
-    const WITHOUT_DATA: [&str; 9] = [
+    const WITHOUT_DATA: [&str; 10] = [
+        "lock",
         "version",
         "agent",
         "dev",

@@ -27,6 +27,8 @@ pub mod http;
 mod json;
 #[cfg(feature = "store")]
 pub mod keyring;
+#[cfg(feature = "locks")]
+pub(crate) mod locks;
 #[cfg(feature = "daemon")]
 mod process;
 #[cfg(feature = "status")]

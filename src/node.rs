@@ -59,6 +59,8 @@ pub use events::store::{
 };
 pub use net::accept_errors::Refusals;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
+#[cfg(feature = "locks")]
+pub(crate) use net::channel::Channel;
 pub use net::interfaces::is_of_this_host;
 #[cfg(feature = "daemon")]
 pub(crate) use net::packet_info;

@@ -151,6 +151,16 @@ groups:
             `rumord outbox list` shows them with their last error. Fix the receiver, then run
             `rumord outbox redrive ID`.
 
+      - alert: RumordLockQuorumLost
+        expr: rumord_lock_voter == 1 and rumord_lock_quorum == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Voter {{ $labels.instance }} is not part of a lock quorum"
+          description: "Without a majority of the voters, no lock is granted or renewed."
+          runbook: "Run `rumord voters`, then start, reconnect or replace the missing voters."
+
       - alert: RumordClockWrong
         expr: abs(rumord_clock_skew_seconds) > 60
         for: 10m

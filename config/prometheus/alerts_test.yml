@@ -246,3 +246,22 @@ tests:
               summary: c has lost at-least-once events
               description: The events expired, or no reachable member had them.
               runbook: *events-lost
+
+  - name: a lost quorum alerts on voters only, and an election does not
+    interval: 1m
+    input_series:
+      - {series: 'rumord_lock_voter{job="rumord", instance="a"}', values: 1x6}
+      - {series: 'rumord_lock_quorum{job="rumord", instance="a"}', values: 1 0 1 1 0 0 0}
+      - {series: 'rumord_lock_voter{job="rumord", instance="b"}', values: 0x6}
+      - {series: 'rumord_lock_quorum{job="rumord", instance="b"}', values: 0x6}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RumordLockQuorumLost
+      - eval_time: 6m
+        alertname: RumordLockQuorumLost
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, instance: a}
+            exp_annotations:
+              summary: Voter a is not part of a lock quorum
+              description: Without a majority of the voters, no lock is granted or renewed.
+              runbook: Run `rumord voters`, then start, reconnect or replace the missing voters.

@@ -4,6 +4,7 @@ mod browser;
 mod child;
 mod cluster;
 mod follow;
+mod voters;
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -13,6 +14,7 @@ use clap::Args;
 
 use self::cluster::Cluster;
 use self::follow::Follower;
+use self::voters::Voters;
 use super::api::Table;
 use super::{EXIT_FAILED, Failure, colours, interrupts, print, table};
 
@@ -23,6 +25,9 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
+    /// Make the first 3 or 5 nodes voters, so that `rumord lock` works
+    #[arg(long, value_name = "N")]
+    voters: Option<u16>,
     /// HTTP address of the first node; the others use free ports
     #[arg(long, value_name = "ADDR[:PORT]", default_value = "127.0.0.1:7481")]
     #[arg(value_parser = crate::daemon::settings::http_listen_address)]
@@ -49,7 +54,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (sender, receiver) = channel();
     let interrupted = sender.clone();
     interrupts::watch(move || interrupted.send(Message::Interrupted).is_ok())?;
-    let mut cluster = Cluster::default();
+    let voters = arguments
+        .voters
+        .map(|count| Voters::new(count, arguments.nodes));
+    let mut cluster = Cluster::new(voters.transpose()?);
     // Stop the children even if there was an error.
     let outcome = start_and_show(arguments, &mut cluster, &sender, &receiver);
     let ended = cluster.end();
@@ -75,6 +83,7 @@ fn start_and_show(
         return Ok(End::Interrupted);
     }
     print(&cluster.introduction())?;
+    print(&cluster.init_voters()?)?;
     if let (true, Some(page)) = (arguments.open, cluster.page()) {
         browser::open(&page);
     }

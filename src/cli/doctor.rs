@@ -4,6 +4,8 @@
 
 mod address;
 mod facts;
+#[cfg(feature = "locks")]
+mod locks;
 mod node;
 mod paths;
 mod report;
@@ -44,9 +46,12 @@ enum Format {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let facts = Facts::gather(&client, &Progress::start("probing members"))?;
+    let checks = checks(&facts);
+    #[cfg(feature = "locks")]
+    let checks = [checks, locks::gather(&client)].concat();
     let report = Report {
         node: facts.own.name.clone(),
-        checks: checks(&facts),
+        checks,
     };
     match arguments.format {
         Format::Json => print(&report.json())?,

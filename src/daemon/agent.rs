@@ -141,10 +141,7 @@ pub(crate) async fn run_configured(
     let credentials = Arc::new(Credentials::load(&settings.http_security)?);
     let store = open_store(&settings)?;
     let (restored, metadata) = restore_services(&settings)?;
-    let options = Options {
-        keyring: load_keys(&settings, &store)?,
-        ..options(&settings, &store, metadata)
-    };
+    let keyring = load_keys(&settings, &store)?;
     let listener = bind_http(settings.http).await?;
     let names = bind_dns(settings.dns).await?;
     warn_about_plaintext_tokens(&settings);
@@ -152,15 +149,12 @@ pub(crate) async fn run_configured(
     let metrics = telemetry.metrics();
     store.count_in(&metrics);
     store.tell(settings.targets.clone());
-    let node = node::start_at(
-        settings.gossip.clone(),
-        settings.exit_detection,
-        Options {
-            observer: telemetry,
-            ..options
-        },
-    )
-    .await?;
+    let options = Options {
+        keyring,
+        observer: telemetry,
+        ..options(&settings, &store, metadata)
+    };
+    let node = node::start_at(settings.gossip.clone(), settings.exit_detection, options).await?;
     // Started at once, so that the first queries find their handlers.
     let callers = Callers::start_on(&node, &settings.targets, &settings.signing, store.clone());
     node.sample_on_demand().await;
@@ -174,11 +168,18 @@ pub(crate) async fn run_configured(
     };
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects));
-    let services = (registry.clone(), Arc::clone(&views));
+    #[cfg(feature = "locks")]
+    let locks = super::locks::Service::start(&node, &settings, &metrics).await;
+    let subsystems = http::Subsystems {
+        registry: registry.clone(),
+        views: Arc::clone(&views),
+        #[cfg(feature = "locks")]
+        locks: Some(Arc::clone(&locks.gateway)),
+    };
     let dns = state.dns;
     let names = names.map(|sockets| serve_dns(sockets, &state, views, &settings.dns_zone));
     let server =
-        listener.map(|(listener, address)| Server::start(listener, address, state, services));
+        listener.map(|(listener, address)| Server::start(listener, address, state, subsystems));
     announce(&node, server.as_ref().map(|server| server.address), dns);
     supervisor.ready();
     let _background = Background {
@@ -208,7 +209,10 @@ pub(crate) async fn run_configured(
         supervisor,
         leave_timeout,
     };
-    serving.until_shutdown(&node, &mut requests).await
+    let outcome = serving.until_shutdown(&node, &mut requests).await;
+    #[cfg(feature = "locks")]
+    locks.stop().await;
+    outcome
 }
 
 /// Background tasks for health checks, metrics and the service manager.
@@ -248,7 +252,7 @@ impl Server {
         listener: TcpListener,
         address: SocketAddr,
         state: State,
-        services: (Registry, Arc<Views>),
+        subsystems: http::Subsystems,
     ) -> Self {
         let (stop, stopped) = oneshot::channel();
         let shutdown = async {
@@ -257,7 +261,7 @@ impl Server {
         Server {
             address,
             stop,
-            task: tokio::spawn(http::serve_agent(listener, state, services, shutdown)),
+            task: tokio::spawn(http::serve_agent(listener, state, subsystems, shutdown)),
         }
     }
 

@@ -41,7 +41,7 @@ pub use self::fuzz::read_untrusted;
 #[cfg(feature = "daemon")]
 pub use self::serve::serve;
 #[cfg(feature = "daemon")]
-pub(crate) use self::serve::serve_agent;
+pub(crate) use self::serve::{Subsystems, serve_agent};
 #[cfg(feature = "daemon")]
 pub use self::state::State;
 pub use self::state::{Membership, Pending};

@@ -183,6 +183,8 @@ pub(crate) struct AgentConfig {
     pub(crate) keep_suspects: bool,
     /// Whether the agent holds and accepts watches.
     pub(crate) exit_detection: bool,
+    /// Whether the agent may be part of the lock group.
+    pub(crate) voter: bool,
     /// The size limit of the stored event log. The default depends on the data directory.
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
@@ -206,6 +208,7 @@ impl From<Settings> for AgentConfig {
         AgentConfig {
             gossip: GossipAddresses::literal(settings.bind, settings.advertise),
             exit_detection: true,
+            voter: false,
             settings,
             definitions: Definitions::default(),
             keep_suspects: false,

@@ -5,6 +5,8 @@ mod embedded;
 #[cfg(feature = "daemon")]
 mod fields;
 mod journal;
+#[cfg(feature = "locks")]
+mod locks;
 #[cfg(feature = "daemon")]
 mod logging;
 mod metrics;
@@ -18,6 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(in crate::daemon) use self::convergence::measure_convergence;
+#[cfg(feature = "locks")]
+pub(in crate::daemon) use self::locks::LockGauges;
 #[cfg(feature = "daemon")]
 pub use self::logging::{LogGuard, LogLevel, LoggingError, init as init_logging};
 pub use self::metrics::Metrics;

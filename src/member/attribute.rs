@@ -16,10 +16,17 @@ pub enum Attribute {
     Services,
     /// The states of those checks.
     Health,
+    /// The voter id and lock group of a member that runs with `--voter`.
+    Voter,
 }
 
 impl Attribute {
-    const ALL: [Attribute; 3] = [Attribute::FullName, Attribute::Services, Attribute::Health];
+    const ALL: [Attribute; 4] = [
+        Attribute::FullName,
+        Attribute::Services,
+        Attribute::Health,
+        Attribute::Voter,
+    ];
 
     /// The tag key that carries the attribute.
     #[must_use]
@@ -28,6 +35,7 @@ impl Attribute {
             Attribute::FullName => "_rumord.name",
             Attribute::Services => "_rumord.services",
             Attribute::Health => "_rumord.health",
+            Attribute::Voter => "_rumord.voter",
         }
     }
 

@@ -10,6 +10,8 @@ pub(super) mod endpoints;
 pub(super) mod handle;
 pub(super) mod keys;
 mod local;
+#[cfg(feature = "locks")]
+mod locks;
 pub(super) mod peer;
 mod queries;
 mod samples;

@@ -433,6 +433,8 @@ impl Driver {
                 let outcome = self.describe(&change, &expected);
                 self.reply_after_flush(reply, outcome);
             }
+            #[cfg(feature = "locks")]
+            Command::SetAttribute(key, value, reply) => self.set_attribute(key, &value, reply),
             Command::ChangeServices {
                 changes,
                 expected,

@@ -3,6 +3,8 @@
 pub(super) mod accept_errors;
 pub(super) mod address;
 pub(super) mod advertise;
+#[cfg(feature = "locks")]
+pub(super) mod channel;
 pub(super) mod checksums;
 pub(super) mod inbound;
 pub(super) mod interfaces;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::outbox::{ExchangeId, StreamId, WatchAction, WatchEnd};
 use super::{Input, MetadataOutcome, Outbox, ProbeLoad};
 use crate::member::{
-    Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply, ServiceChange,
-    ServiceError, UserEvent,
+    Attribute, Coordinate, EventRange, MetadataError, NodeName, QueryError, QueryReply,
+    ServiceChange, ServiceError, UserEvent,
 };
 use crate::wire::QueryHeader;
 
@@ -28,6 +28,9 @@ pub enum Command<'a> {
     /// Changes the local service instances atomically. The result is reported as
     /// [`Notification::ServicesChanged`].
     ChangeServices(&'a [ServiceChange]),
+    /// Sets an attribute of the local member. The result is reported as
+    /// [`Event::MetadataSet`](super::Event::MetadataSet).
+    SetAttribute(Attribute, &'a str),
     /// Like [`Input::Forget`], but without probing the member first, so it also works on an
     /// isolated node. A member that is still running falls silent until it restarts or rejoins.
     ForceForget(&'a NodeName),

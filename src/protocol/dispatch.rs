@@ -97,6 +97,9 @@ impl Subsystems {
                 let outcome = metadata::change_services(cx, &mut self.piggyback.gossip, changes);
                 cx.notify(Notification::ServicesChanged(outcome));
             }
+            Command::SetAttribute(attribute, value) => {
+                metadata::set_attribute(cx, &mut self.piggyback.gossip, attribute, value);
+            }
             Command::SetAddress(address) => {
                 let outcome = self
                     .lifecycle

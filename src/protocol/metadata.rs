@@ -23,7 +23,7 @@ pub use correction::{correct_announcement, correct_record};
 pub use fetch::{
     accept_announcement, finish_announcement, is_as_announced, on_fetch_ended, reset, sweep_fetches,
 };
-pub use local::{change_local, change_services, replace_local};
+pub use local::{change_local, change_services, replace_local, set_attribute};
 
 /// The rate in bytes per second at which metadata is served. It covers one large change in a large
 /// cluster.

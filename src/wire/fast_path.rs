@@ -51,7 +51,7 @@ fn is_simple(gossip: &Gossip) -> bool {
 
 #[inline]
 fn write_number(number: u64, bytes: &mut Vec<u8>) {
-    if number < SINGLE_BYTE_END.into() {
+    if number < u64::from(SINGLE_BYTE_END) {
         bytes.push(number as u8);
     } else if let Ok(number) = u16::try_from(number) {
         let [a, b] = number.to_le_bytes();

@@ -13,6 +13,8 @@ mod driver;
 mod hostile;
 mod keyboard;
 mod large;
+#[cfg(feature = "locks")]
+mod locks;
 mod mock;
 mod names;
 mod services;

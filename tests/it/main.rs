@@ -31,6 +31,11 @@ mod debit;
 mod flood;
 mod http;
 mod library;
+#[cfg(feature = "locks")]
+#[path = "../support/locks.rs"]
+mod lock_support;
+#[cfg(feature = "locks")]
+mod locks;
 #[path = "../../examples/members.rs"]
 #[allow(dead_code, reason = "an example, which is a program")]
 mod members;

@@ -24,6 +24,8 @@ mod fault_injection;
 mod host;
 mod lab;
 mod layouts;
+#[cfg(feature = "locks")]
+mod locks;
 mod losses;
 mod name_server;
 mod names;
@@ -56,6 +58,11 @@ fn slow_cases() -> Vec<Case> {
         cuts::a_partition_of_120_s_heals,
         scenario_files::a_minute_of_faults_from_a_seed,
     ];
+    #[cfg(feature = "locks")]
+    all.extend(cases![
+        locks::commands_never_overlap_and_a_frozen_holder_is_fenced,
+        locks::histories_under_faults_are_linearizable,
+    ]);
     all.extend(scenario_files::cases());
     all.extend(cases![
         reachability::where_only_streams_pass_ten_live,

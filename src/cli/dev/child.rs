@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::Sender;
 use std::thread;
@@ -41,9 +42,16 @@ impl Node {
     ///
     /// # Errors
     /// The process cannot be spawned.
-    pub(super) fn start(plan: &Plan<'_>, sender: Sender<Message>) -> io::Result<Self> {
+    pub(super) fn start(
+        plan: &Plan<'_>,
+        voter_dir: Option<PathBuf>,
+        sender: Sender<Message>,
+    ) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(arguments(plan));
+        if let Some(dir) = voter_dir {
+            command.args(["--voter", "--data-dir"]).arg(dir);
+        }
         // The children must not share inherited settings such as a data directory.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("RUMORD_") {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::Message;
 use super::child::{Node, Plan};
+use super::voters::Voters;
 use crate::cli::client::Client;
 use crate::cli::table::align;
 use crate::cli::{EXIT_FAILED, Failure};
@@ -20,12 +21,27 @@ const END_TIMEOUT: Duration = Duration::from_secs(8);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Running nodes by number.
-#[derive(Default)]
 pub(super) struct Cluster {
     nodes: BTreeMap<usize, Node>,
+    voters: Option<Voters>,
 }
 
 impl Cluster {
+    pub(super) fn new(voters: Option<Voters>) -> Self {
+        Cluster {
+            nodes: BTreeMap::new(),
+            voters,
+        }
+    }
+
+    /// Forms the lock group, if one was requested, and returns a hint for the user.
+    pub(super) fn init_voters(&self) -> Result<String, Failure> {
+        match (&self.voters, self.nodes.get(&0).and_then(client)) {
+            (Some(voters), Some(client)) => voters.init(&client),
+            _ => Ok(String::new()),
+        }
+    }
+
     /// Starts the first node, then the others, which join through it. False when the user
     /// interrupted it.
     ///
@@ -66,7 +82,11 @@ impl Cluster {
     }
 
     fn add(&mut self, plan: &Plan<'_>, sender: &Sender<Message>) -> Result<(), Failure> {
-        let node = Node::start(plan, sender.clone()).map_err(|error| {
+        let voter_dir = self
+            .voters
+            .as_ref()
+            .and_then(|voters| voters.data_dir(plan.number));
+        let node = Node::start(plan, voter_dir, sender.clone()).map_err(|error| {
             Failure::new(
                 EXIT_FAILED,
                 format!("cannot start n{} ({error})", plan.number + 1),

@@ -63,6 +63,7 @@ pub(super) const ASSETS: &[Asset] = assets! {
     "format.js": SCRIPT,
     "icon.svg": SVG,
     "live.js": SCRIPT,
+    "locks.js": SCRIPT,
     "members.js": SCRIPT,
     "names.js": SCRIPT,
     "node.js": SCRIPT,

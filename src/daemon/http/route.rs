@@ -19,7 +19,8 @@ pub(crate) struct Route {
     pub(super) handler: MethodRouter<App>,
     doc: fn() -> Operation,
     body_max: usize,
-    once: KeyMode,
+    /// `None` if idempotency keys are ignored.
+    once: Option<KeyMode>,
 }
 
 macro_rules! constructors {
@@ -35,7 +36,7 @@ macro_rules! constructors {
                 handler: routing::$method(handler),
                 doc,
                 body_max: BODY_BYTES_MAX,
-                once: KeyMode::Leased,
+                once: Some(KeyMode::Leased),
             }
         }
     )*};
@@ -50,8 +51,14 @@ impl Route {
 
     /// Marks a handler that stores the idempotency key in its own transaction.
     pub(crate) fn transactional(mut self) -> Self {
-        self.once = KeyMode::Transacted;
+        self.once = Some(KeyMode::Transacted);
         self
+    }
+
+    /// Marks a write that is executed every time, even with an idempotency key.
+    #[cfg(feature = "locks")]
+    pub(crate) fn never_replayed(self) -> Self {
+        Route { once: None, ..self }
     }
 
     fn is_write(&self) -> bool {
@@ -60,10 +67,10 @@ impl Route {
 
     pub(crate) fn operation(&self) -> Operation {
         let operation = (self.doc)();
-        if self.is_write() {
-            operation.write()
-        } else {
-            operation
+        match (self.is_write(), self.once) {
+            (true, Some(_)) => operation.write().idempotent(),
+            (true, None) => operation.write(),
+            (false, _) => operation,
         }
     }
 
@@ -73,14 +80,15 @@ impl Route {
         if !self.is_write() {
             return self.handler;
         }
-        let rule = Idempotency {
-            app: app.clone(),
-            once: self.once,
-            body_max: self.body_max,
-        };
-        self.handler
-            .layer(DefaultBodyLimit::max(self.body_max))
-            .route_layer(from_fn_with_state(rule, once))
-            .route_layer(from_fn_with_state(app.clone(), admit_write))
+        let mut handler = self.handler.layer(DefaultBodyLimit::max(self.body_max));
+        if let Some(mode) = self.once {
+            let rule = Idempotency {
+                app: app.clone(),
+                once: mode,
+                body_max: self.body_max,
+            };
+            handler = handler.route_layer(from_fn_with_state(rule, once));
+        }
+        handler.route_layer(from_fn_with_state(app.clone(), admit_write))
     }
 }

@@ -20,6 +20,8 @@ use super::routes::{
     agreement, coordinates, forget, keys, lifecycle, maintenance, metadata, outbox, paths, queries,
     registration,
 };
+#[cfg(feature = "locks")]
+use super::routes::{locks, voters};
 use super::state::App;
 use super::status;
 
@@ -95,10 +97,10 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         Route::get("/openapi.json", openapi, openapi_doc),
     ];
-    status::routes()
-        .into_iter()
-        .chain(own)
-        .chain(service_routes())
+    let all = status::routes().into_iter().chain(own);
+    #[cfg(feature = "locks")]
+    let all = all.chain(locks::routes()).chain(voters::routes());
+    all.chain(service_routes())
         .chain(consul::routes())
         .collect()
 }

@@ -9,6 +9,8 @@ pub(super) mod health;
 pub(super) mod keys;
 pub(super) mod lifecycle;
 pub(super) mod local;
+#[cfg(feature = "locks")]
+pub(super) mod locks;
 pub(super) mod maintenance;
 pub(super) mod members;
 pub(super) mod metadata;
@@ -22,3 +24,5 @@ pub(super) mod registration;
 pub(super) mod ring;
 pub(super) mod scrape;
 pub(super) mod services;
+#[cfg(feature = "locks")]
+pub(super) mod voters;

@@ -18,6 +18,14 @@ use crate::daemon::services::{Registry, Views};
 /// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The parts of an agent that [`State`] has no field for.
+pub(crate) struct Subsystems {
+    pub(crate) registry: Registry,
+    pub(crate) views: Arc<Views>,
+    #[cfg(feature = "locks")]
+    pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
+}
+
 /// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
 /// immediately, and other requests get two seconds to finish.
 pub async fn serve(
@@ -28,17 +36,17 @@ pub async fn serve(
     serve_on(Listener::new(listener, CONNECTIONS_MAX), state, shutdown).await;
 }
 
-/// Like [`serve`], with the agent's registry and catalog.
+/// Like [`serve`], with the agent's subsystems.
 pub(crate) async fn serve_agent(
     listener: TcpListener,
     state: State,
-    services: (Registry, Arc<Views>),
+    subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     run(
         Listener::new(listener, CONNECTIONS_MAX),
         state,
-        services,
+        subsystems,
         shutdown,
     )
     .await;
@@ -52,13 +60,19 @@ pub(super) async fn serve_on(
     let registry = empty_registry(Arc::clone(&state.node));
     let mut checks = JoinSet::new();
     checks.spawn(registry.clone().run_checks());
-    run(listener, state, (registry, Arc::default()), shutdown).await;
+    let subsystems = Subsystems {
+        registry,
+        views: Arc::default(),
+        #[cfg(feature = "locks")]
+        locks: None,
+    };
+    run(listener, state, subsystems, shutdown).await;
 }
 
 async fn run(
     listener: Listener,
     state: State,
-    (registry, views): (Registry, Arc<Views>),
+    subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     let (stopper, stop) = watch::channel(());
@@ -73,8 +87,10 @@ async fn run(
             .socket
             .local_addr()
             .map_or(Hosts::Loopback, Hosts::of),
-        registry,
-        views,
+        registry: subsystems.registry,
+        views: subsystems.views,
+        #[cfg(feature = "locks")]
+        locks: subsystems.locks,
         tables: Arc::default(),
         responses: Arc::default(),
         blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),

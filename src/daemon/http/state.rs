@@ -255,6 +255,8 @@ pub(crate) struct App {
     #[cfg(feature = "daemon")]
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
+    #[cfg(feature = "locks")]
+    pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
     pub(crate) tables: Arc<TableCache>,
     #[cfg(feature = "daemon")]
     pub(crate) responses: Arc<ResponseCache>,

@@ -69,6 +69,8 @@ pub(in crate::daemon) fn router<S>(
         router = router.route(prefix, get(Redirect::temporary(&format!("./{last}/"))));
     }
     router.with_state(App {
+        #[cfg(feature = "locks")]
+        locks: None,
         node: Arc::new(node.clone()),
         store: Arc::clone(store),
         metrics: Arc::clone(metrics),

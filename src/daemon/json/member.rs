@@ -117,7 +117,7 @@ impl<'a> MemberJson<'a> {
             services: metadata
                 .map(|metadata| metadata.services.iter().map(ServiceJson::new).collect())
                 .unwrap_or_default(),
-            attributes: [Attribute::Services, Attribute::Health]
+            attributes: [Attribute::Services, Attribute::Health, Attribute::Voter]
                 .into_iter()
                 .filter_map(|attribute| Some((attribute.key(), metadata?.attribute(attribute)?)))
                 .collect(),

@@ -64,14 +64,19 @@ fn arg(key: &'static Key) -> Arg {
         Kind::List(_) | Kind::OutsideFiles => ArgAction::Append,
         _ => ArgAction::Set,
     };
-    Arg::new(key.name)
+    let arg = Arg::new(key.name)
         .long(key.long())
         .value_name(key.value_name)
         .help(help(key))
         .help_heading(key.heading)
         .action(action)
         .value_parser(KeyParser(key))
-        .value_hint(value_hint(key))
+        .value_hint(value_hint(key));
+    match key.kind {
+        // A switch without a value means "on".
+        Kind::Choice(["on", "off"]) => arg.num_args(0..=1).default_missing_value("on"),
+        _ => arg,
+    }
 }
 
 /// Validates a flag with the same parser, and the same messages, as variables and files.

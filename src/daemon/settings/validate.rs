@@ -14,6 +14,7 @@ pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), Setti
     protocol(settings, raw)?;
     metadata(settings, raw)?;
     ports(settings, raw)?;
+    voter(settings, raw)?;
     security(settings, raw)?;
     scheme(settings, raw)?;
     writes(settings, raw)
@@ -58,6 +59,22 @@ fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsErr
         Some(place) => SettingsError::at(place, problem),
         None => blame(raw, ["tag", "service"], problem),
     })
+}
+
+/// A voter must remember its votes, and accept Raft messages only from members.
+fn voter(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+    let problem = if !settings.voter {
+        return Ok(());
+    } else if !cfg!(feature = "locks") {
+        "voter requires a build with the Cargo feature locks"
+    } else if settings.data_dir.is_none() {
+        "voter requires data_dir, where it stores its votes and log"
+    } else if settings.key_file.is_none() && !settings.bind.ip().is_loopback() {
+        "voter requires key_file unless bind is a loopback address; see `rumord keygen`"
+    } else {
+        return Ok(());
+    };
+    Err(blame(raw, ["voter"; 2], problem.into()).into_conflict())
 }
 
 /// Gossip, HTTP and DNS all listen on TCP, so they need different ports.

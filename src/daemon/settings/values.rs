@@ -148,6 +148,14 @@ pub(super) fn normalize_word(text: &str) -> String {
     }
 }
 
+pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
+    match normalize_word(text).as_str() {
+        "on" => Ok(true),
+        "off" => Ok(false),
+        _ => Err(invalid("value", text, "one of on, off")),
+    }
+}
+
 /// Validates and normalises a log filter: comma-separated `LEVEL` or `TARGET=LEVEL` directives.
 ///
 /// `EnvFilter` alone is too lenient. It treats a misspelt level as a target name, and it compiles

@@ -134,7 +134,12 @@ fn filter(level: &str) -> Result<EnvFilter, LoggingError> {
     if bare && !LEVELS.contains(&level.to_ascii_lowercase().as_str()) {
         return Err(refuse());
     }
-    EnvFilter::try_new(level).map_err(|_| refuse())
+    let filter = EnvFilter::try_new(level).map_err(|_| refuse())?;
+    // openraft logs every missed heartbeat as an error, so its log must be asked for by name.
+    Ok(match "openraft=off".parse() {
+        Ok(quiet) if !level.contains("openraft") => filter.add_directive(quiet),
+        _ => filter,
+    })
 }
 
 #[cfg(test)]

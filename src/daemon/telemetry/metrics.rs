@@ -12,6 +12,8 @@ use std::time::{Duration, SystemTime};
 use metrics::{Counter, Histogram, counter, gauge, histogram, with_local_recorder};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
 
+#[cfg(feature = "locks")]
+use super::locks::LockGauges;
 use super::process;
 use super::queries::Queries;
 use super::refusals::Refusals;
@@ -124,6 +126,8 @@ impl Metrics {
         let handles = with_local_recorder(&recorder, || {
             describe::all();
             notifications::register();
+            #[cfg(feature = "locks")]
+            LockGauges::default().record();
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             set_calls((0, 0));
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
@@ -222,6 +226,11 @@ impl Metrics {
     /// Folds recorded samples into histograms.
     pub fn upkeep(&self) {
         self.recorder.handle().run_upkeep();
+    }
+
+    #[cfg(feature = "locks")]
+    pub(in crate::daemon) fn set_locks(&self, gauges: LockGauges) {
+        with_local_recorder(&self.recorder, || gauges.record());
     }
 
     /// Counts an entry of the log.

@@ -72,6 +72,8 @@ pub struct Node {
     pub(super) first_second: FirstSecond,
     pub(super) backlog: Backlog,
     pub(super) traffic: Traffic,
+    #[cfg(feature = "locks")]
+    pub(super) channels: Arc<crate::node::net::channel::Channels>,
 }
 
 impl std::fmt::Debug for Node {

@@ -124,6 +124,8 @@ pub(crate) async fn start_at(
         first_second,
         backlog: backlog.clone(),
         traffic: traffic.clone(),
+        #[cfg(feature = "locks")]
+        channels: Arc::clone(&encryption.channels),
     };
     let parts = Parts {
         core,

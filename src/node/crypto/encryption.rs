@@ -8,6 +8,8 @@ use std::time::SystemTime;
 use super::nonces::Nonces;
 use super::rejected_sources::{RejectedSources, Strangeness, Stranger};
 use crate::member::{KeyId, Keyring, NodeName};
+#[cfg(feature = "locks")]
+use crate::node::net::channel::Channels;
 use crate::protocol::{Counts, Direction, Rejection, Stats, StreamId, Transport};
 use crate::wire::{
     self, Carrier, ClusterTag, DecodeError, List, Message, RefusalCode, Refused, SEALING_BYTES,
@@ -35,6 +37,9 @@ pub struct SealingView {
 #[derive(Debug)]
 pub(in crate::node) struct Encryption {
     sealer: Sealer,
+    /// Channels encrypt on their own tasks, with a copy of the keys.
+    #[cfg(feature = "locks")]
+    pub(in crate::node) channels: Arc<Channels>,
     cluster: ClusterTag,
     nonces: Nonces,
     strangers: RejectedSources,
@@ -53,6 +58,11 @@ impl Encryption {
         mode: SealingMode,
     ) -> Self {
         Encryption {
+            #[cfg(feature = "locks")]
+            channels: Channels::new(
+                ClusterTag::of(cluster),
+                Sealer::new(cluster, ring.clone(), mode),
+            ),
             sealer: Sealer::new(cluster, ring, mode),
             cluster: ClusterTag::of(cluster),
             nonces: Nonces::default(),
@@ -67,11 +77,15 @@ impl Encryption {
     pub(in crate::node) fn set_ring(&mut self, ring: &Arc<Keyring>) {
         self.revision += 1;
         self.sealer.set_ring(Arc::clone(ring));
+        #[cfg(feature = "locks")]
+        self.channels.sealer().set_ring(Arc::clone(ring));
     }
 
     pub(in crate::node) fn set_mode(&mut self, mode: SealingMode) {
         self.revision += 1;
         self.sealer.set_mode(mode);
+        #[cfg(feature = "locks")]
+        self.channels.sealer().set_mode(mode);
     }
 
     /// Increases with every change that needs a new snapshot.

@@ -116,6 +116,12 @@ pub(in crate::node) enum Command {
         expected: Expected,
         reply: oneshot::Sender<Result<Described, DescribeError>>,
     },
+    #[cfg(feature = "locks")]
+    SetAttribute(
+        crate::member::Attribute,
+        String,
+        oneshot::Sender<Result<(), DescribeError>>,
+    ),
     ChangeServices {
         changes: Vec<ServiceChange>,
         expected: Expected,

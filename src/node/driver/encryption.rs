@@ -38,6 +38,13 @@ impl Driver {
     pub(super) fn on_request(&mut self, stream: StreamId, from: SocketAddr, mut frame: Vec<u8>) {
         self.checksums.note_request(stream, &frame);
         if let Some(frame) = self.encryption.decrypt_request(stream, &mut frame) {
+            #[cfg(feature = "locks")]
+            if let Some(handover) = self.encryption.channels.claim(frame)
+                && let Some(reply) = self.answers.remove(&stream)
+            {
+                let _ = reply.send(handover.into());
+                return;
+            }
             let input = Input::Request {
                 stream,
                 from,

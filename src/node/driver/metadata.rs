@@ -76,16 +76,32 @@ impl Driver {
         self.check(id, expected)?;
         let input = Input::Describe { change };
         self.handle(self.clock.now(), input);
+        Ok(Described {
+            outcome: self.metadata_outcome()?,
+            version: self.metadata_version(),
+        })
+    }
+
+    #[cfg(feature = "locks")]
+    pub(super) fn set_attribute(
+        &mut self,
+        attribute: crate::member::Attribute,
+        value: &str,
+        reply: oneshot::Sender<Result<(), DescribeError>>,
+    ) {
+        self.execute(Command::SetAttribute(attribute, value));
+        let outcome = self.metadata_outcome().map(drop);
+        self.reply_after_flush(reply, outcome);
+    }
+
+    /// The result of the latest change.
+    fn metadata_outcome(&self) -> Result<MetadataOutcome, DescribeError> {
         let set = self.latest(|event| match event {
             Event::MetadataSet(outcome) => Some(outcome.clone()),
             _ => None,
         });
         // The core always reports a result.
-        let outcome = set.unwrap_or(Ok(MetadataOutcome::Unchanged))?;
-        Ok(Described {
-            outcome,
-            version: self.metadata_version(),
-        })
+        Ok(set.unwrap_or(Ok(MetadataOutcome::Unchanged))?)
     }
 
     /// Checks a precondition for a change of the instance `id`.

@@ -95,7 +95,10 @@ impl Driver {
             let (last, next) = oneshot::channel();
             let next = Some(next);
             // The peer may have disconnected.
-            let _ = std::mem::replace(reply, last).send(Reply { frames, next });
+            let _ = std::mem::replace(reply, last).send(Reply {
+                next,
+                ..frames.into()
+            });
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::accept_errors::Refusals;
-use super::stream::{Reply, StreamInput, read_frame, write_frames};
+use super::stream::{Handover, Reply, StreamInput, read_frame, write_frames};
 use super::udp::canonical;
 use super::watch;
 use crate::protocol::StreamId;
@@ -171,10 +171,19 @@ async fn transfer(
         _ = evicted => return Err(io::ErrorKind::TimedOut.into()),
     };
     incomplete.leave(stream);
-    let Ok(Reply { frames, next }) = reply else {
+    let Ok(Reply {
+        frames,
+        next,
+        handover,
+    }) = reply
+    else {
         // The core sent no reply.
         return Ok(None);
     };
+    if let Some(Handover(take)) = handover {
+        take(socket);
+        return Ok(None);
+    }
     match next {
         Some(last) => Ok(Some(watch::Incoming {
             socket,

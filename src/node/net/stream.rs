@@ -1,10 +1,11 @@
 //! Length-prefixed framing on TCP, and the inputs that connection tasks send to the driver.
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
+use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -49,11 +50,34 @@ pub(in crate::node) struct Reply {
     pub(in crate::node) frames: Vec<Vec<u8>>,
     /// If set, the connection stays open as a watch until this further reply.
     pub(in crate::node) next: Option<oneshot::Receiver<Reply>>,
+    pub(in crate::node) handover: Option<Handover>,
+}
+
+/// Takes over an inbound connection in place of a reply.
+pub(in crate::node) struct Handover(pub(super) Box<dyn FnOnce(TcpStream) + Send + Sync>);
+
+impl fmt::Debug for Handover {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Handover")
+    }
+}
+
+impl From<Handover> for Reply {
+    fn from(handover: Handover) -> Self {
+        Reply {
+            handover: Some(handover),
+            ..Vec::new().into()
+        }
+    }
 }
 
 impl From<Vec<Vec<u8>>> for Reply {
     fn from(frames: Vec<Vec<u8>>) -> Self {
-        Reply { frames, next: None }
+        Reply {
+            frames,
+            next: None,
+            handover: None,
+        }
     }
 }
 

@@ -112,6 +112,26 @@ pub fn change_services(
     })
 }
 
+/// Sets an attribute, gossips it and reports the outcome.
+pub fn set_attribute(
+    cx: &mut Context,
+    gossip: &mut Disseminator,
+    attribute: Attribute,
+    value: &str,
+) {
+    let outcome = match cx.own_metadata() {
+        Some(current) if current.attribute(attribute) != Some(value) => {
+            let mut metadata = (**current).clone();
+            metadata.tags.insert(attribute.key().into(), value.into());
+            metadata.refit_services();
+            let lease_left = cx.lease_left(cx.local.hash);
+            replace_local(cx, gossip, metadata, lease_left).map(|_| MetadataOutcome::Changed)
+        }
+        _ => Ok(MetadataOutcome::Unchanged),
+    };
+    cx.emit(Event::MetadataSet(outcome));
+}
+
 /// Publishes `metadata` as the next version of the local metadata and returns that version.
 pub fn replace_local(
     cx: &mut Context,

@@ -62,3 +62,41 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
     let status = poll("its end", || cluster.0.try_wait().expect("it is ours"));
     assert!(status.success(), "{status}");
 }
+
+#[cfg(feature = "locks")]
+#[test]
+fn voters_are_set_up_and_their_data_is_removed() {
+    let dir = Dir::new();
+    let temporary = dir.data("tmp");
+    fs::create_dir_all(&temporary).expect("the folder is writable");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
+    command
+        .args([
+            "dev",
+            "--nodes",
+            "3",
+            "--voters",
+            "3",
+            "--http",
+            "127.0.0.1:0",
+        ])
+        .env("TMPDIR", &temporary)
+        .stdout(Stdio::piped());
+    let mut cluster = Cluster(command.spawn().expect("the program runs"));
+    let stdout = cluster.0.stdout.take().expect("it is piped");
+    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+    let hint = lines
+        .find(|line| line.contains("rumord lock"))
+        .expect("a hint");
+    let url = hint
+        .split(' ')
+        .find(|word| word.starts_with("http"))
+        .expect("an address");
+    let mut wrapper = crate::lock_support::Wrapper::start(url, &["demo"], "echo $RUMORD_LOCK_NAME");
+    assert_eq!(wrapper.line(), "demo");
+    assert_eq!(wrapper.exit_code(), Some(0));
+
+    kill_process(Pid::from_child(&cluster.0), Signal::INT).expect("it is ours and runs");
+    poll("its end", || cluster.0.try_wait().expect("it is ours"));
+    assert_eq!(fs::read_dir(&temporary).expect("it remains").count(), 0);
+}

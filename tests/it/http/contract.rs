@@ -3,6 +3,8 @@
 
 mod consul;
 mod document;
+#[cfg(feature = "locks")]
+mod locks;
 mod wire;
 
 use std::collections::BTreeSet;
@@ -386,6 +388,8 @@ fn every_response_matches_the_openapi_document() {
     walk.metadata();
     walk.consul_agent();
     walk.control(&other.gossip);
+    #[cfg(feature = "locks")]
+    walk.locks(&dir);
     walk.assert_complete();
 }
 

@@ -21,6 +21,10 @@ const LAYERS: &[(&str, &str)] = &[
         "error net crypto discovery snapshot events queries options driver api",
     ),
     (
+        "crate::daemon::locks",
+        "lease table group error pin format message transport store voter gateway tcp service",
+    ),
+    (
         "crate::daemon::http",
         "state routes status compat router server",
     ),
@@ -30,6 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
 const CONFINED: &[(&str, &str)] = &[
     ("bincode", "crate::wire"),
     ("metrics", "crate::daemon::telemetry"),
+    ("openraft", "crate::daemon::locks"),
 ];
 
 /// Collects the paths that a module names, with `self` and `super` resolved.

@@ -141,9 +141,19 @@ impl Operation {
         self
     }
 
-    /// Adds authentication and idempotency keys, which apply to every write.
+    /// Adds authentication, which applies to every write.
     pub(crate) fn write(mut self) -> Self {
         self.fields["security"] = json!([{}, {"token": []}, {"certificate": []}]);
+        self.error(401, "The token is missing or invalid.")
+            .error(
+                403,
+                "The write is disabled, cross-origin or lacks a client certificate.",
+            )
+            .header(&[401], headers::CHALLENGE)
+    }
+
+    /// Adds the header and the responses of idempotency keys.
+    pub(crate) fn idempotent(mut self) -> Self {
         self.parameters
             .push(json!({"$ref": "#/components/parameters/IdempotencyKey"}));
         let successes: Vec<_> = self
@@ -151,18 +161,12 @@ impl Operation {
             .range(..300)
             .map(|(&status, _)| status)
             .collect();
-        self.error(401, "The token is missing or invalid.")
-            .error(
-                403,
-                "The write is disabled, cross-origin or lacks a client certificate.",
-            )
-            .error(409, "A request with this idempotency key is in progress.")
+        self.error(409, "A request with this idempotency key is in progress.")
             .error(410, "The original response was too large to replay.")
             .error(422, "The idempotency key was used for another request.")
             .error(429, "The idempotency key store is full.")
             .error(503, "The node has stopped or cannot write to its store.")
             .header(&successes, headers::REPLAYED)
-            .header(&[401], headers::CHALLENGE)
             .header(&[409, 429], headers::RETRY_AFTER)
     }
 

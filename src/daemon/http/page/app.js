@@ -5,6 +5,7 @@ import { byId, el, setText } from "./dom.js";
 import { Events } from "./events.js";
 import { length, visible } from "./format.js";
 import { followEvents, followTable } from "./live.js";
+import { Locks } from "./locks.js";
 import { Members } from "./members.js";
 import { fullName } from "./names.js";
 import { showFacts, showRemarks, warning } from "./node.js";
@@ -41,6 +42,7 @@ const members = new Members({
   open,
 });
 const services = new Services({ open });
+const locks = new Locks();
 const panel = new Panel({
   events,
   command,
@@ -73,6 +75,7 @@ function onTable(table) {
   head(table);
   members.show(table.members);
   services.follow(table);
+  locks.follow(table);
   picture.show({ members: table.members });
   panel.member = memberOf(panel.name);
   panel.refresh();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
 use crate::daemon::settings::values::{
-    Text, invalid, log_directives, parse_size, put, write_duration,
+    Text, invalid, log_directives, parse_size, parse_switch, put, write_duration,
 };
 use crate::daemon::settings::{metadata, targets};
 use crate::member::NodeName;
@@ -67,6 +67,17 @@ pub(super) static KEYS: &[Key] = &[
         example: "/var/lib/rumord",
         default: |_| None,
         set: |settings, text| put(&mut settings.data_dir, text),
+    },
+    Key {
+        name: "voter",
+        value_name: "MODE",
+        heading: NODE,
+        help: "Offer this agent as one of the three or five voters that grant locks. Requires a \
+               data directory and, outside loopback, a gossip key",
+        kind: Kind::Choice(&["on", "off"]),
+        example: "on",
+        default: |settings| Some(if settings.voter { "on" } else { "off" }.into()),
+        set: |settings, text| parse_switch(text).map(|on| settings.voter = on),
     },
     Key {
         name: "event_retention_size",

@@ -2,7 +2,7 @@
 
 use crate::daemon::settings::choices::Profile;
 use crate::daemon::settings::values::{
-    Text, invalid, normalize_word, parse_size, put, write_duration, write_number,
+    Text, parse_size, parse_switch, put, write_duration, write_number,
 };
 use crate::protocol::Schedule;
 
@@ -84,14 +84,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::Choice(&["on", "off"]),
         example: "on",
         default: |settings| Some(if settings.exit_detection { "on" } else { "off" }.into()),
-        set: |settings, text| {
-            settings.exit_detection = match normalize_word(text).as_str() {
-                "on" => true,
-                "off" => false,
-                _ => return Err(invalid("value", text, "one of on, off")),
-            };
-            Ok(())
-        },
+        set: |settings, text| parse_switch(text).map(|on| settings.exit_detection = on),
     },
     duration!(
         probe_period,

@@ -1,0 +1,240 @@
+//! Compares three voters with three etcd members on one machine: `cargo bench --bench locks`.
+//!
+//! Both run with their default timeouts, sync to the same disk and are called with JSON over a
+//! kept HTTP connection. A cycle is two commits in each: for etcd, a transaction that creates a key
+//! under an existing lease, and a delete. `etcd` must be on the PATH (Debian: etcd-server).
+
+#[path = "../tests/support/agent.rs"]
+#[allow(dead_code, reason = "shared with the tests")]
+mod agent;
+#[path = "../tests/support/locks.rs"]
+#[allow(dead_code, reason = "shared with the tests")]
+mod locks;
+
+use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use self::agent::{Agent, BOUND, own_address, poll};
+use self::locks::{Api, await_role, voters};
+
+const PHASE: Duration = Duration::from_secs(8);
+const HOLDER: &str = "benchmark-holder";
+
+/// A running group of three.
+struct Group {
+    /// The HTTP address and process id of each member.
+    members: Vec<(String, u32)>,
+    leader: usize,
+    /// Acquires and releases a lock.
+    cycle: fn(&Api, &str) -> Option<()>,
+}
+
+impl Group {
+    fn follower(&self) -> &str {
+        &self.members[(self.leader + 1) % 3].0
+    }
+
+    fn report(&self) {
+        let leader = &self.members[self.leader].0;
+        self.load("1 client at the leader", leader, 1);
+        self.load("1 client at a follower", self.follower(), 1);
+        self.load("16 clients at the leader", leader, 16);
+        let memory = self
+            .members
+            .iter()
+            .map(|(_, pid)| resident_mib(*pid))
+            .fold(0.0, f64::max);
+        println!("  {:26}{memory:.1} MiB", "largest member");
+        println!(
+            "  {:26}{:.2?}",
+            "grant after a leader kill",
+            self.fail_over()
+        );
+    }
+
+    fn load(&self, label: &str, address: &str, clients: usize) {
+        let began = Instant::now();
+        let client = |number| {
+            let (api, mut times) = (Api::new(address), Vec::new());
+            while began.elapsed() < PHASE {
+                let sent = Instant::now();
+                (self.cycle)(&api, &format!("lock-{number}")).expect("a stable leader");
+                times.push(sent.elapsed());
+            }
+            times
+        };
+        let mut times: Vec<Duration> = thread::scope(|scope| {
+            let threads: Vec<_> = (0..clients)
+                .map(|number| scope.spawn(move || client(number)))
+                .collect();
+            threads
+                .into_iter()
+                .flat_map(|thread| thread.join().expect("no panic"))
+                .collect()
+        });
+        times.sort();
+        let rate = times.len() as f64 / PHASE.as_secs_f64();
+        let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
+        println!("  {label:26}{rate:.0} cycles/s, median {median:.2?}, p99 {p99:.2?}");
+    }
+
+    /// Starts an attempt every 50 ms, so that the timeout of a lost request is not measured.
+    fn fail_over(&self) -> Duration {
+        let pid = i32::try_from(self.members[self.leader].1)
+            .ok()
+            .and_then(Pid::from_raw);
+        kill_process(pid.expect("a process id"), Signal::KILL).expect("our child");
+        let (killed, resumed) = (Instant::now(), OnceLock::new());
+        thread::scope(|scope| {
+            while resumed.get().is_none() && killed.elapsed() < BOUND / 4 {
+                scope.spawn(|| {
+                    let name = format!("after-{}", killed.elapsed().as_micros());
+                    if (self.cycle)(&Api::new(self.follower()), &name).is_some() {
+                        resumed.get_or_init(|| killed.elapsed());
+                    }
+                });
+                thread::sleep(Duration::from_millis(50));
+            }
+        });
+        resumed.into_inner().expect("a new leader")
+    }
+}
+
+fn resident_mib(pid: u32) -> f64 {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("a running process");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
+    kib.expect("VmRSS") / 1024.0
+}
+
+fn post(api: &Api, path: &str, body: &Value) -> Option<Value> {
+    let (status, body) = api.try_send("POST", path, body)?;
+    (status == 200).then_some(body)
+}
+
+fn rumord(dir: &str) {
+    let plain = Agent::start("n4", &["--data-dir", &format!("{dir}/n4")]);
+    let agents = ["n1", "n2", "n3"].map(|name| {
+        Agent::start(
+            name,
+            &[
+                "--voter",
+                "--data-dir",
+                &format!("{dir}/{name}"),
+                "--join",
+                &plain.gossip,
+            ],
+        )
+    });
+    plain.wait_for("four members", |table| agent::count(table, "alive") == 4);
+    voters(&agents[0], &["init", "n1", "n2", "n3"]);
+    for agent in &agents {
+        Api::new(&agent.http).get("/v1/locks");
+    }
+    println!("rumord");
+    Group {
+        members: agents
+            .iter()
+            .map(|agent| (agent.http.clone(), agent.pid()))
+            .collect(),
+        leader: await_role(&agents[0], "leader"),
+        cycle: |api, name| {
+            let path = format!("/v1/locks/{name}");
+            let grant = post(api, &path, &json!({"holder": HOLDER}))?;
+            let path = format!("{path}?holder={HOLDER}&token={}", grant["token"]);
+            (api.try_send("DELETE", &path, &Value::Null)?.0 == 204).then_some(())
+        },
+    }
+    .report();
+    println!(
+        "  {:26}{:.1} MiB",
+        "idle agent without --voter",
+        resident_mib(plain.pid())
+    );
+}
+
+struct Etcd(Child);
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn etcd(dir: &str) {
+    let Ok(version) = Command::new("etcd").arg("--version").output() else {
+        return println!("etcd is not on the PATH; install etcd-server for the comparison");
+    };
+    let [clients, peers] =
+        [23790, 23800].map(|port| [(); 3].map(|()| format!("{}:{port}", own_address().ip())));
+    let cluster = [0, 1, 2]
+        .map(|index| format!("e{index}=http://{}", peers[index]))
+        .join(",");
+    let processes = [0, 1, 2].map(|index| {
+        let (client, peer) = (&clients[index], &peers[index]);
+        let mut command = Command::new("etcd");
+        command.stderr(Stdio::null()).args([
+            format!("--name=e{index}"),
+            format!("--data-dir={dir}/e{index}"),
+            format!("--listen-client-urls=http://{client}"),
+            format!("--advertise-client-urls=http://{client}"),
+            format!("--listen-peer-urls=http://{peer}"),
+            format!("--initial-advertise-peer-urls=http://{peer}"),
+            format!("--initial-cluster={cluster}"),
+        ]);
+        Etcd(command.spawn().expect("etcd starts"))
+    });
+    let leads = |address: &String| {
+        post(&Api::new(address), "/v3/maintenance/status", &json!({}))
+            .is_some_and(|status| status["leader"] == status["header"]["member_id"])
+    };
+    let leader = poll("an etcd leader", || clients.iter().position(leads));
+    post(
+        &Api::new(&clients[leader]),
+        "/v3/lease/grant",
+        &json!({"ID": 1, "TTL": 300}),
+    )
+    .expect("a lease");
+    println!(
+        "{}",
+        String::from_utf8_lossy(&version.stdout)
+            .lines()
+            .next()
+            .unwrap_or("etcd")
+    );
+    Group {
+        members: clients
+            .into_iter()
+            .zip(processes.iter().map(|etcd| etcd.0.id()))
+            .collect(),
+        leader,
+        cycle: |api, name| {
+            let key = BASE64_STANDARD.encode(name);
+            let create = json!({
+                "compare": [{"key": key, "target": "CREATE", "create_revision": 0}],
+                "success": [{"request_put": {"key": key, "lease": 1}}],
+            });
+            post(api, "/v3/kv/txn", &create).filter(|reply| reply["succeeded"] == true)?;
+            post(api, "/v3/kv/deleterange", &json!({"key": key})).map(drop)
+        },
+    }
+    .report();
+}
+
+fn main() {
+    let dir = format!(
+        "{}/locks-{}",
+        env!("CARGO_TARGET_TMPDIR"),
+        std::process::id()
+    );
+    rumord(&dir);
+    etcd(&dir);
+    fs::remove_dir_all(dir).expect("all members have stopped");
+}

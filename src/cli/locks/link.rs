@@ -1,0 +1,104 @@
+//! The socket between `rumord lock` and its guard process, and the clock that they share.
+
+use std::io::{self, BufRead, BufReader, IoSlice, IoSliceMut, Write};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::thread;
+use std::time::Duration;
+
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+};
+use rustix::time::{ClockId, clock_gettime};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::locks::lease::Lease;
+
+/// The time since boot, which keeps running while the host is suspended.
+pub(super) fn now() -> Duration {
+    let time = clock_gettime(ClockId::Boottime);
+    Duration::from_secs(time.tv_sec.unsigned_abs())
+        + Duration::from_nanos(time.tv_nsec.unsigned_abs())
+}
+
+/// A message to the guard.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Instruction {
+    Lease(Lease),
+    Signal(i32),
+    Lost,
+}
+
+/// A message from the guard. All but `Started` mean that no process of the command is left.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Report {
+    Started { group: i32 },
+    Exited { code: u8 },
+    NotStarted { code: u8, reason: String },
+    Stopped,
+}
+
+pub(super) struct Link(UnixStream);
+
+impl Link {
+    /// Returns the wrapper's end, and the other end for use as the guard's stdin. The real stdin
+    /// travels through the socket.
+    pub(super) fn create() -> io::Result<(Self, OwnedFd)> {
+        let (own, other) = UnixStream::pair()?;
+        let stdin = io::stdin();
+        let descriptors = [stdin.as_fd()];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(&descriptors));
+        sendmsg(
+            &own,
+            &[IoSlice::new(&[0])],
+            &mut control,
+            SendFlags::empty(),
+        )?;
+        Ok((Link(own), other.into()))
+    }
+
+    /// Returns the guard's end and the wrapper's stdin.
+    pub(super) fn inherit() -> io::Result<(Self, OwnedFd)> {
+        let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        recvmsg(
+            &socket,
+            &mut [IoSliceMut::new(&mut [0])],
+            &mut control,
+            RecvFlags::CMSG_CLOEXEC,
+        )?;
+        let stdin = control.drain().find_map(|message| match message {
+            RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
+            _ => None,
+        });
+        Ok((Link(socket), stdin.ok_or(io::ErrorKind::InvalidInput)?))
+    }
+
+    /// Ignores errors, because [`listen`](Self::listen) reports that the peer has gone.
+    pub(super) fn send(&self, message: &impl Serialize) {
+        if let Ok(line) = serde_json::to_string(message) {
+            let _ = (&self.0).write_all((line + "\n").as_bytes());
+        }
+    }
+
+    /// Calls `on_message` on another thread for each message, and with `None` at the end.
+    pub(super) fn listen<T: DeserializeOwned>(
+        &self,
+        on_message: impl Fn(Option<T>) + Send + 'static,
+    ) -> io::Result<()> {
+        let lines = BufReader::new(self.0.try_clone()?).lines();
+        thread::Builder::new().spawn(move || {
+            for message in lines.map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
+                on_message(Some(message));
+            }
+            on_message(None);
+        })?;
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! `/v1/locks`: acquires, renews, releases and reads locks.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::daemon::http::extract::body::RequiredBody;
+use crate::daemon::http::extract::path::path_text;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::{Operation, integer, string};
+use crate::daemon::http::problem::{Problem, stopped, too_many_blocked};
+use crate::daemon::http::route::Route;
+use crate::daemon::http::state::App;
+use crate::daemon::locks::{Claim, Command, Gateway, LOCKS_MAX, Lock, LockError, Outcome, lease};
+use crate::node::Stopped;
+
+const WAIT_DEFAULT: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+pub(super) const UNAVAILABLE: &str = "There is no quorum. The outcome of a write is unknown.";
+const LOST: &str = "The lease has ended, or the holder or token is wrong.";
+
+type Name = Result<Path<String>, PathRejection>;
+
+pub(crate) fn routes() -> Vec<Route> {
+    const LOCK: &str = "/v1/locks/{name}";
+    vec![
+        Route::get("/v1/locks", list, list_doc),
+        Route::get(LOCK, read, read_doc),
+        // A replayed response would extend a lease at the client but not at the voters.
+        Route::post(LOCK, acquire, acquire_doc).never_replayed(),
+        Route::put(LOCK, renew, renew_doc).never_replayed(),
+        Route::delete(LOCK, release, release_doc).never_replayed(),
+    ]
+}
+
+/// A request for a lock.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LockRequest {
+    /// A random id of 16 to 64 characters, new for each acquisition. Reads never show it.
+    holder: String,
+    /// The length of the lease, from `5s` to `5m`. The default is `15s`.
+    ttl: Option<String>,
+    /// Up to 256 bytes for readers, such as the holder's address.
+    #[serde(default)]
+    value: String,
+}
+
+/// Identifies the lease to renew.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct LockRenewal {
+    holder: String,
+    token: u64,
+}
+
+/// The held locks, by name.
+#[derive(Serialize, ToSchema)]
+struct LockList {
+    locks: Vec<Lock>,
+}
+
+impl From<LockError> for Problem {
+    fn from(error: LockError) -> Self {
+        let detail = error.to_string();
+        match error {
+            LockError::Refused(_) => Problem::new(StatusCode::CONFLICT, detail),
+            _ => Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1),
+        }
+    }
+}
+
+pub(super) fn gateway(app: &App) -> Result<&Gateway, LockError> {
+    app.locks.as_deref().ok_or(LockError::NoGroup)
+}
+
+pub(super) fn invalid(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, detail)
+}
+
+pub(super) fn uncached(body: impl Serialize) -> Response {
+    ([(header::CACHE_CONTROL, "no-store")], Json(body)).into_response()
+}
+
+fn lock_name(path: Name) -> Result<String, Problem> {
+    lease::parse_name(&path_text(path)?).map_err(invalid)
+}
+
+fn operation(id: &'static str, summary: &str) -> Operation {
+    Operation::new(id, summary)
+        .path("name", string(), "The lock's name, ignoring case.")
+        .error(503, UNAVAILABLE)
+}
+
+async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let locks = gateway(&app)?.list().await?;
+    Ok(uncached(LockList { locks }))
+}
+
+fn list_doc() -> Operation {
+    Operation::new("listLocks", "List the held locks")
+        .json::<LockList>(200, "The locks, confirmed by a quorum.")
+        .error(503, UNAVAILABLE)
+}
+
+async fn read(State(app): State<App>, path: Name, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&["token", "wait"])?;
+    let name = lock_name(path)?;
+    let (token, wait, _permit) = match (query.integer("token")?, query.duration("wait")?) {
+        (None, None) => (0, Duration::ZERO, None),
+        (None, Some(_)) => return Err(Problem::parameter("wait", "it requires token")),
+        (Some(token), wait) => {
+            let permit = app
+                .blocked
+                .try_acquire()
+                .map_err(|_| too_many_blocked("token"))?;
+            (
+                token,
+                wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX),
+                Some(permit),
+            )
+        }
+    };
+    tokio::select! {
+        lock = gateway(&app)?.read(&name, token, wait) => Ok(uncached(lock?)),
+        () = app.stopping() => Err(stopped(Stopped)),
+    }
+}
+
+fn read_doc() -> Operation {
+    operation("getLock", "Read a lock, or wait for its holder to change")
+        .query(
+            "token",
+            integer(0),
+            "Block while the lock has this token. 0 stands for a free lock.",
+        )
+        .query(
+            "wait",
+            string(),
+            "How long to block: 1m by default, 10m at most.",
+        )
+        .json_or_null::<Lock>(200, "The lock, or null if it is free.")
+}
+
+async fn acquire(
+    State(app): State<App>,
+    path: Name,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<LockRequest>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let ttl = body
+        .ttl
+        .as_deref()
+        .map_or(Ok(lease::TTL_DEFAULT), lease::parse_ttl)
+        .map_err(invalid)?;
+    let claim = Claim {
+        name: lock_name(path)?,
+        holder: lease::parse_holder(&body.holder).map_err(invalid)?,
+        ttl_ms: ttl.as_secs() * 1000 + u64::from(ttl.subsec_millis()),
+        value: lease::parse_value(&body.value).map_err(invalid)?,
+        member: app.node.snapshot().local.to_string(),
+    };
+    write(&app, Command::Acquire(claim)).await
+}
+
+fn acquire_doc() -> Operation {
+    operation("acquireLock", "Acquire a lock")
+        .description(
+            "The lease lasts for 99% of `ttl_ms` from the time when the request was sent. If the \
+             holder has the lock already, it is renewed and keeps its token, TTL and value.",
+        )
+        .body::<LockRequest>()
+        .json::<Lock>(200, "The lock was granted.")
+        .error(409, "Somebody else holds the lock.")
+        .error(429, "Too many locks are held.")
+}
+
+async fn renew(
+    State(app): State<App>,
+    path: Name,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<LockRenewal>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let command = Command::Renew {
+        name: lock_name(path)?,
+        holder: lease::parse_holder(&body.holder).map_err(invalid)?,
+        token: body.token,
+    };
+    write(&app, command).await
+}
+
+fn renew_doc() -> Operation {
+    operation("renewLock", "Renew a lease")
+        .body::<LockRenewal>()
+        .json::<Lock>(200, "The lease was renewed.")
+        .error(409, LOST)
+}
+
+async fn release(
+    State(app): State<App>,
+    path: Name,
+    query: Parameters,
+) -> Result<Response, Problem> {
+    query.allow(&["holder", "token"])?;
+    let missing = || Problem::parameter("token", "expected the token of the grant");
+    let command = Command::Release {
+        name: lock_name(path)?,
+        holder: lease::parse_holder(query.one("holder")?.unwrap_or_default()).map_err(invalid)?,
+        token: query.integer("token")?.ok_or_else(missing)?,
+    };
+    write(&app, command).await
+}
+
+fn release_doc() -> Operation {
+    operation("releaseLock", "Release a lock")
+        .query("holder", string(), "The holder's id. Required.")
+        .query("token", integer(0), "The token of the grant. Required.")
+        .response(204, "The lock was released.")
+        .error(409, LOST)
+}
+
+async fn write(app: &App, command: Command) -> Result<Response, Problem> {
+    match gateway(app)?.write(command).await? {
+        Outcome::Granted(lock) => Ok(uncached(lock)),
+        Outcome::Done => Ok(StatusCode::NO_CONTENT.into_response()),
+        Outcome::Held(Lock {
+            name,
+            member,
+            token,
+            ..
+        }) => Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("lock {name} is held through {member} with token {token}"),
+        )),
+        Outcome::Lost => Err(Problem::new(
+            StatusCode::CONFLICT,
+            "no lease has this holder and token; stop the protected work and acquire again",
+        )),
+        Outcome::Full => Err(Problem::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            format!("the limit of {LOCKS_MAX} held locks is reached; release some"),
+        )),
+        Outcome::Closed => Err(LockError::Recovering.into()),
+    }
+}

@@ -1,0 +1,132 @@
+//! `/v1/voters`: shows, forms and changes the group that grants locks.
+
+use std::collections::BTreeSet;
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::locks::{UNAVAILABLE, gateway, invalid, uncached};
+use crate::daemon::http::extract::body::RequiredBody;
+use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::route::Route;
+use crate::daemon::http::state::App;
+use crate::daemon::locks::{GroupId, Overview};
+use crate::member::NodeName;
+
+/// Leaves room below 2^53, above which JSON numbers lose precision.
+const TOKEN_FLOOR_MAX: u64 = 8_000_000_000_000_000;
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/v1/voters", show, show_doc),
+        Route::post("/v1/voters/init", init, init_doc).never_replayed(),
+        Route::post("/v1/voters/replace", replace, replace_doc).never_replayed(),
+    ]
+}
+
+/// A new lock group.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct VotersInit {
+    /// The names of three or five members that run with `--voter`.
+    voters: Vec<String>,
+    /// The id of a group that has lost its majority for good.
+    replaces: Option<String>,
+    /// All tokens will be larger than this.
+    token_floor: Option<u64>,
+}
+
+/// The names of a voter and of the member that takes its place.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct VoterReplacement {
+    old: String,
+    new: String,
+}
+
+fn member_name(text: &str) -> Result<String, Problem> {
+    let name =
+        NodeName::shorten(text).map_err(|error| invalid(format!("invalid voter: {error}")))?;
+    Ok(name.as_str().to_ascii_lowercase())
+}
+
+async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    Ok(uncached(gateway(&app)?.overview().await))
+}
+
+fn show_doc() -> Operation {
+    Operation::new("getVoters", "Show the voters and their quorum")
+        .json::<Overview>(200, "The state of the group.")
+        .error(503, "This server is not part of an agent.")
+}
+
+async fn init(
+    State(app): State<App>,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<VotersInit>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let names: Vec<String> = body
+        .voters
+        .iter()
+        .map(|name| member_name(name))
+        .collect::<Result<_, _>>()?;
+    if !matches!(names.len(), 3 | 5) || BTreeSet::from_iter(&names).len() != names.len() {
+        return Err(invalid(
+            "invalid voters: expected three or five different members",
+        ));
+    }
+    let replaces = body
+        .replaces
+        .as_deref()
+        .map(str::parse::<GroupId>)
+        .transpose()
+        .map_err(invalid)?;
+    let floor = body.token_floor.unwrap_or_default();
+    if floor > TOKEN_FLOOR_MAX {
+        return Err(invalid(format!(
+            "invalid token floor: expected at most {TOKEN_FLOOR_MAX}"
+        )));
+    }
+    tracing::info!(voters = ?names, "lock group requested over HTTP");
+    gateway(&app)?.init(&names, replaces, floor).await?;
+    show(State(app), query).await
+}
+
+fn init_doc() -> Operation {
+    Operation::new("initVoters", "Form the lock group")
+        .description("Repeating the request is harmless, and finishes an interrupted one.")
+        .body::<VotersInit>()
+        .json::<Overview>(200, "The group has a leader.")
+        .error(409, "Another group exists, or a member cannot be a voter.")
+        .error(503, UNAVAILABLE)
+}
+
+async fn replace(
+    State(app): State<App>,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<VoterReplacement>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let (old, new) = (member_name(&body.old)?, member_name(&body.new)?);
+    tracing::info!(old, new, "voter replacement requested over HTTP");
+    gateway(&app)?.replace(&old, &new).await?;
+    show(State(app), query).await
+}
+
+fn replace_doc() -> Operation {
+    Operation::new("replaceVoter", "Replace a voter")
+        .description("Repeating the request is harmless, and finishes an interrupted one.")
+        .body::<VoterReplacement>()
+        .json::<Overview>(200, "The voter has been replaced.")
+        .error(
+            409,
+            "The old member is not a voter, or the new one cannot become one.",
+        )
+        .error(503, UNAVAILABLE)
+}

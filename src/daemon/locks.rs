@@ -1,0 +1,35 @@
+//! Named leases with fencing tokens, granted by one Raft group.
+//!
+//! Every agent has a [`Gateway`], which forwards requests to the leader. An agent started with
+//! `--voter` also runs a [`voter`], which replicates the lock [`table`]. Gossip supplies only the
+//! voters' addresses: it never frees a lock or changes the group.
+
+mod error;
+mod format;
+mod gateway;
+mod group;
+pub(crate) mod lease;
+mod message;
+mod pin;
+mod service;
+mod store;
+mod table;
+mod tcp;
+mod transport;
+mod voter;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub(crate) use self::error::LockError;
+pub(crate) use self::gateway::Gateway;
+pub(crate) use self::gateway::overview::{GroupState, Overview, Role};
+pub(crate) use self::group::GroupId;
+pub(crate) use self::service::Service;
+pub(crate) use self::table::{Claim, Command, LOCKS_MAX, Lock, Outcome};
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests;

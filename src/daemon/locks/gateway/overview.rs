@@ -1,0 +1,158 @@
+//! The state of the group for operators. It is available without a quorum.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::Gateway;
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::format::MembershipData;
+use crate::daemon::locks::group::VoterId;
+use crate::daemon::locks::message::{Reply, Response, Status};
+
+/// The lock group as one agent sees it.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = LockGroup)]
+pub(crate) struct Overview {
+    /// The group's id.
+    pub(crate) group: Option<String>,
+    pub(crate) state: GroupState,
+    /// Why locks are unavailable, with the remedy.
+    pub(crate) problem: Option<String>,
+    /// Whether a replacement has been started but not finished.
+    pub(crate) changing: bool,
+    /// The number of held locks. Null without a quorum.
+    pub(crate) locks: Option<usize>,
+    pub(crate) voters: Vec<VoterRow>,
+}
+
+/// Locks are granted only in the state `ready`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = LockGroupState)]
+pub(crate) enum GroupState {
+    Ready,
+    NoGroup,
+    NoQuorum,
+    Recovering,
+    Conflict,
+}
+
+/// A voter, or a member that could become one.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = Voter)]
+pub(crate) struct VoterRow {
+    pub(crate) name: String,
+    /// The voter id, which changes when the member loses its data.
+    pub(crate) id: String,
+    pub(crate) role: Role,
+    /// The index of the last log entry that it has applied.
+    pub(crate) applied: Option<u64>,
+}
+
+/// A `spare` runs with `--voter` outside the group. A `failed` voter has had a storage error.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = VoterRole)]
+pub(crate) enum Role {
+    Leader,
+    Follower,
+    Learner,
+    Spare,
+    Unreachable,
+    Failed,
+}
+
+impl Gateway {
+    pub(crate) async fn overview(&self) -> Overview {
+        let group = self.group().await;
+        let mut replies = BTreeMap::new();
+        if let Ok(group) = group {
+            replies.extend(self.survey(group).join_all().await);
+        }
+        let best = replies
+            .values()
+            .filter_map(status)
+            .max_by_key(|status| (status.leads, status.applied));
+        let leader = best.filter(|status| status.leads);
+        let problem = match (&group, leader) {
+            (Err(error), _) => Some(error.clone()),
+            (_, None) => Some(LockError::NotExecuted),
+            (_, Some(leader)) => {
+                (!leader.is_open && leader.spec.replaces.is_some()).then_some(LockError::Recovering)
+            }
+        };
+        let membership = best
+            .map(|status| status.membership.clone())
+            .unwrap_or_default();
+        let advertised = self
+            .transport
+            .peers()
+            .iter()
+            .find_map(|peer| peer.advertisement.group);
+        Overview {
+            group: group.ok().or(advertised).map(|group| group.to_string()),
+            state: match problem {
+                None => GroupState::Ready,
+                Some(LockError::NoGroup) => GroupState::NoGroup,
+                Some(LockError::Recovering) => GroupState::Recovering,
+                Some(LockError::TwoGroups(..) | LockError::Pinned { .. }) => GroupState::Conflict,
+                Some(_) => GroupState::NoQuorum,
+            },
+            problem: problem.map(|error| error.to_string()),
+            changing: membership
+                .voters
+                .iter()
+                .any(|set| set.len() != membership.names.len()),
+            locks: leader.map(|status| status.locks),
+            voters: self.rows(&membership, &replies),
+        }
+    }
+
+    fn rows(
+        &self,
+        membership: &MembershipData,
+        replies: &BTreeMap<VoterId, Reply>,
+    ) -> Vec<VoterRow> {
+        let row = |id: VoterId, name: &str, role| VoterRow {
+            name: name.into(),
+            id: format!("{id:016x}"),
+            role,
+            applied: replies
+                .get(&id)
+                .and_then(status)
+                .and_then(|status| status.applied),
+        };
+        let mut rows = Vec::new();
+        for (id, name) in &membership.names {
+            let role = match replies.get(id) {
+                Some(Ok(Response::Status(status))) if status.leads => Role::Leader,
+                Some(Ok(_)) if membership.voters.iter().any(|set| set.contains(id)) => {
+                    Role::Follower
+                }
+                Some(Ok(_)) => Role::Learner,
+                Some(Err(LockError::Storage(_))) => Role::Failed,
+                _ => Role::Unreachable,
+            };
+            rows.push(row(*id, name, role));
+        }
+        for peer in self.transport.peers().iter() {
+            let id = peer.advertisement.voter;
+            if membership.names.is_empty() && peer.advertisement.group.is_some() {
+                rows.push(row(id, &peer.name, Role::Unreachable));
+            } else if peer.is_live && !membership.names.contains_key(&id) {
+                rows.push(row(id, &peer.name, Role::Spare));
+            }
+        }
+        rows.sort_by(|one, other| one.name.cmp(&other.name));
+        rows
+    }
+}
+
+fn status(reply: &Reply) -> Option<&Status> {
+    match reply {
+        Ok(Response::Status(status)) => Some(status),
+        _ => None,
+    }
+}

@@ -1,0 +1,79 @@
+//! The identities of voters and groups.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::Hasher;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher24;
+
+/// A random number that is created with a voter's database and lost with it.
+pub(super) type VoterId = u64;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct GroupId(u64);
+
+impl fmt::Display for GroupId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:016x}", self.0)
+    }
+}
+
+impl FromStr for GroupId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let id = u64::from_str_radix(text, 16)
+            .ok()
+            .filter(|_| text.len() == 16);
+        id.map(GroupId)
+            .ok_or("invalid group id: expected the 16 hex digits that `rumord voters` shows")
+    }
+}
+
+/// The arguments of `voters init`. A voter binds to one such specification for life.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct GroupSpec {
+    /// The first voters, with their member names.
+    pub(super) founders: BTreeMap<VoterId, String>,
+    pub(super) replaces: Option<GroupId>,
+    pub(super) token_floor: u64,
+}
+
+impl GroupSpec {
+    pub(super) fn id(&self) -> GroupId {
+        let mut hasher = SipHasher24::new();
+        for id in self.founders.keys() {
+            hasher.write(&id.to_be_bytes());
+        }
+        GroupId(hasher.finish())
+    }
+}
+
+/// What a voter gossips about itself, as `VOTER[/GROUP[/REPLACED]]`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Advertisement {
+    pub(super) voter: VoterId,
+    pub(super) group: Option<GroupId>,
+    pub(super) replaces: Option<GroupId>,
+}
+
+impl Advertisement {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split('/');
+        Some(Advertisement {
+            voter: u64::from_str_radix(parts.next()?, 16).ok()?,
+            group: parts.next().map(str::parse).transpose().ok()?,
+            replaces: parts.next().map(str::parse).transpose().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for Advertisement {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:016x}", self.voter)?;
+        let mut groups = self.group.iter().chain(&self.replaces);
+        groups.try_for_each(|group| write!(formatter, "/{group}"))
+    }
+}

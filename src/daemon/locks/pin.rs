@@ -1,0 +1,108 @@
+//! Remembers the first group that an agent used, so that it never switches to an unrelated one.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::error::LockError;
+use super::group::GroupId;
+
+const FILE_NAME: &str = "locks.group";
+
+pub(super) struct GroupPin {
+    file: Option<PathBuf>,
+    group: Mutex<Option<GroupId>>,
+}
+
+impl GroupPin {
+    /// Without a data directory, the pin lasts until the agent stops.
+    pub(super) fn new(data_dir: Option<&Path>) -> Self {
+        GroupPin {
+            file: data_dir.map(|dir| dir.join(FILE_NAME)),
+            group: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn get(&self) -> Result<Option<GroupId>, LockError> {
+        Ok(*self.load().await?)
+    }
+
+    /// Pins `found`, unless another group is pinned that it does not replace.
+    pub(super) async fn set(
+        &self,
+        found: GroupId,
+        replaces: Option<GroupId>,
+    ) -> Result<(), LockError> {
+        let mut group = self.load().await?;
+        match *group {
+            Some(pinned) if pinned == found => return Ok(()),
+            Some(pinned) if Some(pinned) != replaces => {
+                return Err(LockError::Pinned { pinned, found });
+            }
+            _ => {}
+        }
+        self.with_file(move |path| write(path, found)).await?;
+        *group = Some(found);
+        Ok(())
+    }
+
+    /// Refuses to set up `new` if that would bypass the leases of the pinned group.
+    pub(super) async fn admit(
+        &self,
+        new: GroupId,
+        replaces: Option<GroupId>,
+    ) -> Result<(), LockError> {
+        match self.get().await? {
+            Some(old) if old != new && Some(old) != replaces => Err(already_exists(old)),
+            _ => Ok(()),
+        }
+    }
+
+    async fn load(&self) -> Result<MutexGuard<'_, Option<GroupId>>, LockError> {
+        let mut group = self.group.lock().await;
+        if group.is_none() {
+            *group = self.with_file(read).await?;
+        }
+        Ok(group)
+    }
+
+    async fn with_file<T: Default + Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, LockError> {
+        let Some(path) = self.file.clone() else {
+            return Ok(T::default());
+        };
+        tokio::task::spawn_blocking(move || work(&path))
+            .await
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_err(|error| LockError::Storage(format!("{FILE_NAME}: {error}")))
+    }
+}
+
+pub(super) fn already_exists(group: GroupId) -> LockError {
+    LockError::Refused(format!(
+        "lock group {group} already exists; use `rumord voters replace`, or if its majority is \
+         lost for good, stop its voters, delete their locks.db and pass --replaces {group} to init"
+    ))
+}
+
+fn read(path: &Path) -> io::Result<Option<GroupId>> {
+    match fs::read_to_string(path) {
+        Ok(text) => text.trim().parse().map(Some).map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn write(path: &Path, group: GroupId) -> io::Result<()> {
+    let temporary = path.with_extension("group.new");
+    let mut file = File::create(&temporary)?;
+    writeln!(file, "{group}")?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    path.parent()
+        .map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+}

@@ -1,0 +1,198 @@
+//! The SQLite connection and its thread. Every write is synced, and the first error is final.
+
+use std::fs::{self, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::{Arc, OnceLock, mpsc};
+
+use openraft::{StorageError, StorageIOError};
+use rusqlite::{Connection, ErrorCode, OptionalExtension};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::oneshot;
+
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::group::VoterId;
+
+const FILE_NAME: &str = "locks.db";
+const SCHEMA_VERSION: i64 = 1;
+const SCHEMA: &str = "
+    CREATE TABLE state (key TEXT PRIMARY KEY, json TEXT NOT NULL) STRICT;
+    CREATE TABLE log (position INTEGER PRIMARY KEY, json TEXT NOT NULL) STRICT;";
+const PRAGMAS: &str = "
+    PRAGMA locking_mode = EXCLUSIVE;
+    PRAGMA journal_mode = WAL;
+    PRAGMA synchronous = FULL;
+    PRAGMA cache_size = -512;";
+const VOTER_KEY: &str = "voter";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DatabaseError {
+    #[error(transparent)]
+    Sqlite(#[from] rusqlite::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the file is damaged")]
+    Damaged,
+    #[error("schema {0} needs a newer version of rumord")]
+    Newer(i64),
+}
+
+impl DatabaseError {
+    fn is_damage(&self) -> bool {
+        match self {
+            DatabaseError::Sqlite(error) => matches!(
+                error.sqlite_error_code(),
+                Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase)
+            ),
+            DatabaseError::Damaged | DatabaseError::Json(_) => true,
+            DatabaseError::Io(_) | DatabaseError::Newer(_) => false,
+        }
+    }
+}
+
+impl From<DatabaseError> for LockError {
+    fn from(error: DatabaseError) -> Self {
+        LockError::Storage(format!("{FILE_NAME}: {error}"))
+    }
+}
+
+impl From<LockError> for StorageError<VoterId> {
+    fn from(error: LockError) -> Self {
+        StorageIOError::write(&error).into()
+    }
+}
+
+type Job = Box<dyn FnOnce(&mut Connection) + Send>;
+
+#[derive(Clone)]
+pub(crate) struct Database {
+    pub(crate) voter: VoterId,
+    execute: Arc<dyn Fn(Job) + Send + Sync>,
+    failure: Arc<OnceLock<LockError>>,
+}
+
+impl Database {
+    /// Opens the file in `dir`. A missing or damaged file is replaced by one with `fresh_id`.
+    pub(crate) fn open(dir: &Path, fresh_id: VoterId) -> Result<Self, DatabaseError> {
+        let path = dir.join(FILE_NAME);
+        let (mut connection, voter) = match connect(&path, fresh_id) {
+            Err(error) if error.is_damage() => {
+                tracing::error!(
+                    %error,
+                    "moving locks.db to locks.db.damaged; this agent cannot vote until `rumord \
+                     voters replace` adds it again"
+                );
+                // SQLite discards the old WAL when it finds the new file empty.
+                fs::rename(&path, path.with_extension("db.damaged"))?;
+                connect(&path, fresh_id)?
+            }
+            result => result?,
+        };
+        let (jobs, queue) = mpsc::channel::<Job>();
+        std::thread::Builder::new()
+            .name("locks-store".into())
+            .spawn(move || queue.into_iter().for_each(|job| job(&mut connection)))?;
+        Ok(Self::new(voter, move |job| drop(jobs.send(job))))
+    }
+
+    /// A database whose jobs `execute` runs, in order, on a [prepared](prepare) connection.
+    pub(crate) fn new(voter: VoterId, execute: impl Fn(Job) + Send + Sync + 'static) -> Self {
+        Database {
+            voter,
+            execute: Arc::new(execute),
+            failure: Arc::default(),
+        }
+    }
+
+    /// Returns the first error, if there has been one.
+    pub(crate) fn check(&self) -> Result<(), LockError> {
+        self.failure.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Runs `work` in a transaction and returns once that is durable.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Connection) -> Result<T, DatabaseError> + Send + 'static,
+    ) -> Result<T, LockError> {
+        let (reply, result) = oneshot::channel();
+        let database = self.clone();
+        (self.execute)(Box::new(move |connection| {
+            let result = database.check().and_then(|()| {
+                transact(connection, work)
+                    .map_err(|error| database.failure.get_or_init(|| error.into()).clone())
+            });
+            let _ = reply.send(result);
+        }));
+        result
+            .await
+            .map_err(|_| LockError::Storage("the store's thread has stopped".into()))?
+    }
+}
+
+fn transact<T>(
+    connection: &mut Connection,
+    work: impl FnOnce(&Connection) -> Result<T, DatabaseError>,
+) -> Result<T, DatabaseError> {
+    let transaction = connection.transaction()?;
+    let result = work(&transaction)?;
+    transaction.commit()?;
+    Ok(result)
+}
+
+fn connect(path: &Path, fresh_id: VoterId) -> Result<(Connection, VoterId), DatabaseError> {
+    OpenOptions::new()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(path)?;
+    let mut connection = Connection::open(path)?;
+    let voter = prepare(&mut connection, fresh_id)?;
+    Ok((connection, voter))
+}
+
+/// Verifies or creates the schema, and returns the voter's id.
+pub(crate) fn prepare(
+    connection: &mut Connection,
+    fresh_id: VoterId,
+) -> Result<VoterId, DatabaseError> {
+    connection.execute_batch(PRAGMAS)?;
+    transact(connection, |db| {
+        if db.query_row("PRAGMA quick_check", [], |row| row.get::<_, String>(0))? != "ok" {
+            return Err(DatabaseError::Damaged);
+        }
+        match db.query_row("PRAGMA user_version", [], |row| row.get(0))? {
+            0 => {
+                db.execute_batch(SCHEMA)?;
+                db.pragma_update(None, "user_version", SCHEMA_VERSION)?;
+                put(db, VOTER_KEY, &fresh_id)?;
+                Ok(fresh_id)
+            }
+            SCHEMA_VERSION => get(db, VOTER_KEY)?.ok_or(DatabaseError::Damaged),
+            newer => Err(DatabaseError::Newer(newer)),
+        }
+    })
+}
+
+pub(crate) fn get<T: DeserializeOwned>(
+    db: &Connection,
+    key: &str,
+) -> Result<Option<T>, DatabaseError> {
+    let json: Option<String> = db
+        .query_row("SELECT json FROM state WHERE key = ?1", [key], |row| {
+            row.get(0)
+        })
+        .optional()?;
+    Ok(json.as_deref().map(serde_json::from_str).transpose()?)
+}
+
+pub(crate) fn put(db: &Connection, key: &str, value: &impl Serialize) -> Result<(), DatabaseError> {
+    db.execute(
+        "REPLACE INTO state VALUES (?1, ?2)",
+        (key, serde_json::to_string(value)?),
+    )?;
+    Ok(())
+}

@@ -1,0 +1,197 @@
+//! The Raft log and vote.
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range, RangeBounds};
+use std::sync::{Arc, Mutex};
+
+use openraft::storage::{LogFlushed, RaftLogStorage};
+use openraft::{LogState, RaftLogReader, StorageError};
+use rusqlite::{Connection, Params};
+
+use super::database::{Database, DatabaseError, get, put};
+use super::machine::Machine;
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::format::{Entry, EntryData, LogId, LogIdData, Types, Vote, VoteData};
+use crate::daemon::locks::group::VoterId;
+use crate::daemon::locks::locked;
+
+const VOTE_KEY: &str = "vote";
+const PURGED_KEY: &str = "purged";
+const CACHED_ENTRIES: usize = 32;
+
+type Stored<T> = Result<T, StorageError<VoterId>>;
+
+#[derive(Clone)]
+pub(in crate::daemon::locks) struct Log {
+    database: Database,
+    /// The latest durable entries, which Raft reads back to replicate and apply them.
+    tail: Arc<Mutex<BTreeMap<u64, Entry>>>,
+    snapshots: Option<Machine>,
+}
+
+impl Log {
+    pub(in crate::daemon::locks) fn new(database: Database) -> Self {
+        Log {
+            database,
+            tail: Arc::default(),
+            snapshots: None,
+        }
+    }
+
+    /// Delays each purge until `machine` has stored a snapshot that covers it. openraft purges
+    /// while a received snapshot is still being installed, and a crash then would lose both.
+    pub(in crate::daemon::locks) fn purging_after(self, machine: Machine) -> Self {
+        Log {
+            snapshots: Some(machine),
+            ..self
+        }
+    }
+
+    /// Keeps the stored vote, but forgets that this voter won the election. openraft would resume
+    /// as leader without knowing what it had committed, and could then serve stale reads.
+    pub(in crate::daemon::locks) async fn resign(&self) -> Result<(), LockError> {
+        let own = self.database.voter;
+        let resign = move |db: &Connection| match get::<VoteData>(db, VOTE_KEY)? {
+            Some(mut vote) if vote.candidate == own => {
+                vote.elected = false;
+                put(db, VOTE_KEY, &vote)
+            }
+            _ => Ok(()),
+        };
+        self.database.run(resign).await
+    }
+
+    fn cached(&self, range: Range<u64>) -> Option<Vec<Entry>> {
+        let tail = locked(&self.tail);
+        range.map(|index| tail.get(&index).cloned()).collect()
+    }
+}
+
+fn position(index: u64) -> i64 {
+    i64::try_from(index).unwrap_or(i64::MAX)
+}
+
+fn select(
+    db: &Connection,
+    sql: &str,
+    parameters: impl Params,
+) -> Result<Vec<Entry>, DatabaseError> {
+    db.prepare_cached(sql)?
+        .query_map(parameters, |row| row.get::<_, String>(0))?
+        .map(|json| Ok(serde_json::from_str::<EntryData>(&json?)?.into()))
+        .collect()
+}
+
+impl RaftLogReader<Types> for Log {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Send>(
+        &mut self,
+        range: R,
+    ) -> Stored<Vec<Entry>> {
+        let start = match range.start_bound() {
+            Bound::Included(&index) => index,
+            Bound::Excluded(&index) => index.saturating_add(1),
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(&index) => index.saturating_add(1),
+            Bound::Excluded(&index) => index,
+            Bound::Unbounded => u64::MAX,
+        };
+        if let Some(entries) = self.cached(start..end) {
+            return Ok(entries);
+        }
+        let sql = "SELECT json FROM log WHERE position >= ?1 AND position < ?2 ORDER BY position";
+        let read = move |db: &Connection| select(db, sql, [start, end].map(position));
+        Ok(self.database.run(read).await?)
+    }
+}
+
+impl RaftLogStorage<Types> for Log {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
+        let read = |db: &Connection| {
+            let purged = get::<LogIdData>(db, PURGED_KEY)?.map(LogId::from);
+            let last = select(
+                db,
+                "SELECT json FROM log ORDER BY position DESC LIMIT 1",
+                [],
+            )?;
+            Ok(LogState {
+                last_purged_log_id: purged,
+                last_log_id: last.first().map(|entry| entry.log_id).or(purged),
+            })
+        };
+        Ok(self.database.run(read).await?)
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Stored<()> {
+        let vote = VoteData::from(*vote);
+        Ok(self
+            .database
+            .run(move |db| put(db, VOTE_KEY, &vote))
+            .await?)
+    }
+
+    async fn read_vote(&mut self) -> Stored<Option<Vote>> {
+        let vote = self
+            .database
+            .run(|db| get::<VoteData>(db, VOTE_KEY))
+            .await?;
+        Ok(vote.map(Into::into))
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: LogFlushed<Types>) -> Stored<()>
+    where
+        I: IntoIterator<Item = Entry> + Send,
+    {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let write = move |db: &Connection| {
+            let mut insert = db.prepare_cached("REPLACE INTO log VALUES (?1, ?2)")?;
+            for entry in &entries {
+                let json = serde_json::to_string(&EntryData::from(entry.clone()))?;
+                insert.execute((position(entry.log_id.index), json))?;
+            }
+            Ok(entries)
+        };
+        let entries = self.database.run(write).await?;
+        let mut tail = locked(&self.tail);
+        tail.extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
+        while tail.len() > CACHED_ENTRIES {
+            tail.pop_first();
+        }
+        flushed.log_io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate(&mut self, first: LogId) -> Stored<()> {
+        locked(&self.tail).clear();
+        let delete = move |db: &Connection| {
+            db.execute(
+                "DELETE FROM log WHERE position >= ?1",
+                [position(first.index)],
+            )?;
+            Ok(())
+        };
+        Ok(self.database.run(delete).await?)
+    }
+
+    async fn purge(&mut self, last: LogId) -> Stored<()> {
+        if let Some(machine) = &self.snapshots {
+            machine.await_snapshot(last.index).await?;
+        }
+        locked(&self.tail).clear();
+        let delete = move |db: &Connection| {
+            db.execute(
+                "DELETE FROM log WHERE position <= ?1",
+                [position(last.index)],
+            )?;
+            put(db, PURGED_KEY, &LogIdData::from(last))
+        };
+        Ok(self.database.run(delete).await?)
+    }
+}

@@ -1,0 +1,188 @@
+//! Carries requests to voters over pooled channels to their gossip ports.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::error::LockError;
+use super::group::{Advertisement, VoterId};
+use super::locked;
+use super::message::{Envelope, REQUEST_TIMEOUT, Reply, Request};
+use super::transport::{Peer, PendingReply, Transport};
+use super::voter::Voter;
+use crate::member::{Attribute, Status};
+use crate::node::{Channel, MemberView, Node};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client reuses an idle channel. The server waits twice as long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_MAX: usize = 32;
+const INBOUND_MAX: usize = 384;
+/// With fewer free slots than this, only Raft's channels stay open between requests.
+const INBOUND_RESERVE: usize = 128;
+
+struct Idle {
+    address: SocketAddr,
+    since: Instant,
+    channel: Channel,
+}
+
+pub(super) struct Tcp {
+    node: Node,
+    /// This agent's voter, which is called directly.
+    local: OnceLock<Weak<Voter>>,
+    /// The peers as of a snapshot index.
+    peers: Mutex<Option<(u64, Arc<[Peer]>)>>,
+    idle: Mutex<Vec<Idle>>,
+}
+
+impl Tcp {
+    pub(super) fn new(node: Node) -> Self {
+        Tcp {
+            node,
+            local: OnceLock::new(),
+            peers: Mutex::default(),
+            idle: Mutex::default(),
+        }
+    }
+
+    /// Starts accepting requests for `voter`. The returned future serves them.
+    pub(super) fn listen(&self, voter: Arc<Voter>) -> impl Future<Output = ()> + use<> {
+        self.local.get_or_init(|| Arc::downgrade(&voter));
+        let mut incoming = self.node.channels().listen();
+        async move {
+            let slots = Arc::new(Semaphore::new(INBOUND_MAX));
+            let mut tasks = JoinSet::new();
+            while let Some(channel) = incoming.recv().await {
+                while tasks.try_join_next().is_some() {}
+                let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+                    continue;
+                };
+                let voter = Arc::clone(&voter);
+                tasks.spawn(async move {
+                    if let Err(error) = serve(channel, &voter, slot.semaphore()).await {
+                        tracing::debug!(%error, "inbound lock channel closed");
+                    }
+                });
+            }
+        }
+    }
+
+    /// `None` also if two live members have the id, which means that a database was copied.
+    fn address(&self, voter: VoterId) -> Option<SocketAddr> {
+        let peers = self.peers();
+        let mut matching = peers
+            .iter()
+            .filter(|peer| peer.advertisement.voter == voter);
+        let mut live = matching.clone().filter(|peer| peer.is_live);
+        let peer = live.next().or_else(|| matching.next())?;
+        live.next().is_none().then_some(peer.address)
+    }
+
+    fn reuse(&self, address: SocketAddr) -> Option<Channel> {
+        let mut pool = locked(&self.idle);
+        pool.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT && idle.channel.is_idle());
+        let index = pool.iter().rposition(|idle| idle.address == address)?;
+        Some(pool.remove(index).channel)
+    }
+
+    async fn exchange(self: Arc<Self>, envelope: Envelope) -> Reply {
+        let address = self.address(envelope.to).ok_or(LockError::NotExecuted)?;
+        let mut channel = match self.reuse(address) {
+            Some(channel) => channel,
+            None => match timeout(CONNECT_TIMEOUT, self.node.channels().connect(address)).await {
+                Ok(Ok(channel)) => channel,
+                _ => return Err(LockError::NotExecuted),
+            },
+        };
+        let result = timeout(envelope.request.timeout(), request(&mut channel, &envelope)).await;
+        let mut pool = locked(&self.idle);
+        let Ok(Ok((reply, stays_open))) = result else {
+            pool.retain(|idle| idle.address != address);
+            return Err(LockError::OutcomeUnknown);
+        };
+        if stays_open {
+            if pool.len() == IDLE_MAX {
+                pool.remove(0);
+            }
+            pool.push(Idle {
+                address,
+                since: Instant::now(),
+                channel,
+            });
+        }
+        reply
+    }
+}
+
+impl Transport for Tcp {
+    fn peers(&self) -> Arc<[Peer]> {
+        let snapshot = self.node.snapshot();
+        let mut cache = locked(&self.peers);
+        cache.take_if(|(index, _)| *index != snapshot.index);
+        let list = || {
+            (
+                snapshot.index,
+                snapshot.members.iter().filter_map(peer).collect(),
+            )
+        };
+        Arc::clone(&cache.get_or_insert_with(list).1)
+    }
+
+    fn send(self: Arc<Self>, envelope: Envelope) -> PendingReply {
+        let local = self.local.get().and_then(Weak::upgrade);
+        Box::pin(async move {
+            if let Some(voter) = local.filter(|voter| voter.id() == envelope.to) {
+                return voter.handle(envelope).await;
+            }
+            if matches!(envelope.request, Request::Read { .. } | Request::Write(_)) {
+                return self.exchange(envelope).await;
+            }
+            // Raft abandons a call after one heartbeat. The task still returns the channel to the
+            // pool, so that the retry on a slow link needs no new handshake.
+            tokio::spawn(self.exchange(envelope))
+                .await
+                .unwrap_or(Err(LockError::OutcomeUnknown))
+        })
+    }
+}
+
+fn peer(member: &MemberView) -> Option<Peer> {
+    let metadata = member.metadata.as_ref()?;
+    Some(Peer {
+        advertisement: Advertisement::parse(metadata.attribute(Attribute::Voter)?)?,
+        name: member.name.to_string(),
+        address: metadata.address,
+        is_live: matches!(member.status, Status::Alive | Status::Suspect),
+    })
+}
+
+/// Returns the reply, and whether the server keeps the channel open.
+async fn request(channel: &mut Channel, envelope: &Envelope) -> io::Result<(Reply, bool)> {
+    channel.send(&serde_json::to_vec(envelope)?).await?;
+    Ok(serde_json::from_slice(&channel.receive().await?)?)
+}
+
+async fn serve(mut channel: Channel, voter: &Voter, slots: &Semaphore) -> io::Result<()> {
+    channel.accept().await?;
+    let mut limit = REQUEST_TIMEOUT;
+    loop {
+        let envelope: Envelope =
+            serde_json::from_slice(&timeout(limit, channel.receive()).await??)?;
+        let stays_open = matches!(envelope.request, Request::Raft(_))
+            || slots.available_permits() >= INBOUND_RESERVE;
+        let reply = voter.handle(envelope).await;
+        channel
+            .send(&serde_json::to_vec(&(reply, stays_open))?)
+            .await?;
+        if !stays_open {
+            return Ok(());
+        }
+        limit = 2 * IDLE_TIMEOUT;
+    }
+}

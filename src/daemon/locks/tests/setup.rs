@@ -1,0 +1,182 @@
+//! Forming, changing and replacing a group.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::client::{Client, claim};
+use super::world::{World, names, pause};
+use crate::daemon::locks::message::{Envelope, Request};
+use crate::daemon::locks::{GroupState, LockError, Role};
+
+#[tokio::test(start_paused = true)]
+async fn exactly_one_of_two_overlapping_inits_succeeds() {
+    for seed in 0..10 {
+        let world = World::new(seed, 5).await;
+        let (left, right) = (world.gateway(0), world.gateway(4));
+        let (first, second) = (names(0..3), names(2..5));
+        let results = tokio::join!(left.init(&first, None, 0), right.init(&second, None, 0));
+        assert_ne!(results.0.is_ok(), results.1.is_ok(), "{results:?}");
+        let grant = Client::new(&world, 0, "a").acquire(1).await;
+        assert_eq!(right.list().await.unwrap()[0].token, grant.token);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_groups_block_requests_and_agents_stay_with_their_own() {
+    let world = World::new(0, 6).await;
+    (0..6).for_each(|host| world.set_side(host, 1 + host as u64 / 3));
+    world.gateway(0).init(&names(0..3), None, 0).await.unwrap();
+    world.gateway(3).init(&names(3..6), None, 0).await.unwrap();
+    (0..6).for_each(|host| world.set_side(host, 0));
+    assert!(matches!(
+        world.gateway(0).list().await,
+        Err(LockError::TwoGroups(..))
+    ));
+    let (own, other) = (
+        world.voter(0).advertisement(),
+        world.voter(3).advertisement(),
+    );
+    for (group, to) in [(other.group, own.voter), (own.group, other.voter)] {
+        let envelope = Envelope {
+            group: group.unwrap(),
+            to,
+            request: Request::Status,
+        };
+        assert_eq!(
+            world.voter(0).handle(envelope).await.unwrap_err(),
+            LockError::NotExecuted
+        );
+    }
+    for host in 0..3 {
+        world.kill(host).await;
+    }
+    assert!(matches!(
+        world.gateway(0).list().await,
+        Err(LockError::Pinned { .. })
+    ));
+    assert_eq!(world.gateway(3).list().await, Ok(Vec::new()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn init_can_be_repeated_after_a_crash_at_any_step() {
+    for crash in (0..).step_by(6).map(Duration::from_millis) {
+        let world = World::new(0, 3).await;
+        let finished = timeout(crash, world.gateway(0).init(&names(0..3), None, 0))
+            .await
+            .is_ok();
+        for host in 0..3 {
+            world.restart(host).await;
+        }
+        world.gateway(1).init(&names(0..3), None, 0).await.unwrap();
+        Client::new(&world, 2, "a").acquire(1).await;
+        if finished {
+            break;
+        }
+        for host in 0..3 {
+            world.kill(host).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replace_can_be_repeated_after_a_crash_at_any_step() {
+    // An offset of 0 replaces the leader.
+    for (crash, offset) in (0..180)
+        .step_by(5)
+        .flat_map(|crash| [(crash, 0), (crash, 1)])
+    {
+        let world = World::with_group(0, 3).await;
+        let (gateway, client) = (world.gateway(3), Client::new(&world, 3, "a"));
+        let old = (world.leader(3).await + offset) % 3;
+        let name = format!("n{old}");
+        client.acquire(1).await;
+        let _ = timeout(Duration::from_millis(crash), gateway.replace(&name, "n3")).await;
+        for host in 0..4 {
+            world.restart(host).await;
+        }
+        world.leader(3).await;
+        assert_eq!(
+            gateway.replace(&name, "n3").await,
+            Ok(()),
+            "{crash} {offset}"
+        );
+        let overview = gateway.overview().await;
+        assert!(
+            !overview.changing && overview.voters[old].role == Role::Spare,
+            "{overview:?}"
+        );
+        // The new voter is now needed for a majority.
+        world.kill(old).await;
+        world.kill((old + 1) % 3).await;
+        client.acquire(1).await;
+        assert_eq!(world.check(), Ok(()));
+        world.kill((old + 2) % 3).await;
+        world.kill(3).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_replacements_change_nothing() {
+    let gateway = World::with_group(0, 3).await.gateway(0);
+    for (old, new) in [("n0", "n1"), ("n9", "n3"), ("n0", "n9")] {
+        assert!(matches!(
+            gateway.replace(old, new).await,
+            Err(LockError::Refused(_))
+        ));
+    }
+    assert_eq!(
+        gateway
+            .leader_status()
+            .await
+            .unwrap()
+            .membership
+            .names
+            .len(),
+        3
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_majority_grants_nothing_until_a_new_group_has_waited_out_its_leases() {
+    let world = World::with_group(0, 3).await;
+    let (gateway, client) = (world.gateway(3), Client::new(&world, 3, "a"));
+    let token = client.acquire(1).await.token;
+    let (old, voters) = (world.voter(0).advertisement().group, names(0..3));
+    world.wipe(1).await;
+    world.wipe(2).await;
+    pause(30_000).await;
+    assert_eq!(
+        gateway.write(claim("b", 2)).await,
+        Err(LockError::NotExecuted)
+    );
+    assert_eq!(
+        gateway.replace("n1", "n1").await,
+        Err(LockError::NotExecuted)
+    );
+    assert!(
+        gateway.init(&names(1..4), old, 0).await.is_err(),
+        "an old voter is running"
+    );
+    world.wipe(0).await;
+    assert!(
+        world.gateway(1).init(&voters, None, 0).await.is_err(),
+        "n0 has a pin"
+    );
+    for host in 0..3 {
+        world.wipe(host).await;
+    }
+    world
+        .gateway(0)
+        .init(&voters, old, token + 1000)
+        .await
+        .unwrap();
+    pause(295_000).await;
+    assert_eq!(gateway.overview().await.state, GroupState::Recovering);
+    assert_eq!(
+        gateway.write(claim("a", 2)).await,
+        Err(LockError::Recovering)
+    );
+    assert_eq!(gateway.list().await, Err(LockError::Recovering));
+    assert!(client.acquire(2).await.token > token + 1000);
+}

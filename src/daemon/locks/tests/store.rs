@@ -1,0 +1,125 @@
+//! The store under openraft's test suite, and with a full or damaged disk.
+
+use std::fs;
+use std::path::PathBuf;
+
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::testing::{StoreBuilder, Suite, blank_ent, log_id};
+use openraft::{RaftSnapshotBuilder, StorageError};
+
+use super::client::Client;
+use super::world::World;
+use crate::daemon::locks::Role;
+use crate::daemon::locks::format::{Entry, EntryData, Types};
+use crate::daemon::locks::store::database::{Database, DatabaseError};
+use crate::daemon::locks::store::log::Log;
+use crate::daemon::locks::store::machine::Machine;
+
+struct Dir(PathBuf);
+
+impl Dir {
+    fn new() -> Self {
+        let path =
+            std::env::temp_dir().join(format!("rumord-locks-{:x}", getrandom::u64().unwrap()));
+        fs::create_dir(&path).unwrap();
+        Dir(path)
+    }
+}
+
+impl Drop for Dir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+struct OnDisk;
+
+impl StoreBuilder<Types, Log, Machine, Dir> for OnDisk {
+    async fn build(&self) -> Result<(Dir, Log, Machine), StorageError<u64>> {
+        let dir = Dir::new();
+        let database = Database::open(&dir.0, 0).unwrap();
+        Ok((
+            dir,
+            Log::new(database.clone()),
+            Machine::load(database).await?,
+        ))
+    }
+}
+
+#[test]
+fn openraft_storage_suite_passes() {
+    Suite::test_all(OnDisk).unwrap();
+}
+
+#[tokio::test]
+async fn the_log_is_purged_only_after_the_snapshot_is_stored() {
+    let (_dir, mut log, mut machine) = OnDisk.build().await.unwrap();
+    let mut purging = log.clone().purging_after(machine.clone());
+    let purge = tokio::spawn(async move { purging.purge(log_id(1, 0, 5)).await.unwrap() });
+    tokio::task::yield_now().await;
+    assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, None);
+    machine.apply([blank_ent::<Types>(1, 0, 5)]).await.unwrap();
+    machine.build_snapshot().await.unwrap();
+    purge.await.unwrap();
+}
+
+#[test]
+fn the_id_lasts_exactly_as_long_as_the_data() {
+    let dir = Dir::new();
+    let open = |fresh_id| Database::open(&dir.0, fresh_id).map(|database| database.voter);
+    assert_eq!([open(1).unwrap(), open(2).unwrap()], [1, 1]);
+    // Opening waits until the previous connection has been closed.
+    let file = dir.0.join("locks.db");
+    rusqlite::Connection::open(&file)
+        .unwrap()
+        .execute_batch("PRAGMA user_version = 2")
+        .unwrap();
+    assert!(matches!(open(3), Err(DatabaseError::Newer(2))));
+    let mut bytes = fs::read(&file).unwrap();
+    bytes[4096..].fill(7);
+    fs::write(&file, &bytes).unwrap();
+    assert_eq!(open(4).unwrap(), 4);
+    assert!(dir.0.join("locks.db.damaged").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_a_full_disk_stops_voting() {
+    let world = World::with_group(0, 3).await;
+    let leader = world.leader(3).await;
+    world.sql(leader, "PRAGMA max_page_count = 1");
+    let client = Client::new(
+        &world,
+        3,
+        "a-name-that-is-long-enough-to-fill-a-page-before-the-first-snapshot",
+    );
+    for _ in 0..60 {
+        client.acquire(1).await;
+    }
+    let error = world.voter(leader).check().unwrap_err().to_string();
+    assert!(error.contains("full"), "{error}");
+    assert_eq!(
+        world.gateway(3).overview().await.voters[leader].role,
+        Role::Failed
+    );
+    assert_eq!(world.check(), Ok(()));
+}
+
+#[test]
+fn the_format_of_log_entries_is_stable() {
+    for payload in [
+        r#""Blank""#,
+        r#"{"Membership":{"voters":[[7]],"names":{"7":"n1"}}}"#,
+        r#"{"Commands":[{"Open":{"base":1}},{"Expire":{"name":"a","revision":2}}]}"#,
+        r#"{"Commands":[{"Acquire":{"name":"a","holder":"h","ttl_ms":5,"value":"","member":"n"}}]}"#,
+        r#"{"Commands":[{"Renew":{"name":"a","holder":"h","token":2}}]}"#,
+        r#"{"Commands":[{"Release":{"name":"a","holder":"h","token":2}}]}"#,
+    ] {
+        let json = format!(r#"{{"id":[1,7,3],"payload":{payload}}}"#);
+        let entry = Entry::from(serde_json::from_str::<EntryData>(&json).unwrap());
+        assert_eq!(entry.log_id, log_id(1, 7, 3));
+        assert_eq!(
+            serde_json::to_string(&EntryData::from(entry)).unwrap(),
+            json
+        );
+    }
+}

@@ -1,0 +1,154 @@
+//! A voter: binds to one group for life, and then serves that group's requests.
+
+mod expiry;
+mod proposals;
+mod replace;
+mod replica;
+mod rpc;
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::replica::Replica;
+pub(super) use self::replica::Tuning;
+use super::error::LockError;
+use super::group::{Advertisement, GroupSpec, VoterId};
+use super::message::{Envelope, Reply, Request, Response, Status};
+use super::pin::GroupPin;
+use super::store::database::{Database, get, put};
+use super::transport::Transport;
+
+const GROUP_KEY: &str = "group";
+
+pub(super) struct Voter {
+    database: Database,
+    transport: Arc<dyn Transport>,
+    pin: Arc<GroupPin>,
+    tuning: Tuning,
+    replica: OnceLock<Arc<Replica>>,
+    /// The replica's tasks. The mutex also ensures that only one replica is started.
+    tasks: Mutex<JoinSet<()>>,
+}
+
+impl Voter {
+    pub(super) async fn start(
+        database: Database,
+        transport: Arc<dyn Transport>,
+        pin: Arc<GroupPin>,
+        tuning: Tuning,
+    ) -> Result<Self, LockError> {
+        let spec = database.run(|db| get(db, GROUP_KEY)).await?;
+        let voter = Voter {
+            database,
+            transport,
+            pin,
+            tuning,
+            replica: OnceLock::new(),
+            tasks: Mutex::default(),
+        };
+        if let Some(spec) = spec {
+            voter.start_replica(spec).await?;
+        }
+        Ok(voter)
+    }
+
+    pub(super) async fn stop(&self) {
+        self.tasks.lock().await.shutdown().await;
+        if let Some(replica) = self.replica.get() {
+            // An error means that Raft has already stopped.
+            let _ = replica.raft.shutdown().await;
+        }
+    }
+
+    pub(super) fn id(&self) -> VoterId {
+        self.database.voter
+    }
+
+    pub(super) fn status(&self) -> Option<Status> {
+        self.replica.get().map(|replica| replica.status())
+    }
+
+    /// Names the group only once it is initialized, so that a failed `init` blocks no other group.
+    pub(super) fn advertisement(&self) -> Advertisement {
+        let status = self
+            .status()
+            .filter(|status| !status.membership.names.is_empty());
+        Advertisement {
+            voter: self.id(),
+            group: status.as_ref().map(|status| status.spec.id()),
+            replaces: status.and_then(|status| status.spec.replaces),
+        }
+    }
+
+    /// Returns the error that has stopped this voter, if any.
+    pub(super) fn check(&self) -> Result<(), LockError> {
+        self.database.check()?;
+        self.replica.get().map_or(Ok(()), |replica| replica.check())
+    }
+
+    pub(super) async fn handle(&self, envelope: Envelope) -> Reply {
+        timeout(envelope.request.timeout(), self.dispatch(envelope))
+            .await
+            .unwrap_or(Err(LockError::OutcomeUnknown))
+    }
+
+    async fn dispatch(&self, Envelope { group, to, request }: Envelope) -> Reply {
+        if to != self.id() {
+            return Err(LockError::NotExecuted);
+        }
+        self.check()?;
+        let replica = self
+            .replica
+            .get()
+            .filter(|replica| replica.spec.id() == group);
+        let replica = replica.ok_or(LockError::NotExecuted);
+        match request {
+            Request::Bind(spec) => self.bind(spec).await,
+            Request::Raft(request) => rpc::serve(&replica?.raft, request)
+                .await
+                .map(Response::Raft),
+            Request::Status => Ok(Response::Status(replica?.status())),
+            Request::Initialize => replica?.initialize().await,
+            Request::Replace { old, new, name } => replace::run(replica?, &old, new, name).await,
+            Request::Write(command) => replica?.write(command).await,
+            Request::List => replica?.list().await,
+            Request::Read { name, token, wait } => replica?.read(&name, token, wait).await,
+        }
+    }
+
+    async fn bind(&self, spec: GroupSpec) -> Reply {
+        self.pin.admit(spec.id(), spec.replaces).await?;
+        let offered = spec.clone();
+        let bind = self.database.run(move |db| match get(db, GROUP_KEY)? {
+            Some(bound) => Ok(bound),
+            None => put(db, GROUP_KEY, &offered).map(|()| offered),
+        });
+        let bound: GroupSpec = bind.await?;
+        if bound != spec {
+            let names: Vec<&str> = bound.founders.values().map(String::as_str).collect();
+            return Err(LockError::Refused(format!(
+                "an init of {} has already bound it to lock group {}; repeat that command with \
+                 the same options, or stop the agent and delete its locks.db",
+                names.join(", "),
+                bound.id()
+            )));
+        }
+        self.start_replica(spec).await?;
+        Ok(Response::Done)
+    }
+
+    async fn start_replica(&self, spec: GroupSpec) -> Result<(), LockError> {
+        let mut tasks = self.tasks.lock().await;
+        if self.replica.get().is_none() {
+            let (database, transport) = (self.database.clone(), Arc::clone(&self.transport));
+            let replica =
+                Replica::start(spec, database, transport, self.tuning, &mut tasks).await?;
+            let replica = self.replica.get_or_init(|| Arc::new(replica));
+            tasks.spawn(expiry::run(Arc::clone(replica), self.tuning.wall_clock));
+        }
+        Ok(())
+    }
+}

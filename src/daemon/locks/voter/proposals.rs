@@ -1,0 +1,54 @@
+//! Combines concurrent commands into one log entry, so that they share a disk sync.
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::format::Raft;
+use crate::daemon::locks::message::REQUEST_TIMEOUT;
+use crate::daemon::locks::table::{Command, LOCKS_MAX, Outcome};
+
+const BATCH_MAX: usize = 32;
+/// Enough to expire all locks at once and still accept requests.
+const QUEUE_MAX: usize = 2 * LOCKS_MAX;
+
+type Proposal = (Command, oneshot::Sender<Outcome>);
+
+pub(super) struct Proposals(mpsc::Sender<Proposal>);
+
+impl Proposals {
+    pub(super) fn start(raft: Raft, tasks: &mut JoinSet<()>) -> Self {
+        let (sender, queue) = mpsc::channel(QUEUE_MAX);
+        tasks.spawn(propose(raft, queue));
+        Proposals(sender)
+    }
+
+    /// Queues a command. If the receiver fails, the outcome is unknown.
+    pub(super) fn submit(&self, command: Command) -> Result<oneshot::Receiver<Outcome>, LockError> {
+        let (reply, outcome) = oneshot::channel();
+        self.0
+            .try_send((command, reply))
+            .map_err(|_| LockError::NotExecuted)?;
+        Ok(outcome)
+    }
+}
+
+async fn propose(raft: Raft, mut queue: mpsc::Receiver<Proposal>) {
+    let mut batch = Vec::new();
+    while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let (commands, replies): (Vec<_>, Vec<_>) = batch
+            .drain(..)
+            .filter(|(_, reply)| !reply.is_closed())
+            .unzip();
+        if commands.is_empty() {
+            continue;
+        }
+        // No error proves that the entry is lost: a later leader may still commit a copy of it.
+        if let Ok(Ok(written)) = timeout(REQUEST_TIMEOUT, raft.client_write(commands)).await {
+            for (reply, outcome) in replies.into_iter().zip(written.data) {
+                let _ = reply.send(outcome);
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Replaces one voter by joint consensus. Every step can be repeated after an interruption.
+
+use std::collections::BTreeSet;
+
+use openraft::ChangeMembers;
+
+use super::replica::Replica;
+use crate::daemon::locks::error::LockError;
+use crate::daemon::locks::format::Membership;
+use crate::daemon::locks::group::VoterId;
+use crate::daemon::locks::message::{Reply, Response};
+
+/// Replaces the voter named `old` by the voter `new`, whose member is `name`.
+pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String) -> Reply {
+    let _changing = replica.changing.lock().await;
+    let membership = settle(replica).await?;
+    let mut voters: BTreeSet<VoterId> = membership.voter_ids().collect();
+    let named = |wanted: &str| {
+        let mut others = membership
+            .nodes()
+            .filter(|(id, _)| **id != new && voters.contains(*id));
+        others
+            .find(|(_, name)| name.eq_ignore_ascii_case(wanted))
+            .map(|(id, _)| *id)
+    };
+    let refuse = |reason| Err(LockError::Refused(format!("{reason}; see `rumord voters`")));
+    let outgoing = match (named(old), voters.contains(&new)) {
+        (None, true) => return Ok(Response::Done),
+        (None, false) => return refuse(format!("{old} is not a voter")),
+        (Some(id), false) if named(&name).is_none_or(|namesake| namesake == id) => id,
+        (Some(_), _) => return refuse(format!("{name} is already a voter")),
+    };
+    let abandoned: BTreeSet<VoterId> = membership.learner_ids().filter(|id| *id != new).collect();
+    if !abandoned.is_empty() {
+        change(replica, ChangeMembers::RemoveNodes(abandoned)).await?;
+    }
+    catch_up(replica, new, name).await?;
+    voters.remove(&outgoing);
+    voters.insert(new);
+    change(replica, ChangeMembers::ReplaceAllVoters(voters)).await?;
+    Ok(Response::Done)
+}
+
+/// Finishes an interrupted change, and returns the committed membership.
+async fn settle(replica: &Replica) -> Result<Membership, LockError> {
+    loop {
+        replica.confirm().await?;
+        let committed = replica.machine.state().membership.clone();
+        if *replica.raft.metrics().borrow().membership_config != committed {
+            return Err(LockError::NotExecuted);
+        }
+        match &committed.membership().get_joint_config()[..] {
+            [_, goal] => change(replica, ChangeMembers::ReplaceAllVoters(goal.clone())).await?,
+            _ => return Ok(committed.membership().clone()),
+        }
+    }
+}
+
+/// Adds a learner and waits until it has the log.
+async fn catch_up(replica: &Replica, id: VoterId, name: String) -> Result<(), LockError> {
+    let added = replica.raft.add_learner(id, name, false).await;
+    let added = added.map_err(|_| LockError::OutcomeUnknown)?.log_id;
+    let mut metrics = replica.raft.metrics();
+    loop {
+        let progress = metrics.borrow_and_update().replication.clone();
+        // Only a leader tracks progress.
+        if progress.ok_or(LockError::OutcomeUnknown)?.get(&id) >= Some(&Some(added)) {
+            return Ok(());
+        }
+        metrics
+            .changed()
+            .await
+            .map_err(|_| LockError::OutcomeUnknown)?;
+    }
+}
+
+async fn change(
+    replica: &Replica,
+    change: ChangeMembers<VoterId, String>,
+) -> Result<(), LockError> {
+    let changed = replica.raft.change_membership(change, false).await;
+    changed.map(drop).map_err(|_| LockError::OutcomeUnknown)
+}

@@ -1,0 +1,42 @@
+//! Gauges of the lock group. They stay at zero on agents that are not voters.
+
+use metrics::{describe_gauge, gauge};
+
+#[derive(Clone, Copy, Default)]
+pub(in crate::daemon) struct LockGauges {
+    pub(in crate::daemon) is_voter: bool,
+    pub(in crate::daemon) is_leader: bool,
+    pub(in crate::daemon) has_quorum: bool,
+    pub(in crate::daemon) held: usize,
+}
+
+impl LockGauges {
+    /// Sets the gauges in the current recorder.
+    pub(super) fn record(self) {
+        for (name, value, help) in [
+            (
+                "rumord_lock_voter",
+                usize::from(self.is_voter),
+                "1 if this agent is a voter of the lock group.",
+            ),
+            (
+                "rumord_lock_leader",
+                usize::from(self.is_leader),
+                "1 if this voter leads the lock group.",
+            ),
+            (
+                "rumord_lock_quorum",
+                usize::from(self.has_quorum),
+                "1 if this voter works and reaches a leader that has a majority.",
+            ),
+            (
+                "rumord_locks_held",
+                self.held,
+                "Locks held in the cluster, as known to this voter.",
+            ),
+        ] {
+            describe_gauge!(name, help);
+            gauge!(name).set(value as f64);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The routes, and the commands that inspect and change the group.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::Cluster;
+use crate::agent::{Agent, poll};
+use crate::lock_support::{Api, await_role, voters};
+use crate::support::Dir;
+
+const LOCK: &str = "/v1/locks/job";
+const FIRST: &str = "first-holder-0123456789";
+const SECOND: &str = "second-holder-0123456789";
+
+fn claim(holder: &str) -> Value {
+    json!({"holder": holder, "ttl": "5m", "value": "10.0.0.1:80"})
+}
+
+fn await_output(agent: &Agent, command: &str, expected: &str) {
+    poll(expected, || {
+        String::from_utf8_lossy(&agent.command(&[command]).stdout)
+            .contains(expected)
+            .then_some(())
+    });
+}
+
+#[test]
+fn any_agent_grants_renews_and_releases() {
+    let cluster = Cluster::start();
+    let agent = &cluster.agents[3];
+    let (api, other) = (Api::new(&agent.http), Api::new(&cluster.agents[0].http));
+    let (status, grant) = api.send("POST", LOCK, &claim(FIRST));
+    assert_eq!(status, 200, "{grant}");
+    let token = grant["token"].as_u64().expect("a token");
+    assert!((1 << 50..1 << 53).contains(&token));
+    assert_eq!(other.send("POST", "/v1/locks/JOB", &claim(SECOND)).0, 409);
+    assert!(!other.get("/v1/locks").to_string().contains(FIRST));
+    for (holder, token, status) in [
+        (SECOND, token, 409),
+        (FIRST, token + 1, 409),
+        (FIRST, token, 200),
+    ] {
+        assert_eq!(
+            other
+                .send("PUT", LOCK, &json!({"holder": holder, "token": token}))
+                .0,
+            status
+        );
+    }
+    let repeat = || {
+        let body = json!({"holder": FIRST, "ttl": "5s"}).to_string();
+        let answer = poll("a renewal", || {
+            agent
+                .post_once(LOCK, &body, "key")
+                .filter(|it| it.status == 200)
+        });
+        let lock: Value = serde_json::from_str(&answer.body).expect("JSON");
+        assert_eq!(
+            [&lock["token"], &lock["ttl_ms"]],
+            [&grant["token"], &grant["ttl_ms"]]
+        );
+        lock["revision"].as_u64()
+    };
+    let (earlier, later) = (repeat(), repeat());
+    assert!(earlier < later, "the response was replayed");
+    await_output(agent, "locks", "10.0.0.1:80");
+    await_output(agent, "doctor", "1 lock held");
+    poll("the gauge", || {
+        (cluster.agents[0].metric("rumord_locks_held", &[]) == 1.0).then_some(())
+    });
+
+    let release = |holder| {
+        api.send(
+            "DELETE",
+            &format!("{LOCK}?holder={holder}&token={token}"),
+            &Value::Null,
+        )
+        .0
+    };
+    assert_eq!(release(SECOND), 409);
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(other.get(&format!("{LOCK}?token={token}")), Value::Null));
+        assert_eq!(
+            api.get(&format!("{LOCK}?token={token}&wait=200ms"))["member"],
+            "n4"
+        );
+        release(FIRST);
+    });
+    assert!(other.send("POST", LOCK, &claim(SECOND)).1["token"].as_u64() > Some(token));
+}
+
+#[test]
+fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
+    let mut cluster = Cluster::start();
+    let api = Api::new(&cluster.agents[3].http);
+    let token = api.send("POST", LOCK, &claim(FIRST)).1["token"].clone();
+    let quorum_is = |agent: &Agent, value| {
+        poll("the gauge", || {
+            (agent.metric("rumord_lock_quorum", &[]) == value).then_some(())
+        })
+    };
+    cluster.agents[..3]
+        .iter()
+        .for_each(|agent| quorum_is(agent, 1.0));
+    cluster.agents[..2].iter_mut().for_each(Agent::kill);
+    let agent = &cluster.agents[3];
+    let refused = agent
+        .post(LOCK, &claim(SECOND).to_string())
+        .expect("an answer");
+    assert!(
+        refused.status == 503 && refused.body.contains("no quorum"),
+        "{}",
+        refused.body
+    );
+    api.get("/v1/members");
+    quorum_is(&cluster.agents[2], 0.0);
+    await_output(agent, "voters", "no quorum");
+
+    fs::write(cluster.dir.data("n1/locks.db"), [7; 8192]).expect("our file");
+    fs::write(cluster.dir.data("n1/locks.db-wal"), [7; 8192]).expect("our file");
+    for index in 0..2 {
+        cluster.agents[index] = cluster.launch(index);
+    }
+    poll("the new id", || {
+        (await_role(&cluster.agents[3], "spare") == 0).then_some(())
+    });
+    await_output(&cluster.agents[3], "doctor", "rumord voters replace");
+    voters(&cluster.agents[3], &["replace", "n1", "n1"]);
+    cluster.agents[2].kill();
+    assert_eq!(
+        api.send("PUT", LOCK, &json!({"holder": FIRST, "token": token}))
+            .0,
+        200
+    );
+}
+
+#[test]
+fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
+    let dir = Dir::new();
+    let agent = Agent::start("n1", &["--data-dir", &dir.data("n1")]);
+    let long = format!("/v1/locks/{}", "x".repeat(129));
+    for (path, body, status, words) in [
+        ("/v1/locks/a%20b", claim(FIRST), 400, "invalid lock name"),
+        (long.as_str(), claim(FIRST), 400, "invalid lock name"),
+        (LOCK, claim("web-1"), 400, "invalid holder"),
+        (
+            LOCK,
+            json!({"holder": FIRST, "ttl": "4999ms"}),
+            400,
+            "invalid ttl",
+        ),
+        (
+            LOCK,
+            json!({"holder": FIRST, "ttl": "301s"}),
+            400,
+            "invalid ttl",
+        ),
+        (
+            LOCK,
+            json!({"holder": FIRST, "value": "x".repeat(257)}),
+            400,
+            "invalid value",
+        ),
+        (LOCK, claim(FIRST), 503, "rumord voters init"),
+        (
+            "/v1/voters/init",
+            json!({"voters": ["a", "b"]}),
+            400,
+            "three or five",
+        ),
+        (
+            "/v1/voters/init",
+            json!({"voters": ["a", "b", "A"]}),
+            400,
+            "three or five",
+        ),
+        (
+            "/v1/voters/init",
+            json!({"voters": ["n1", "b", "c"]}),
+            409,
+            "--voter",
+        ),
+    ] {
+        let answer = agent.post(path, &body.to_string()).expect("an answer");
+        assert!(
+            answer.status == status && answer.body.contains(words),
+            "{body}: {}",
+            answer.body
+        );
+    }
+    for file in ["n1/locks.db", "n1/locks.group"] {
+        assert!(fs::metadata(dir.data(file)).is_err());
+    }
+    assert!(
+        !Api::new(&agent.http)
+            .get("/v1/members")
+            .to_string()
+            .contains("voter")
+    );
+}
+
+#[test]
+fn a_voter_needs_a_data_directory_and_a_key() {
+    let dir = Dir::new();
+    let file = dir.data("rumord.toml");
+    for (settings, missing) in [
+        ("voter = true", "data_dir"),
+        ("voter = true\ndata_dir = 'data'", "key_file"),
+    ] {
+        fs::write(&file, settings).expect("our directory");
+        let output = std::process::Command::new(crate::agent::PROGRAM)
+            .args(["config", "check", &file])
+            .output()
+            .expect("it runs");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            error.contains(&format!("voter requires {missing}")),
+            "{output:?}"
+        );
+    }
+}

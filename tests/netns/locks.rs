@@ -1,0 +1,253 @@
+//! Locks under partitions, pauses, kills and a wiped voter.
+
+#[path = "../support/lock_history.rs"]
+#[allow(
+    dead_code,
+    reason = "shared with the simulation, which also records expiries"
+)]
+mod history;
+#[path = "../support/locks.rs"]
+mod support;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use std::{fs, thread};
+
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+
+use self::history::{Answer, Call, History, View};
+use self::support::{Api, Wrapper, await_role, voters};
+use crate::agent::poll;
+use crate::chaos::keys::{new_key, write_keys};
+use crate::dir::Dir;
+use crate::lab::{Lab, v4};
+
+/// Every host has its own loopback interface.
+const HTTP: &str = "127.0.0.1:7481";
+const ISOLATE: &str = "iifname != \"lo\" drop";
+const LOCK: &str = "/v1/locks/job";
+
+/// The voters `n1` to `n3` and the ordinary agent `n4`.
+struct Cluster {
+    lab: Lab,
+    dir: Dir,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let mut cluster = Cluster {
+            lab: Lab::new(4),
+            dir: Dir::new(),
+        };
+        write_keys(&[&new_key()], &cluster.dir.path("keys"));
+        (0..4).rev().for_each(|index| cluster.start(index));
+        cluster.lab.hosts[3].ask(|agent| voters(agent, &["init", "n1", "n2", "n3"]));
+        cluster
+    }
+
+    fn start(&mut self, index: usize) {
+        let name = format!("n{}", index + 1);
+        let (data, keys) = (self.dir.path(&name), self.dir.path("keys"));
+        let (bind, seed) = (v4(index + 1).to_string(), v4(4).to_string());
+        let mut flags = vec![
+            "--data-dir",
+            &data,
+            "--key-file",
+            &keys,
+            "--bind",
+            &bind,
+            "--http",
+            HTTP,
+        ];
+        if index < 3 {
+            flags.extend(["--voter", "--join", &seed]);
+        }
+        self.lab.hosts[index].start(&name, &flags);
+    }
+
+    fn with_role(&self, role: &str) -> usize {
+        self.lab.hosts[3].ask(|agent| await_role(agent, role))
+    }
+
+    fn lock(&self, index: usize, name: &str, script: &str) -> Wrapper {
+        let script = format!("cd '{}'; {script}", self.dir.path(""));
+        self.lab.hosts[index].inside(|| Wrapper::start(HTTP, &[name, "--ttl", "12s"], &script))
+    }
+}
+
+fn view(lock: &Value) -> Option<View> {
+    Some(View {
+        holder: lock["value"].as_str()?.parse().ok()?,
+        token: lock["token"].as_u64()?,
+        revision: lock["revision"].as_u64()?,
+    })
+}
+
+fn execute(api: &Api, history: &History, call: Call) -> Answer {
+    let (sent, id) = (history.now(), |holder| format!("{holder:016}"));
+    let response = match call {
+        // No lease expires within the test, so the clients see every change.
+        Call::Acquire { holder } => api.try_send(
+            "POST",
+            LOCK,
+            &json!({"holder": id(holder), "value": id(holder), "ttl": "5m"}),
+        ),
+        Call::Renew { holder, token } => {
+            api.try_send("PUT", LOCK, &json!({"holder": id(holder), "token": token}))
+        }
+        Call::Release { holder, token } => api.try_send(
+            "DELETE",
+            &format!("{LOCK}?holder={}&token={token}", id(holder)),
+            &Value::Null,
+        ),
+        _ => api.try_send("GET", LOCK, &Value::Null),
+    };
+    let answer = match response {
+        Some((200, lock)) if call == Call::Read => Answer::Saw(view(&lock)),
+        Some((200, lock)) => Answer::Granted(view(&lock).expect("a lock")),
+        Some((204, _)) => Answer::Done,
+        Some((409, _)) => Answer::Refused,
+        Some(other) => panic!("{call:?}: {other:?}"),
+        None => Answer::Unknown,
+    };
+    history.record("job", sent, call, answer);
+    answer
+}
+
+/// Competes until `grants` is dropped. A client also releases the locks of others, so that one on
+/// a failed host does not block the test.
+fn compete(history: &History, grants: &Weak<AtomicU64>) {
+    let api = Api::new(HTTP);
+    while grants.strong_count() > 0 {
+        let holder = history.now().unsigned_abs();
+        let answer = match execute(&api, history, Call::Read) {
+            Answer::Saw(Some(View { holder, token, .. })) => {
+                execute(&api, history, Call::Renew { holder, token });
+                execute(&api, history, Call::Release { holder, token })
+            }
+            Answer::Saw(None) => execute(&api, history, Call::Acquire { holder }),
+            other => other,
+        };
+        if let (Answer::Granted(_), Some(grants)) = (answer, grants.upgrade()) {
+            grants.fetch_add(1, Ordering::Relaxed);
+        }
+        thread::sleep(Duration::from_millis(if answer == Answer::Unknown {
+            500
+        } else {
+            20
+        }));
+    }
+}
+
+pub fn histories_under_faults_are_linearizable() {
+    let mut cluster = Cluster::new();
+    let (history, grants) = (Arc::new(History::default()), Arc::new(AtomicU64::new(0)));
+    // A thread stays in the namespace in which it was started.
+    let clients = cluster.lab.on_all(|host| {
+        let (history, grants) = (Arc::clone(&history), Arc::downgrade(&grants));
+        host.inside(|| thread::spawn(move || compete(&history, &grants)))
+    });
+    let progress = || {
+        let goal = grants.load(Ordering::Relaxed) + 20;
+        poll("more grants", || {
+            (grants.load(Ordering::Relaxed) >= goal).then_some(())
+        });
+    };
+    progress();
+    let leader = &cluster.lab.hosts[cluster.with_role("leader")];
+    leader.filter(ISOLATE);
+    progress();
+    leader.clear_filter();
+    progress();
+    let leader = &cluster.lab.hosts[cluster.with_role("leader")];
+    leader.ask(|agent| agent.signal(Signal::STOP));
+    progress();
+    leader.ask(|agent| agent.signal(Signal::CONT));
+    progress();
+
+    let leader = cluster.with_role("leader");
+    let name = format!("n{}", leader + 1);
+    cluster.lab.hosts[leader].kill();
+    progress();
+    fs::remove_file(cluster.dir.path(&format!("{name}/locks.db"))).expect("our file");
+    cluster.start(leader);
+    assert_eq!(cluster.with_role("spare"), leader);
+    cluster.lab.hosts[3].ask(|agent| voters(agent, &["replace", &name, &name]));
+    progress();
+    (0..3).for_each(|index| cluster.lab.hosts[index].kill());
+    cluster.start(leader);
+    cluster.start((leader + 1) % 3);
+    progress();
+
+    drop(grants);
+    for client in clients {
+        client.join().expect("no panic");
+    }
+    assert!(history.is_linearizable(), "{history:?}");
+}
+
+pub fn commands_never_overlap_and_a_frozen_holder_is_fenced() {
+    let cluster = Cluster::new();
+    thread::scope(|scope| {
+        scope.spawn(|| fence_a_frozen_holder(&cluster));
+        hand_over(&cluster);
+    });
+}
+
+/// Each command logs its token until it is killed, so an overlap would leave the log unsorted.
+fn hand_over(cluster: &Cluster) {
+    let script = "trap '' TERM; log() { echo $RUMORD_LOCK_TOKEN >>log; }; log; echo $$; \
+                  for i in $(seq 3000); do log; sleep 0.05; done";
+    let leader = cluster.with_role("leader");
+    let succeed = |previous: &str| {
+        let mut next = cluster.lock(3, "job", script);
+        let pid = next.line();
+        assert!(
+            fs::metadata(format!("/proc/{previous}")).is_err(),
+            "two commands are running"
+        );
+        (next, pid)
+    };
+    let mut first = cluster.lock(leader, "job", script);
+    let pid = first.line();
+    cluster.lab.hosts[leader].filter(ISOLATE);
+    let (second, pid) = succeed(&pid);
+    assert_eq!(first.exit_code(), Some(69));
+    second.signal(Signal::STOP);
+    let (mut third, _) = succeed(&pid);
+    third.signal(Signal::USR1);
+    third.exit_code();
+
+    let log = fs::read_to_string(cluster.dir.path("log")).expect("a log");
+    let mut tokens: Vec<&str> = log.lines().collect();
+    tokens.dedup();
+    assert!(tokens.len() == 3 && tokens.is_sorted(), "{tokens:?}");
+}
+
+/// The file `fence` stands for a resource that rejects tokens below the largest one it has seen.
+fn fence_a_frozen_holder(cluster: &Cluster) {
+    let script = "echo $PPID; while read _; do \
+                  if [ $RUMORD_LOCK_TOKEN -lt $(cat fence) ]; then echo rejected; \
+                  else echo $RUMORD_LOCK_TOKEN >fence; echo accepted; fi; done";
+    fs::write(cluster.dir.path("fence"), "0").expect("our directory");
+    let write = |holder: &mut Wrapper| {
+        holder.write_line("");
+        holder.line()
+    };
+    let mut frozen = cluster.lock(3, "counter", script);
+    let guard = frozen.pids()[0];
+    assert_eq!(write(&mut frozen), "accepted");
+    frozen.signal(Signal::STOP);
+    kill_process(guard, Signal::STOP).expect("our process");
+    let mut next = cluster.lock(3, "counter", script);
+    next.line();
+    assert_eq!(
+        [write(&mut next), write(&mut frozen)],
+        ["accepted", "rejected"]
+    );
+    kill_process(guard, Signal::CONT).expect("our process");
+    frozen.signal(Signal::CONT);
+    assert_eq!(frozen.exit_code(), Some(69));
+}
