@@ -321,7 +321,8 @@ mod tests {
         "man",
     ];
     /// Commands without a `--format` flag.
-    const WITHOUT_DATA: [&str; 10] = [
+    const WITHOUT_DATA: &[&str] = &[
+        #[cfg(feature = "locks")]
         "lock",
         "version",
         "agent",
@@ -386,7 +387,7 @@ mod tests {
                     .get_arguments()
                     .any(|it| it.get_long() == Some(flag))
             };
-            let (client, data) = (!known(&LOCAL, words), !known(&WITHOUT_DATA, words));
+            let (client, data) = (!known(&LOCAL, words), !known(WITHOUT_DATA, words));
             for flag in ["http", "token-file"] {
                 assert!(has(flag) || !client, "{words} has no --{flag}");
             }
@@ -400,7 +401,7 @@ mod tests {
             });
             assert!(json, "{words} --format json");
         }
-        for listed in LOCAL.iter().chain(&WITHOUT_DATA) {
+        for listed in LOCAL.iter().chain(WITHOUT_DATA) {
             assert!(
                 all.iter().any(|(words, _)| words == listed),
                 "{listed} is gone"
