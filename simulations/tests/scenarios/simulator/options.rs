@@ -73,7 +73,7 @@ fn every_experiment_takes_the_options_and_merges_without_the_input_files() {
 #[test]
 fn hops_equal_rounds_without_jitter() {
     let space = Workspace::new("hops");
-    let direct = "--nodes 32 --latency 4ms --jitter 0% --fanout 31";
+    let direct = "--nodes 8 --latency 4ms --jitter 0% --fanout 7";
     assert_eq!(converge(&space, direct, "max_hops"), 1.0);
     assert!((converge(&space, direct, "mean_ms") - 4.2).abs() < 0.01);
     let narrow = "--nodes 64 --latency 1ms --jitter 0% --fanout 2";
