@@ -154,7 +154,7 @@ impl Membership {
         let gap = if stages <= plan.len() && (!small || self.has_fresh_relays(cx, member)) {
             probe::relay_timeout(cx)
         } else if stages <= SMALL_CLUSTER_STAGES && small {
-            SMALL_CLUSTER_GAP
+            SMALL_CLUSTER_GAP + cx.backoff.delay()
         } else {
             cx.config.probe_period
         };

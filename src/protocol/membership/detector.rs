@@ -460,6 +460,9 @@ impl Membership {
         member: NameHash,
         outcome: SuspicionOutcome,
     ) {
+        if outcome == SuspicionOutcome::Refuted && self.is_verdict_overdue(cx, member) {
+            self.deferred.note_return(member, cx.now);
+        }
         cx.timers.cancel(Timer::Suspicion(member));
         if self
             .suspicions

@@ -22,7 +22,16 @@ impl Membership {
         let held_dead = cx.table.get(sender).is_some_and(|entry| {
             entry.record.standing.status == Status::Dead || entry.isolated_verdict
         });
-        held_dead || self.deferred.is_returning(sender, cx.now)
+        held_dead
+            || self.is_verdict_overdue(cx, sender)
+            || self.deferred.is_returning(sender, cx.now)
+    }
+
+    /// Whether `member` has been silent for so long that its side of a partition may have reached
+    /// verdicts, although this node has not.
+    pub(super) fn is_verdict_overdue(&self, cx: &Context, member: NameHash) -> bool {
+        let suspicion = self.suspicions.get(&member);
+        suspicion.is_some_and(|it| cx.now.since(it.began) > cx.config.pause_tolerance)
     }
 
     /// Treats the current sender as partitioned if it claims that this node is dead.

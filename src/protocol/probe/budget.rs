@@ -17,7 +17,10 @@ use crate::time::Instant;
 const RATE: u32 = 32;
 /// The capacity of the bucket in pings.
 pub const BURST: u32 = 704;
-/// The limit of the back-off factor for the probes that verdicts need.
+/// The probes that verdicts need keep their cost up to this back-off factor, which mere distance
+/// can cause.
+const TOLERATED_BACKOFF: u32 = 4;
+/// The limit of the factor on their cost.
 const ESSENTIAL_BACKOFF_MAX: u32 = 8;
 
 /// The importance of a probe, lowest first.
@@ -90,7 +93,7 @@ impl Budget {
                 return true;
             }
             Priority::Redundant | Priority::Auxiliary => backoff,
-            _ => backoff.min(ESSENTIAL_BACKOFF_MAX),
+            _ => (backoff / TOLERATED_BACKOFF).clamp(1, ESSENTIAL_BACKOFF_MAX),
         };
         let cost = factor * cost(kind);
         let admitted = self.has_room(now, priority, cost);
@@ -159,7 +162,7 @@ mod tests {
 
     #[test]
     fn backoff_lowers_the_rate_but_never_stops_detection() {
-        for (backoff, rate) in [(1, 32), (2, 16), (64, 4)] {
+        for (backoff, rate) in [(1, 32), (4, 32), (8, 16), (64, 4)] {
             let budget = &mut Budget::new(&Config::lan());
             exhaust(budget, NOW, Priority::Detection, backoff);
             let later = NOW + Duration::from_secs(1);

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use rumord::protocol::EventKind;
 use rumord::time::Instant;
 use rumord_sim::engine::world::CpuId;
 use rumord_sim::net::bottleneck::Bottleneck;
-use rumord_sim::{Hosts, Lateness, Link, Options, ProcessId, Start, World};
+use rumord_sim::{Hosts, Latency, Lateness, Link, Options, ProcessId, Start, World};
 
 use crate::support::{checking, datagrams_per_second, deaths, other_deaths, seconds, sent};
 
@@ -175,4 +176,33 @@ fn a_join_storm_is_pushed_in_batches() {
     wait(&mut world, 1.0, World::all_alive);
     let datagrams = sent(&world).0 / 200;
     assert!(datagrams < 250, "{datagrams} per member");
+}
+
+/// The minority backs off, and may have reached no verdicts of its own when the partition heals.
+#[test]
+fn a_partition_on_slow_links_kills_nobody_within_the_minority() {
+    for seed in 1..=30 {
+        let (mut world, nodes) = cluster(seed, 6);
+        let latency = Latency {
+            median: seconds(0.06),
+            sigma: 0.1,
+        };
+        world.set_usual_link(Link {
+            latency,
+            ..Link::LAN
+        });
+        world.run_for(seconds(20.0));
+        let minority = &nodes[4..];
+        let rules = world.partition(minority);
+        world.run_for(seconds(12.0));
+        rules.into_iter().for_each(|rule| world.lift(rule));
+        wait(&mut world, 10.0, World::all_alive);
+        for &id in minority {
+            let mut verdicts = world.news_of(id, EventKind::MemberDead, Instant::ORIGIN);
+            assert!(
+                !verdicts.any(|it| minority.contains(&it.observer)),
+                "seed {seed}"
+            );
+        }
+    }
 }
