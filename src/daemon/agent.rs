@@ -189,7 +189,6 @@ pub(crate) async fn run_configured(
         supervisor: &supervisor,
     }
     .start();
-    let leave_timeout = settings.leave_timeout;
     let reloader = Reloader {
         reread,
         registry,
@@ -200,15 +199,15 @@ pub(crate) async fn run_configured(
         callers,
         supervisor: Arc::clone(&supervisor),
     };
-    let mut reloads = JoinSet::new();
-    reloads.spawn(reloader.serve(settings, requests.reloads()));
     let serving = Serving {
         server,
         names,
         store,
         supervisor,
-        leave_timeout,
+        leave_timeout: settings.leave_timeout,
     };
+    let mut reloads = JoinSet::new();
+    reloads.spawn(reloader.serve(settings, requests.reloads()));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
     #[cfg(feature = "locks")]
     locks.stop().await;

@@ -72,15 +72,7 @@ pub(crate) async fn start_at(
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
     let clock = Clock::start()?;
-    let identity = Identity {
-        name: options.name.clone(),
-        cluster: options.cluster.clone(),
-        generation: options.generation,
-        node_id: options.node_id,
-        address,
-        tags: options.tags.clone(),
-        services: options.services.clone(),
-    };
+    let identity = identity(&options, address);
     let restored = options.store.load();
     let rng_seed = random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
@@ -146,6 +138,18 @@ pub(crate) async fn start_at(
     let driver = Driver::new(parts, options);
     tokio::spawn(driver.run(requests));
     Ok(node)
+}
+
+fn identity(options: &Options, address: SocketAddr) -> Identity {
+    Identity {
+        name: options.name.clone(),
+        cluster: options.cluster.clone(),
+        generation: options.generation,
+        node_id: options.node_id,
+        address,
+        tags: options.tags.clone(),
+        services: options.services.clone(),
+    }
 }
 
 /// Binds the sockets and chooses the advertised address, off the runtime's threads if a name has
