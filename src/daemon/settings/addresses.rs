@@ -110,14 +110,25 @@ pub(super) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), 
     Ok(())
 }
 
-/// Reduces `config` to [`Settings`], which holds only resolved addresses and no webhook secrets.
+/// Reduces `config` to [`Settings`] with resolved addresses. A setting that does not fit is an error.
 pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
-    if !config.signing.is_empty() {
-        let reason = "webhook secrets need the `rumord agent` command; remove them or run that";
-        return Err(SettingsError::at(
-            &Place::Flag("--config".into()),
-            reason.to_owned(),
-        ));
+    let agent_only = [
+        ("a webhook secret", !config.signing.is_empty()),
+        (
+            "a service or check definition",
+            config.definitions != Default::default(),
+        ),
+        (
+            "event_retention_size",
+            config.event_retention_size.is_some(),
+        ),
+        ("exit_detection", !config.exit_detection),
+        ("keep_suspects", config.keep_suspects),
+        ("voter", config.voter),
+    ];
+    if let Some((name, _)) = agent_only.iter().find(|(_, is_set)| *is_set) {
+        let reason = format!("{name} needs the `rumord agent` command; remove it or run that");
+        return Err(SettingsError::at(&Place::Flag("--config".into()), reason));
     }
     let resolve = |key: &str, spec: &AddressSpec, port| {
         let place = Place::Flag(format!("--{key}"));

@@ -98,6 +98,12 @@ fn an_empty_variable_counts_as_absent() {
 }
 
 #[test]
+fn settings_that_the_public_type_cannot_hold_are_refused() {
+    let error = load(&[], &[("RUMORD_KEEP_SUSPECTS", "true")]).expect_err("it has no field");
+    assert!(error.to_string().contains("keep_suspects needs"), "{error}");
+}
+
+#[test]
 fn services_are_sorted_and_duplicates_are_rejected() {
     let settings = loaded(&["--service", "web=80", "--service", "db=5432"], &[]);
     let names: Vec<_> = settings
