@@ -50,9 +50,9 @@ impl Group {
             .iter()
             .map(|(_, pid)| resident_mib(*pid))
             .fold(0.0, f64::max);
-        println!("  {:26}{memory:.1} MiB", "largest member");
+        println!("  {:28}{memory:.1} MiB", "largest member");
         println!(
-            "  {:26}{:.2?}",
+            "  {:28}{:.2?}",
             "grant after a leader kill",
             self.fail_over()
         );
@@ -81,7 +81,7 @@ impl Group {
         times.sort();
         let rate = times.len() as f64 / PHASE.as_secs_f64();
         let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
-        println!("  {label:26}{rate:.0} cycles/s, median {median:.2?}, p99 {p99:.2?}");
+        println!("  {label:28}{rate:.0} cycles/s, median {median:.2?}, p99 {p99:.2?}");
     }
 
     /// Starts an attempt every 50 ms, so that the timeout of a lost request is not measured.
@@ -153,7 +153,7 @@ fn rumord(dir: &str) {
     }
     .report();
     println!(
-        "  {:26}{:.1} MiB",
+        "  {:28}{:.1} MiB",
         "idle agent without --voter",
         resident_mib(plain.pid())
     );

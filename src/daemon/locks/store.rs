@@ -6,3 +6,4 @@
 pub(super) mod database;
 pub(super) mod log;
 pub(super) mod machine;
+mod watermark;

@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use super::watermark::Watermark;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
 
@@ -26,6 +27,7 @@ const PRAGMAS: &str = "
     PRAGMA synchronous = FULL;
     PRAGMA cache_size = -512;";
 const VOTER_KEY: &str = "voter";
+const COMMITS_KEY: &str = "commits";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DatabaseError {
@@ -35,7 +37,7 @@ pub(crate) enum DatabaseError {
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the file is damaged")]
+    #[error("the file is damaged or has lost commits")]
     Damaged,
     #[error("schema {0} needs a newer version of rumord")]
     Newer(i64),
@@ -79,7 +81,8 @@ impl Database {
     /// Opens the file in `dir`. A missing or damaged file is replaced by one with `fresh_id`.
     pub(crate) fn open(dir: &Path, fresh_id: VoterId) -> Result<Self, DatabaseError> {
         let path = dir.join(FILE_NAME);
-        let (mut connection, voter) = match connect(&path, fresh_id) {
+        let watermark = Watermark::open(dir)?;
+        let (mut connection, voter) = match connect(&path, fresh_id, &watermark) {
             Err(error) if error.is_damage() => {
                 tracing::error!(
                     %error,
@@ -88,14 +91,21 @@ impl Database {
                 );
                 // SQLite discards the old WAL when it finds the new file empty.
                 fs::rename(&path, path.with_extension("db.damaged"))?;
-                connect(&path, fresh_id)?
+                connect(&path, fresh_id, &watermark)?
             }
             result => result?,
         };
         let (jobs, queue) = mpsc::channel::<Job>();
         std::thread::Builder::new()
             .name("locks-store".into())
-            .spawn(move || queue.into_iter().for_each(|job| job(&mut connection)))?;
+            .spawn(move || {
+                for job in queue {
+                    job(&mut connection);
+                    if let Ok(commits) = commits(&connection) {
+                        watermark.advance(voter, commits);
+                    }
+                }
+            })?;
         Ok(Self::new(voter, move |job| drop(jobs.send(job))))
     }
 
@@ -138,12 +148,24 @@ fn transact<T>(
     work: impl FnOnce(&Connection) -> Result<T, DatabaseError>,
 ) -> Result<T, DatabaseError> {
     let transaction = connection.transaction()?;
+    let changes = transaction.total_changes();
     let result = work(&transaction)?;
+    if transaction.total_changes() != changes {
+        put(&transaction, COMMITS_KEY, &(commits(&transaction)? + 1))?;
+    }
     transaction.commit()?;
     Ok(result)
 }
 
-fn connect(path: &Path, fresh_id: VoterId) -> Result<(Connection, VoterId), DatabaseError> {
+fn commits(db: &Connection) -> Result<u64, DatabaseError> {
+    Ok(get(db, COMMITS_KEY)?.unwrap_or_default())
+}
+
+fn connect(
+    path: &Path,
+    fresh_id: VoterId,
+    watermark: &Watermark,
+) -> Result<(Connection, VoterId), DatabaseError> {
     OpenOptions::new()
         .append(true)
         .create(true)
@@ -151,6 +173,9 @@ fn connect(path: &Path, fresh_id: VoterId) -> Result<(Connection, VoterId), Data
         .open(path)?;
     let mut connection = Connection::open(path)?;
     let voter = prepare(&mut connection, fresh_id)?;
+    if watermark.is_ahead_of(voter, commits(&connection)?) {
+        return Err(DatabaseError::Damaged);
+    }
     Ok((connection, voter))
 }
 
@@ -182,17 +207,14 @@ pub(crate) fn get<T: DeserializeOwned>(
     key: &str,
 ) -> Result<Option<T>, DatabaseError> {
     let json: Option<String> = db
-        .query_row("SELECT json FROM state WHERE key = ?1", [key], |row| {
-            row.get(0)
-        })
+        .prepare_cached("SELECT json FROM state WHERE key = ?1")?
+        .query_row([key], |row| row.get(0))
         .optional()?;
     Ok(json.as_deref().map(serde_json::from_str).transpose()?)
 }
 
 pub(crate) fn put(db: &Connection, key: &str, value: &impl Serialize) -> Result<(), DatabaseError> {
-    db.execute(
-        "REPLACE INTO state VALUES (?1, ?2)",
-        (key, serde_json::to_string(value)?),
-    )?;
+    db.prepare_cached("REPLACE INTO state VALUES (?1, ?2)")?
+        .execute((key, serde_json::to_string(value)?))?;
     Ok(())
 }

@@ -82,6 +82,27 @@ fn the_id_lasts_exactly_as_long_as_the_data() {
     assert!(dir.0.join("locks.db.damaged").exists());
 }
 
+#[tokio::test]
+async fn a_voter_that_lost_the_end_of_its_wal_gets_a_new_id() {
+    let (dir, mut log, _) = OnDisk.build().await.unwrap();
+    log.save_vote(&openraft::Vote::new(1, 0)).await.unwrap();
+    // The watermark is written before the next job starts.
+    log.read_vote().await.unwrap();
+    for (lost_bytes, expected_id) in [(0, 0), (1, 9)] {
+        let crashed = Dir::new();
+        for file in ["locks.db", "locks.commits"] {
+            fs::copy(dir.0.join(file), crashed.0.join(file)).unwrap();
+        }
+        let wal = fs::read(dir.0.join("locks.db-wal")).unwrap();
+        fs::write(
+            crashed.0.join("locks.db-wal"),
+            &wal[..wal.len() - lost_bytes],
+        )
+        .unwrap();
+        assert_eq!(Database::open(&crashed.0, 9).unwrap().voter, expected_id);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_a_full_disk_stops_voting() {
     let world = World::with_group(0, 3).await;
