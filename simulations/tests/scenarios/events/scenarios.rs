@@ -63,6 +63,7 @@ fn the_command_reports_latency_retries_and_bytes() {
     let arguments = ["events", "--nodes", "50", "--loss", "0,0.1", "--runs", "2"];
     let (told, trouble) = printed(&arguments);
     assert_eq!(trouble, None, "{told}");
-    assert_eq!(told.lines().count(), 4, "{told}");
+    let (table, _) = told.split_once("assumptions\n").expect("a footer");
+    assert_eq!(table.lines().count(), 4, "{told}");
     assert!(told.contains("all 50 members"), "{told}");
 }
