@@ -310,13 +310,14 @@ mod tests {
     use super::*;
 
     /// Commands that do not contact an agent.
-    const LOCAL: [&str; 8] = [
+    const LOCAL: [&str; 9] = [
         "version",
         "agent",
         "dev",
         "keygen",
         "config check",
         "config default",
+        "config import",
         "completions",
         "man",
     ];
@@ -331,6 +332,7 @@ mod tests {
         "top",
         "config check",
         "config default",
+        "config import",
         "completions",
         "man",
     ];

@@ -169,8 +169,10 @@ fn every_key_appears_in_lan_toml_and_in_the_help() {
     let help = rumord(&["agent", "--help"], &[]);
     let help = String::from_utf8_lossy(&help.stdout);
     for key in settings::keys() {
+        // The value of an on/off flag is optional.
+        let forms = [" <", " [<"].map(|value| format!("{}{value}", key.flag()));
         assert!(
-            help.contains(&format!("{} <", key.flag())),
+            forms.iter().any(|form| help.contains(form)),
             "{} lacks its flag",
             key.name
         );

@@ -172,7 +172,8 @@ fn two_answers_to_one_ping_req_are_not_longer_than_it() {
     let mut machine = Machine::new(Bootstrap::Alone);
     let request = asked(2, name(3).hash(), GENERATION, Gossip::default());
     machine.datagram(stranger(1), &request);
-    machine.run(Duration::from_millis(200));
+    // Just past the ack timeout. The fixture keeps only the latest pings.
+    machine.run(Duration::from_millis(30));
     let mut late = 0;
     while machine.pinged() > 0 {
         let transmits = machine.answer_ping(0, None, &[]);
