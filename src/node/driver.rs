@@ -272,7 +272,10 @@ impl Driver {
         // Closing the channel stops the acceptor.
         self.streams.close();
         self.answers.clear();
-        if let Err(error) = (&mut self.acceptor).await {
+        // A runtime that shuts down cancels the task, which is not a failure.
+        if let Err(error) = (&mut self.acceptor).await
+            && error.is_panic()
+        {
             tracing::error!(%error, "the TCP accept task failed");
         }
         self.opened.shutdown().await;
