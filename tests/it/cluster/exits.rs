@@ -1,5 +1,8 @@
 //! Exit detection between real agents. The namespace tests cover firewalls and proxies.
 
+use std::net::TcpStream;
+use std::time::Duration;
+
 use rustix::process::Signal;
 
 use crate::agent::{Agent, member, poll};
@@ -50,6 +53,51 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
             await_kinds(agent, after, "n0", &["member-restarted"]);
         }
         await_watches(&restarted, peers.min(2));
+    }
+}
+
+/// A handler that inherited the agent's sockets would keep them open.
+#[test]
+fn a_surviving_child_process_does_not_hide_an_exit() {
+    let dir = Dir::new();
+    let keys = key_file(&dir, "keys", &[&keygen()]);
+    for encryption in [&[][..], &["--key-file", &keys]] {
+        // The handler runs until its directory is removed.
+        let handler_dir = Dir::new();
+        let running = handler_dir.data("running");
+        let handler = format!(
+            "user=[ $SERF_SELF_NAME = n0 ] || exit 0; touch '{running}'; \
+             while [ -e '{running}' ]; do sleep 0.1; done"
+        );
+        let flags = [&PATIENT[..], encryption, &["--event-handler", &handler]].concat();
+        let (mut victim, others) = cluster(2, &flags);
+        await_watches(&victim, 2);
+        assert!(victim.command(&["event", "start"]).status.success());
+        poll("the handler", || std::fs::metadata(&running).ok());
+        victim.kill();
+        for agent in &others {
+            poll("the exit", || knows_exit(agent, "n0").then_some(()));
+        }
+    }
+}
+
+#[test]
+fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
+    let dir = Dir::new();
+    let keys = key_file(&dir, "keys", &[&keygen()]);
+    for encryption in [&[][..], &["--key-file", &keys]] {
+        let (stopped, others) = cluster(2, &[&PATIENT[..], encryption].concat());
+        await_watches(&stopped, 2);
+        stopped.signal(Signal::STOP);
+        let address = stopped.gossip.parse().expect("an address");
+        let is_full = |_| TcpStream::connect_timeout(&address, Duration::from_millis(500)).is_err();
+        assert!((0..10_000).any(is_full));
+        for agent in &others {
+            agent.wait_for("a suspicion", |table| {
+                member(table, "n0")["status"] == "suspect"
+            });
+            assert!(!knows_exit(agent, "n0"));
+        }
     }
 }
 
