@@ -51,7 +51,7 @@ impl GroupSpec {
     }
 }
 
-/// What a voter gossips about itself, as `VOTER[/GROUP[/REPLACED]]`.
+/// The voter and group ids in a voter's gossiped metadata, as `VOTER[/GROUP[/REPLACED]]`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Advertisement {
     pub(super) voter: VoterId,

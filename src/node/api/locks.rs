@@ -1,4 +1,4 @@
-//! What the agent's lock service needs from its [`Node`].
+//! Crate-private [`Node`] methods for the agent's lock service.
 
 use std::sync::Arc;
 

@@ -23,7 +23,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// A watch that has lasted this long resets the backoff.
 const STABLE: Duration = Duration::from_secs(30);
 
-/// What the end of a connection suggests about the watched member.
+/// Evidence about a watched member from a closed or failed TCP connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WatchSignal {
     /// An established watch was closed, as by an exit. A new connection is being tried.
