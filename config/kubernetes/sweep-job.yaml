@@ -75,7 +75,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: sweep
-          image: rumord-sim:0.1.0
+          image: rumord-sim:0.3.0
           command: [rumord-sim]
           args:
             - sweep
