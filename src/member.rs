@@ -40,6 +40,9 @@ pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
 pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;
+pub(crate) use services::encoding::{
+    compress as compress_definitions, expand as expand_definitions,
+};
 #[cfg(feature = "runtime")]
 pub(crate) use services::initial_metadata;
 pub use services::{ServiceChange, ServiceSet};

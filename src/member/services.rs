@@ -4,7 +4,7 @@
 //! attributes carry the whole set, and `services` summarises it for version 1 agents: for each
 //! name, the first instance that they can represent and that is not critical.
 
-mod encoding;
+pub(super) mod encoding;
 #[cfg(test)]
 mod tests;
 

@@ -26,13 +26,28 @@ pub(super) fn definitions(set: &ServiceSet) -> Result<String, ServiceError> {
         writer.0.len(),
         EXPANDED_BYTES_MAX,
     )?;
-    Ok(BASE64.encode(deflate::compress_to_vec(&writer.0, COMPRESSION_LEVEL)))
+    Ok(compress(&writer.0))
+}
+
+/// The attribute value that carries `definitions`.
+pub(crate) fn compress(definitions: &[u8]) -> String {
+    BASE64.encode(deflate::compress_to_vec(definitions, COMPRESSION_LEVEL))
+}
+
+/// Reverses [`compress`]. Returns `None` if the value is malformed or expands beyond the limit.
+pub(crate) fn expand(attribute: &str) -> Option<Vec<u8>> {
+    let compressed = BASE64.decode(attribute).ok()?;
+    inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()
 }
 
 /// One item per check, ended by `|`. The checks that are not passing share `output_bytes`.
 pub(super) fn states(set: &ServiceSet, output_bytes: usize) -> String {
     let failing = set.checks().filter(|check| check.status != Health::Passing);
-    let share = (output_bytes / failing.count().max(1)).min(OUTPUT_BYTES_MAX);
+    let share = match output_bytes / failing.count().max(1) {
+        OUTPUT_BYTES_MAX.. => OUTPUT_BYTES_MAX,
+        // The share is rounded so that one change rarely alters the other outputs.
+        share => share.checked_ilog2().map_or(0, |exponent| 1 << exponent),
+    };
     let mut text = String::new();
     for check in set.checks() {
         text.push_str(letter(check.status));
@@ -53,8 +68,7 @@ fn letter(health: Health) -> &'static str {
 
 /// Returns `None` for malformed input. Trailing data is ignored, so that later versions can add to it.
 pub(super) fn decode(definitions: &str, states: &str) -> Option<ServiceSet> {
-    let compressed = BASE64.decode(definitions).ok()?;
-    let bytes = inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()?;
+    let bytes = expand(definitions)?;
     let mut reader = Reader {
         bytes: &bytes,
         states: states.split('|'),
