@@ -46,7 +46,9 @@ mod table;
 mod view;
 mod watch;
 
-use crate::member::NameHash;
+use std::sync::Arc;
+
+use crate::member::{Metadata, NameHash};
 use crate::time::Instant;
 use context::{Context, LossEstimate};
 use dispatch::Subsystems;
@@ -175,6 +177,12 @@ impl Node {
     /// size and the packet loss. Simulators use this to study the effect of fanout.
     pub fn set_push_fanout(&mut self, peers: std::num::NonZeroU8) {
         self.cx.push_fanout = Some(peers);
+    }
+
+    /// Replaces the node's copy of the metadata of `member` by `metadata` if the two are equal, and
+    /// returns whether they are. Simulators use this to keep one copy for all nodes.
+    pub fn share_metadata(&mut self, member: NameHash, metadata: &Arc<Metadata>) -> bool {
+        self.cx.table.share_metadata(member, metadata)
     }
 
     /// Adds the members of `roster` without gossip or events, and makes the node ready.

@@ -16,6 +16,7 @@ mod progress;
 mod report;
 mod scale;
 mod scenario;
+mod services;
 mod shard;
 mod swarm;
 mod sweep;
@@ -53,6 +54,8 @@ enum Command {
     Converge(converge::ConvergeArguments),
     /// Measure the latency and cost of acknowledged event delivery
     Events(events::EventsArguments),
+    /// Measure the latency and cost of health changes in a cluster with many services
+    Services(services::ServicesArguments),
     /// Measure crash detection time and false positives
     Detect(detect::DetectArguments),
     /// Run Lifeguard's experiment: detect a crash while other members stall repeatedly
@@ -119,6 +122,7 @@ pub fn run(command_line: &CommandLine, out: &mut impl Write) -> Result<(), Troub
         Command::Replay(arguments) => swarm::replay(arguments, out),
         Command::Converge(arguments) => perform(arguments, out),
         Command::Events(arguments) => perform(arguments, out),
+        Command::Services(arguments) => perform(arguments, out),
         Command::Detect(arguments) => perform(arguments, out),
         Command::Interval(arguments) => perform(arguments, out),
         Command::Sweep(arguments) => sweep::sweep(arguments, out),

@@ -7,6 +7,7 @@ pub mod events;
 pub(crate) mod idle;
 pub mod interval;
 pub mod scale;
+pub(crate) mod services;
 mod settled;
 pub mod sync_cost;
 pub(crate) mod traffic;

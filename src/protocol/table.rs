@@ -24,7 +24,7 @@ pub use entry::{Change, Entry};
 use index::{Index, grow_gently, merged};
 pub use roster::Roster;
 
-use crate::member::{NameHash, Record, Status, Version};
+use crate::member::{Metadata, NameHash, Record, Status, Version};
 use crate::time::Instant;
 use crate::wire::{NameHashHigh, RecordUpdate};
 
@@ -255,6 +255,17 @@ impl<A> Table<A> {
                 arrivals: no_arrivals,
             });
             self.note_change(member, now, 0, *hash);
+        }
+    }
+
+    /// Replaces the metadata of `member` by an equal copy. Returns whether `metadata` is one.
+    pub fn share_metadata(&mut self, member: NameHash, metadata: &Arc<Metadata>) -> bool {
+        match self.get_mut(member) {
+            Some(entry) if entry.record.metadata.as_ref() == Some(metadata) => {
+                Arc::make_mut(&mut entry.record).metadata = Some(Arc::clone(metadata));
+                true
+            }
+            _ => false,
         }
     }
 

@@ -215,6 +215,11 @@ pub fn profile(word: &str) -> Result<String, String> {
 
 /// Parses a loss rate from 0 to 0.9, or a percentage.
 pub fn loss(text: &str) -> Result<f64, String> {
+    share("loss", text)
+}
+
+/// Parses a share from 0 to 0.9, or a percentage. Errors call it `name`.
+pub fn share(name: &str, text: &str) -> Result<f64, String> {
     let (number, scale) = text
         .strip_suffix('%')
         .map_or((text, 1.0), |number| (number, 100.0));
@@ -227,7 +232,7 @@ pub fn loss(text: &str) -> Result<f64, String> {
         Ok(share)
     } else {
         Err(format!(
-            "{share} is out of range; loss is 0 to 0.9, or 0% to 90%"
+            "{share} is out of range; {name} is 0 to 0.9, or 0% to 90%"
         ))
     }
 }

@@ -14,6 +14,7 @@ use super::interval::IntervalArguments;
 use super::measurement::{Found, Measurement, Output, conclude, judge, measure};
 use super::part::{self, Part};
 use super::report::ReportArguments;
+use super::services::ServicesArguments;
 use super::shard::Shard;
 use super::swarm::SwarmArguments;
 use super::{Trouble, files};
@@ -45,6 +46,8 @@ enum Swept {
     Compare(CompareArguments),
     /// Measure the latency and cost of acknowledged event delivery
     Events(EventsArguments),
+    /// Measure the latency and cost of health changes in a cluster with many services
+    Services(ServicesArguments),
     /// Take the measurements of the HTML report
     Report(ReportArguments),
 }
@@ -74,6 +77,7 @@ pub fn sweep(arguments: &SweepArguments, text: &mut impl Write) -> Result<(), Tr
         Swept::Detect(command) => sweep_part(command, shard, text),
         Swept::Interval(command) => sweep_part(command, shard, text),
         Swept::Events(command) => sweep_part(command, shard, text),
+        Swept::Services(command) => sweep_part(command, shard, text),
         Swept::Report(command) => sweep_part(command, shard, text),
         Swept::Compare(command) => {
             command.refuse_speed()?;
@@ -136,6 +140,7 @@ pub fn merge(arguments: &MergeArguments, text: &mut impl Write) -> Result<(), Tr
     match first.header.sweep.as_str() {
         SwarmArguments::NAME => merge_parts::<SwarmArguments>(&parts, &mut output),
         ConvergeArguments::NAME => merge_parts::<ConvergeArguments>(&parts, &mut output),
+        ServicesArguments::NAME => merge_parts::<ServicesArguments>(&parts, &mut output),
         DetectArguments::NAME => merge_parts::<DetectArguments>(&parts, &mut output),
         IntervalArguments::NAME => merge_parts::<IntervalArguments>(&parts, &mut output),
         CompareArguments::NAME => merge_parts::<CompareArguments>(&parts, &mut output),

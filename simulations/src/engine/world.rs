@@ -17,6 +17,7 @@ mod reports;
 mod restart;
 mod streams;
 mod tampering;
+mod versions;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -164,6 +165,7 @@ pub struct World {
     /// Every event that clients sent.
     published: Published,
     watches: Vec<watch::Watch>,
+    pub(crate) versions: versions::Versions,
     trace: Trace,
     /// Set while a digest is being recorded.
     pub(crate) digest: Option<Digest>,
@@ -198,6 +200,7 @@ impl World {
             checker: Checker::default(),
             published: Published::new(),
             watches: Vec::new(),
+            versions: versions::Versions::default(),
             trace: Trace::new(options.tracing),
             digest: None,
             nodes_rng: fork(options.seed, Consumer::Nodes),
@@ -318,10 +321,11 @@ impl World {
         self.execute(id, input.into());
     }
 
-    fn execute(&mut self, id: ProcessId, command: Command<'_>) {
+    /// Passes one command to a core and applies the effects.
+    pub(crate) fn execute(&mut self, id: ProcessId, command: Command<'_>) {
         let process = &mut self.processes[id.0];
         let source = watch::Source::of(&command);
-        let revision = process.node.revision();
+        let (revision, cursor) = (process.node.revision(), process.node.table_cursor());
         let acks = acks_of(&process.node);
         let local = process.clock.local(self.now);
         if let Some(gaps) = process.store.attach() {
@@ -353,6 +357,8 @@ impl World {
         }
         if changed {
             self.update_watches(id, source);
+            self.versions
+                .update(&mut self.processes[id.0], cursor, self.now);
         }
         if self.options.checking == Checking::Everything {
             let sound = self.checker.inspect(self.now, &self.processes[id.0]);

@@ -25,6 +25,16 @@ impl Settled {
         loss: f64,
         seed: u64,
     ) -> Self {
+        Self::prepared(environment, config, (nodes, loss, seed), |_, _| {})
+    }
+
+    /// Like [`new`](Self::new), but calls `prepare` before the members start.
+    pub(crate) fn prepared(
+        environment: &Environment,
+        config: Config,
+        (nodes, loss, seed): (usize, f64, u64),
+        prepare: impl FnOnce(&mut World, &mut Xoshiro256PlusPlus),
+    ) -> Self {
         let seed = seed ^ (nodes as u64).rotate_left(32) ^ loss.to_bits();
         // Long enough for every member to be probed.
         let warm_up = config.probe_period;
@@ -37,9 +47,10 @@ impl Settled {
                 ..environment.options(loss, seed)
             },
         );
+        let mut rng = fork(seed, Consumer::Scenario);
+        prepare(&mut world, &mut rng);
         let nodes = world.start_full(nodes);
         world.run_for(warm_up);
-        let rng = fork(seed, Consumer::Scenario);
         Settled { world, nodes, rng }
     }
 }

@@ -9,6 +9,7 @@ mod manifest;
 mod options;
 mod report;
 mod scenario_files;
+mod services;
 mod sweep;
 mod workspace;
 

@@ -100,7 +100,7 @@ impl World {
         let wall = self.wall_clock(start.wall_ahead);
         let generation = start.generation.unwrap_or(Generation(wall.as_secs()));
         let node_id = start.node_id.unwrap_or(NodeId(self.nodes_rng.next_u64()));
-        let tags = self.presets.tags(&start.name);
+        let (tags, services) = self.presets.initial(&start.name);
         let identity = Identity {
             name: start.name,
             cluster: start.cluster,
@@ -108,7 +108,7 @@ impl World {
             node_id,
             address,
             tags,
-            services: Vec::new(),
+            services,
         };
         let ring = start.keyring.unwrap_or_else(first_ring);
         let mut process = self.new_process(id, identity, &start.join, start.drift_ppm, &ring);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU8;
+use std::sync::Arc;
 
-use rumord::member::{NodeName, Tags};
+use rumord::member::{Metadata, NodeName, Service, Tags};
 
 /// Maximum size of one padding tag.
 const TAG_BYTES: usize = 250;
@@ -14,11 +15,21 @@ pub(crate) struct Presets {
     pub fanout: Option<NonZeroU8>,
     /// The size of each member's tags and services, by name.
     pub metadata_bytes: BTreeMap<String, usize>,
+    /// The tags and services of members, by name. They take precedence over `metadata_bytes`.
+    pub metadata: BTreeMap<String, Arc<Metadata>>,
 }
 
 impl Presets {
+    /// The tags and services with which a member starts.
+    pub(super) fn initial(&self, name: &NodeName) -> (Tags, Vec<Service>) {
+        match self.metadata.get(name.as_str()) {
+            Some(metadata) => (metadata.tags.clone(), metadata.services.clone()),
+            None => (self.padding(name), Vec::new()),
+        }
+    }
+
     /// Padding tags that add up to the member's metadata size.
-    pub(super) fn tags(&self, name: &NodeName) -> Tags {
+    fn padding(&self, name: &NodeName) -> Tags {
         let bytes = self.metadata_bytes.get(name.as_str()).copied().unwrap_or(0);
         let tag = |offset: usize| {
             let key = format!("t{}", offset / TAG_BYTES);

@@ -4,10 +4,11 @@ use serde_json::json;
 
 use super::workspace::{Workspace, assert_contains, figure, repository, shell};
 
-const EXPERIMENTS: [&str; 6] = [
+const EXPERIMENTS: [&str; 7] = [
     "converge --both --runs 1 --changes 2",
     "detect --runs 1 --detector slots,foca",
     "events --runs 1",
+    "services --instances 3 --duration 1",
     "interval --slow 1 --length 512 --between 64 --lasting 5",
     "compare --runs 1 --measures change",
     "report --runs 1",

@@ -1,0 +1,211 @@
+//! The `services` command.
+
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::arguments::{Running, Seeded, positive_seconds, share};
+use super::conditions::{Conditions, defaults};
+use super::measurement::{Measurement, Output};
+use super::{Trouble, files};
+use crate::experiments::services::{INSTANCES_MAX, Outcome, Trial, measure};
+use crate::report::fit::Sample;
+use crate::report::svg::short;
+
+/// The latency of every change is held in memory until the report.
+const CHANGES_MAX: usize = 1_000_000;
+
+#[derive(Debug, Args, Serialize, Deserialize)]
+#[command(mut_args(defaults("100", "0,0.1,0.3")))]
+pub struct ServicesArguments {
+    /// Service instances per member, at most 500
+    #[arg(long, default_value_t = 50)]
+    #[arg(value_parser = value_parser!(u16).range(1..=i64::from(INSTANCES_MAX)))]
+    instances: u16,
+    /// Health changes per second in the whole cluster
+    #[arg(long, default_value_t = 10.0)]
+    rate: f64,
+    /// Duration of the changes
+    #[arg(long, default_value_t = 10.0, value_parser = positive_seconds, value_name = "SECONDS")]
+    duration: f64,
+    /// Share of members that crash unnoticed just before the changes, such as 0.05 or 5%
+    #[arg(long, default_value_t = 0.0, value_name = "SHARE")]
+    #[arg(value_parser = |text: &str| share("the share", text))]
+    crashed: f64,
+    /// Runs per size and loss rate, each with a new cluster
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
+    runs: u64,
+    #[command(flatten)]
+    #[serde(flatten)]
+    seeded: Seeded,
+    #[command(flatten)]
+    #[serde(flatten)]
+    conditions: Conditions,
+}
+
+impl Measurement for ServicesArguments {
+    const NAME: &'static str = "services";
+    type Run = Trial;
+    type Finding = Outcome;
+
+    fn running(&self) -> &Running {
+        &self.seeded.running
+    }
+
+    fn conditions(&self) -> Option<&Conditions> {
+        Some(&self.conditions)
+    }
+
+    fn changing(&self) -> usize {
+        self.changes()
+    }
+
+    fn runs(&self) -> Result<Vec<Trial>, Trouble> {
+        self.conditions
+            .require_nodes(2, "a change needs a receiver")?;
+        if !(1..=CHANGES_MAX).contains(&self.changes()) {
+            return Err(Trouble::Usage(format!(
+                "a run must have 1 to {CHANGES_MAX} changes; adjust --rate or --duration"
+            )));
+        }
+        let seeds = self
+            .seeded
+            .seeds(self.runs, self.conditions.grid().count())?;
+        let trials = self.conditions.grid().flat_map(|(nodes, loss)| {
+            seeds.iter().map(move |&seed| Trial {
+                nodes,
+                loss,
+                instances: self.instances.into(),
+                changes: self.changes(),
+                duration: Duration::from_secs_f64(self.duration),
+                crashed: ((self.crashed * nodes as f64).round() as usize).min(nodes - 2),
+                seed,
+            })
+        });
+        Ok(trials.collect())
+    }
+
+    fn measure(&self, trial: &Trial) -> Outcome {
+        measure(&self.conditions.environment, trial)
+    }
+
+    fn report(&self, found: &[(Trial, Outcome)], output: &mut Output) -> Result<(), Trouble> {
+        writeln!(
+            output.text,
+            "time for a health change to reach all members, in ms; traffic per member and second\n\
+             {} instances per member, {} changes per second for {} s, {} % of members crashed\n     \
+             N  loss     p50     p99     max in 0.5 s  lost    bytes  busiest datagrams fetches  \
+             syncs deaths",
+            self.instances,
+            self.rate,
+            self.duration,
+            short(self.crashed * 100.0)
+        )?;
+        let rows = rows(found);
+        for row in &rows {
+            writeln!(
+                output.text,
+                "{:>6} {:>4}% {:>7.1} {:>7.1} {:>7.1} {:>7.1}% {:>5} {:>8.0} {:>8.0} {:>9.1} {:>7} \
+                 {:>6} {:>6}",
+                row.nodes,
+                short(row.loss * 100.0),
+                row.p50_ms,
+                row.p99_ms,
+                row.max_ms,
+                row.within_500_ms * 100.0,
+                row.lost,
+                row.bytes_mean,
+                row.bytes_busiest,
+                row.datagrams,
+                row.fetches,
+                row.syncs,
+                row.false_deaths
+            )?;
+        }
+        let records: Vec<Value> = rows.iter().map(|row| json!(row)).collect();
+        files::export(output.directory, Self::NAME, &records)
+    }
+
+    fn broken(&self, found: &[(Trial, Outcome)]) -> Vec<String> {
+        let describe = |row: &Row| {
+            format!(
+                "with {} members at {} % loss, {} changes did not reach all members and {} \
+                 running members were declared dead",
+                row.nodes,
+                short(row.loss * 100.0),
+                row.lost,
+                row.false_deaths
+            )
+        };
+        let failed = |row: &&Row| row.lost > 0 || row.false_deaths > 0;
+        rows(found).iter().filter(failed).map(describe).collect()
+    }
+}
+
+impl ServicesArguments {
+    fn changes(&self) -> usize {
+        (self.rate * self.duration).round() as usize
+    }
+}
+
+/// All runs of one size and loss.
+#[derive(Serialize)]
+struct Row {
+    nodes: usize,
+    loss: f64,
+    instances: usize,
+    crashed: usize,
+    duration_s: f64,
+    seed: u64,
+    runs: usize,
+    changes: usize,
+    p50_ms: f64,
+    p99_ms: f64,
+    max_ms: f64,
+    within_500_ms: f64,
+    lost: usize,
+    bytes_mean: f64,
+    bytes_busiest: f64,
+    datagrams: f64,
+    fetches: u64,
+    syncs: u64,
+    false_deaths: usize,
+}
+
+fn rows(found: &[(Trial, Outcome)]) -> Vec<Row> {
+    found
+        .chunk_by(|(a, _), (b, _)| (a.nodes, a.loss) == (b.nodes, b.loss))
+        .map(row)
+        .collect()
+}
+
+fn row(runs: &[(Trial, Outcome)]) -> Row {
+    let trial = runs[0].0;
+    let outcomes = || runs.iter().map(|(_, outcome)| outcome);
+    let mean = |of: fn(&Outcome) -> f64| outcomes().map(of).sum::<f64>() / runs.len() as f64;
+    let times = Sample::new(outcomes().flat_map(|it| it.milliseconds.clone()).collect());
+    let changes = trial.changes * runs.len();
+    Row {
+        nodes: trial.nodes,
+        loss: trial.loss,
+        instances: trial.instances,
+        crashed: trial.crashed,
+        duration_s: trial.duration.as_secs_f64(),
+        seed: trial.seed,
+        runs: runs.len(),
+        changes,
+        p50_ms: times.quantile(0.5),
+        p99_ms: times.quantile(0.99),
+        max_ms: times.quantile(1.0),
+        within_500_ms: times.sorted().partition_point(|&ms| ms <= 500.0) as f64 / changes as f64,
+        lost: outcomes().map(|it| it.lost).sum(),
+        bytes_mean: mean(|it| it.bytes),
+        bytes_busiest: outcomes().map(|it| it.bytes_busiest).fold(0.0, f64::max),
+        datagrams: mean(|it| it.datagrams),
+        fetches: outcomes().map(|it| it.fetches).sum(),
+        syncs: outcomes().map(|it| it.syncs).sum(),
+        false_deaths: outcomes().map(|it| it.false_deaths).sum(),
+    }
+}

@@ -1,0 +1,115 @@
+//! Times the spread of metadata versions in a cluster whose members do not restart.
+//!
+//! Every node decodes its own copy of a new version. The tracker replaces it by the owner's, so
+//! that memory does not grow with the product of members, changes and metadata size.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rumord::member::{Metadata, NameHash, NodeName, Status};
+use rumord::protocol::{Node, TableCursor};
+use rumord::time::Instant;
+
+use super::World;
+use crate::engine::process::{Process, ProcessId};
+
+/// The spread of the versions published since [`World::track_versions`].
+#[derive(Default)]
+pub(crate) struct Versions {
+    owners: BTreeMap<NameHash, Owner>,
+    /// For each version, the time until every running member had it or a later one.
+    pub latencies: Vec<Duration>,
+    /// The running members that any node has declared dead.
+    pub false_deaths: BTreeSet<NameHash>,
+}
+
+struct Owner {
+    id: ProcessId,
+    name: NodeName,
+    latest: u32,
+    /// The versions that some member lacks, oldest first.
+    pending: VecDeque<Pending>,
+}
+
+struct Pending {
+    metadata: Arc<Metadata>,
+    since: Instant,
+    holders: BTreeSet<ProcessId>,
+}
+
+impl Versions {
+    /// The number of versions that some running member lacks.
+    pub fn pending(&self) -> usize {
+        self.owners.values().map(|owner| owner.pending.len()).sum()
+    }
+
+    /// Inspects the members that have changed in the table of `process` since `cursor`.
+    pub(super) fn update(&mut self, process: &mut Process, cursor: TableCursor, now: Instant) {
+        if self.owners.is_empty() {
+            return;
+        }
+        let changed: Vec<NameHash> = match process.node.changed_since(cursor) {
+            Some(members) => members.collect(),
+            None => self.owners.keys().copied().collect(),
+        };
+        let running = self.owners.len();
+        for member in changed {
+            let Some(owner) = self.owners.get_mut(&member) else {
+                continue;
+            };
+            if process.node.status_of(&owner.name) == Some(Status::Dead) {
+                self.false_deaths.insert(member);
+            }
+            owner.update(process.id, &mut process.node, now);
+            let complete = owner
+                .pending
+                .partition_point(|it| it.holders.len() == running);
+            let complete = owner.pending.drain(..complete);
+            self.latencies
+                .extend(complete.map(|it| now.since(it.since)));
+        }
+    }
+}
+
+impl Owner {
+    fn update(&mut self, observer: ProcessId, node: &mut Node, now: Instant) {
+        let record = node.record_of(&self.name);
+        let Some(held) = record.and_then(|record| record.current_metadata()) else {
+            return;
+        };
+        let version = held.version;
+        if observer == self.id && version > self.latest {
+            self.latest = version;
+            self.pending.push_back(Pending {
+                metadata: Arc::clone(held),
+                since: now,
+                holders: BTreeSet::new(),
+            });
+        }
+        for pending in &mut self.pending {
+            // A copy that differs from the owner's does not count.
+            if pending.metadata.version < version
+                || node.share_metadata(self.name.hash(), &pending.metadata)
+            {
+                pending.holders.insert(observer);
+            }
+        }
+    }
+}
+
+impl World {
+    /// Starts tracking the metadata of the running processes, which must all keep running.
+    pub(crate) fn track_versions(&mut self) {
+        let owner = |process: &Process| {
+            let owner = Owner {
+                id: process.id,
+                name: process.name.clone(),
+                latest: process.node.own_metadata()?.version,
+                pending: VecDeque::new(),
+            };
+            Some((process.name.hash(), owner))
+        };
+        self.versions.owners = self.up().filter_map(owner).collect();
+    }
+}

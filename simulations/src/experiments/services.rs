@@ -1,0 +1,169 @@
+//! The latency and cost of a steady stream of health changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::SliceRandom;
+use rumord::member::{Metadata, ServiceChange, ServiceInstance};
+use rumord::protocol::{Command, Direction, Notification, Transport};
+use rumord::wire::MessageKind;
+use serde::{Deserialize, Serialize};
+
+use super::converge::timeout;
+use super::settled::Settled;
+use super::traffic::wire_bytes;
+use crate::engine::instances::{instance, toggle};
+use crate::engine::process::ProcessId;
+use crate::engine::world::{Options, Start, World};
+use crate::environment::Environment;
+
+/// A number of instances that always fits into the metadata of one member.
+pub const INSTANCES_MAX: u16 = 500;
+const INSTANCES_PER_SERVICE: usize = 10;
+/// The polling interval after the last change. It does not affect precision.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The parameters of one run.
+#[derive(Clone, Copy, Debug)]
+pub struct Trial {
+    pub nodes: usize,
+    pub loss: f64,
+    /// Instances per member.
+    pub instances: usize,
+    /// The number of changes, which occur at random times within `duration`.
+    pub changes: usize,
+    pub duration: Duration,
+    /// The number of members that crash just before the first change.
+    pub crashed: usize,
+    pub seed: u64,
+}
+
+/// The result of one run. Rates cover the trial's duration, and counts also the wait after it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Outcome {
+    /// The time that each change took to reach all running members.
+    pub milliseconds: Vec<f64>,
+    /// Changes that did not reach all of them in time.
+    pub lost: usize,
+    /// Bytes sent per running member and second.
+    pub bytes: f64,
+    /// Bytes sent per second by the member that sent most.
+    pub bytes_busiest: f64,
+    /// Datagrams sent per running member and second.
+    pub datagrams: f64,
+    /// Requests for the whole metadata of a member.
+    pub fetches: u64,
+    /// Anti-entropy syncs started.
+    pub syncs: u64,
+    /// Running members that any node declared dead.
+    pub false_deaths: usize,
+}
+
+/// Runs one trial in a cluster whose members already know all instances.
+pub fn measure(environment: &Environment, trial: &Trial) -> Outcome {
+    let Settled {
+        mut world,
+        mut nodes,
+        mut rng,
+    } = Settled::prepared(
+        environment,
+        environment.config.clone(),
+        (trial.nodes, trial.loss, trial.seed),
+        |world, rng| preload(world, trial, rng),
+    );
+    nodes.shuffle(&mut rng);
+    nodes.drain(..trial.crashed).for_each(|id| world.crash(id));
+    world.track_versions();
+
+    let sent = |world: &World, id| wire_bytes(world.process(id).node.stats());
+    let bytes_before: Vec<u64> = nodes.iter().map(|&id| sent(&world, id)).collect();
+    let datagrams_before = world.tally().sent;
+    change_health(&mut world, &nodes, trial, &mut rng);
+    let (seconds, members) = (trial.duration.as_secs_f64(), nodes.len() as f64);
+    let rate = |(&id, before): (_, u64)| (sent(&world, id) - before) as f64 / seconds;
+    let rates: Vec<f64> = nodes.iter().zip(bytes_before).map(rate).collect();
+    let datagrams = (world.tally().sent - datagrams_before) as f64 / seconds / members;
+
+    let end = world.now() + timeout(environment);
+    while world.versions.pending() > 0 && world.now() < end {
+        world.run_for(POLL);
+    }
+    let latencies = world.versions.latencies.iter();
+    let fetch = (Direction::Sent, MessageKind::Pull, Transport::Stream);
+    Outcome {
+        lost: trial.changes.saturating_sub(latencies.len()),
+        milliseconds: latencies.map(|it| it.as_secs_f64() * 1000.0).collect(),
+        bytes: rates.iter().sum::<f64>() / members,
+        bytes_busiest: rates.into_iter().fold(0.0, f64::max),
+        datagrams,
+        fetches: world.total(|stats| stats.messages.get(fetch)),
+        syncs: world.total(|stats| stats.exchanges),
+        false_deaths: world.versions.false_deaths.len(),
+    }
+}
+
+/// Makes every member start with its instances.
+fn preload(world: &mut World, trial: &Trial, rng: &mut Xoshiro256PlusPlus) {
+    let services = (trial.nodes * trial.instances).div_ceil(INSTANCES_PER_SERVICE);
+    for member in 0..trial.nodes {
+        let numbers = (member * trial.instances..).take(trial.instances);
+        let metadata = encode(numbers.map(|number| instance(number % services, rng)));
+        let name = format!("n{}", member + 1);
+        world.presets.metadata.insert(name, metadata);
+    }
+}
+
+/// The metadata of a node that has registered `instances`.
+fn encode(instances: impl Iterator<Item = ServiceInstance>) -> Arc<Metadata> {
+    let mut world = World::new(Options::seeded(0));
+    let id = world.start(Start::named("encoder"));
+    let changes: Vec<ServiceChange> = instances.map(ServiceChange::Put).collect();
+    world.command(id, Command::ChangeServices(&changes));
+    for (_, notification) in world.take_notifications() {
+        if let Notification::ServicesChanged(result) = notification {
+            result.expect("the instances are within the limits");
+        }
+    }
+    Arc::clone(own_metadata(&world, id))
+}
+
+fn own_metadata(world: &World, id: ProcessId) -> &Arc<Metadata> {
+    let metadata = world.process(id).node.own_metadata();
+    metadata.expect("a running member has metadata")
+}
+
+/// Runs for the trial's duration. Half of the changes let a failed check recover, if there is one.
+fn change_health(
+    world: &mut World,
+    nodes: &[ProcessId],
+    trial: &Trial,
+    rng: &mut Xoshiro256PlusPlus,
+) {
+    let start = world.now();
+    let time = |_| start + trial.duration.mul_f64(rng.random());
+    let mut times: Vec<_> = (0..trial.changes).map(time).collect();
+    times.sort_unstable();
+    let mut failed = Vec::new();
+    for at in times {
+        world.run_for(at.since(world.now()));
+        let check = if !failed.is_empty() && rng.random() {
+            failed[rng.random_range(0..failed.len())]
+        } else {
+            rng.random_range(0..nodes.len() * trial.instances)
+        };
+        match failed.binary_search(&check) {
+            Ok(position) => _ = failed.remove(position),
+            Err(position) => failed.insert(position, check),
+        }
+        let owner = nodes[check / trial.instances];
+        let services = own_metadata(world, owner).service_set();
+        let mut instance = services.instances()[check % trial.instances].clone();
+        instance.checks.iter_mut().for_each(toggle);
+        let change = [ServiceChange::Put(instance)];
+        world.execute(owner, Command::ChangeServices(&change));
+    }
+    world.run_for((start + trial.duration).since(world.now()));
+}
