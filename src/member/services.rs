@@ -8,7 +8,7 @@ pub(super) mod encoding;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use super::instance::within;
@@ -234,29 +234,47 @@ impl Metadata {
         (METADATA_BYTES_MAX - LEASE_REASON_BYTES_MAX).saturating_sub(self.content_bytes())
     }
 
+    /// Each name reserves room for its largest instance, so that a change of health never moves
+    /// another service into or out of a full summary.
     fn summarise(&mut self, set: &ServiceSet) {
         let ip = self.address.ip();
-        let usable = set.instances.iter().filter(|instance| {
-            instance
-                .socket_address(ip)
-                .is_some_and(|address| address.ip() == ip)
-                && set.health(instance) != Health::Critical
+        let local = set.instances.iter().filter(|instance| {
+            let address = instance.socket_address(ip);
+            address.is_some_and(|address| address.ip() == ip)
         });
         let mut bytes = self.spare_bytes();
         let mut entries = METADATA_ENTRIES_TOTAL_MAX.saturating_sub(self.tags.len());
-        let mut names = BTreeSet::new();
-        for service in usable.filter_map(ServiceInstance::to_service) {
-            if service.content_bytes() <= bytes
-                && service.tags.len() < entries
-                && names.len() < METADATA_ENTRIES_MAX
-                && names.insert(service.name.hash())
-            {
-                bytes -= service.content_bytes();
-                entries -= 1 + service.tags.len();
-                self.services.push(service);
+        let mut slots = BTreeMap::<_, SummarySlot>::new();
+        for (instance, service) in local.filter_map(|it| Some((it, it.to_service()?))) {
+            let name = service.name.hash();
+            let reserved = match slots.get(&name) {
+                Some(slot) => (slot.bytes, slot.entries),
+                None if slots.len() < METADATA_ENTRIES_MAX => (0, 0),
+                None => continue,
+            };
+            let more_bytes = service.content_bytes().saturating_sub(reserved.0);
+            let more_entries = (1 + service.tags.len()).saturating_sub(reserved.1);
+            if more_bytes > bytes || more_entries > entries {
+                continue;
+            }
+            (bytes, entries) = (bytes - more_bytes, entries - more_entries);
+            let slot = slots.entry(name).or_default();
+            slot.bytes += more_bytes;
+            slot.entries += more_entries;
+            if set.health(instance) != Health::Critical {
+                slot.service.get_or_insert(service);
             }
         }
+        self.services = slots.into_values().filter_map(|it| it.service).collect();
     }
+}
+
+/// The room that one service name has in the summary, and the instance that fills it.
+#[derive(Default)]
+struct SummarySlot {
+    bytes: usize,
+    entries: usize,
+    service: Option<Service>,
 }
 
 /// Validates the `tags` and services of a node that has not started, and returns their wire form.
