@@ -43,7 +43,7 @@ pub use remembered::Remembered;
 pub(crate) use services::encoding::{
     compress as compress_definitions, expand as expand_definitions,
 };
-#[cfg(feature = "runtime")]
+#[cfg(any(feature = "runtime", test))]
 pub(crate) use services::initial_metadata;
 pub use services::{ServiceChange, ServiceSet};
 pub use standing::{Generation, Incarnation, NodeId, Standing, Status, Version};

@@ -33,6 +33,7 @@ mod large;
 mod list;
 mod message;
 mod message_v2;
+mod patch;
 mod query;
 mod reach;
 mod sealer;
@@ -64,6 +65,7 @@ pub use message::{
     Refused, RelayedAck, Sender, StatusUpdate, Superseded, Table, Target, Update, WrongTarget,
 };
 pub(crate) use message_v2::MessageV2;
+pub(crate) use patch::{Attachment, Attachments, Patch};
 pub(crate) use query::{QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus};
 pub use reach::{ReachReport, Unreached, Ways};
 pub use sealer::{Opened, Sealer, SealingMode};

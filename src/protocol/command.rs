@@ -131,6 +131,10 @@ pub enum Notification {
         /// The events to read.
         ranges: Vec<EventRange>,
     },
+    /// A member's metadata was updated from a gossiped patch.
+    MetadataPatched,
+    /// A member's metadata was fetched whole, because no patch applied.
+    MetadataFetched,
 }
 
 /// Identifies a [`ReceivedQuery`].

@@ -26,6 +26,7 @@ mod transport;
 mod wall_clock;
 
 use std::num::NonZeroU8;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::accrual::ArrivalWindow;
@@ -35,7 +36,7 @@ use super::input::{Bootstrap, Identity, NodeError};
 use super::outbox::{Event, ExchangeId};
 use super::stats::{Queue, Rejection, Stats};
 use super::table::Table;
-use crate::member::{NameHash, Standing};
+use crate::member::{Metadata, NameHash, Standing};
 use crate::sorted::SortedMap;
 use crate::time::{Instant, nanos};
 use crate::wire::{ClusterTag, PeriodPhase, VerdictOrigin};
@@ -48,7 +49,7 @@ use rngs::Rngs;
 use timers::Timers;
 use wall_clock::WallClock;
 
-pub use announcements::Announcements;
+pub use announcements::{Announcements, Instance};
 pub use contacts::{Contacts, PeriodStart};
 pub use health::Punctuality;
 pub use life::Life;
@@ -76,6 +77,8 @@ pub struct Context {
     /// Announced metadata that has not arrived. Until it does, the announcement provides the
     /// member's address and is gossiped in place of the record.
     pub announced: Announcements,
+    /// The local metadata that is sent to peers while later changes are withheld.
+    pub released: Option<Arc<Metadata>>,
     pub timers: Timers,
     pub rngs: Rngs,
     pub wall: WallClock,
@@ -125,6 +128,7 @@ impl Context {
             table,
             contacts: Contacts::default(),
             announced: Announcements::default(),
+            released: None,
             timers: Timers::with_timer(Timer::Period, now, first_period.since(now)),
             rngs,
             wall: WallClock::new(now, identity.generation),

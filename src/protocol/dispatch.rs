@@ -24,7 +24,7 @@ use super::gossip::Piggyback;
 use super::input::Input;
 use super::lifecycle::{self, Lifecycle};
 use super::membership::Membership;
-use super::metadata::{self, MetadataServer};
+use super::metadata::{self, MetadataServer, Patcher};
 use super::outbox::Event;
 use super::probe::Prober;
 use super::queries::Queries;
@@ -40,6 +40,7 @@ pub struct Subsystems {
     pub queries: Queries,
     pub piggyback: Piggyback,
     pub metadata: MetadataServer,
+    pub patcher: Patcher,
     pub prober: Prober,
     pub watches: Watches,
     pub membership: Membership,
@@ -55,6 +56,7 @@ impl Subsystems {
             queries: Queries::new(cx),
             piggyback: Piggyback::new(cx),
             metadata: MetadataServer::new(cx),
+            patcher: Patcher::new(cx),
             prober: Prober::new(cx),
             watches: Watches::default(),
             membership: Membership::new(cx),
@@ -107,6 +109,7 @@ impl Subsystems {
                 cx.notify(Notification::AddressSet(outcome));
             }
         }
+        self.piggyback.gossip.run_broadcasts(cx);
         self.arm_timers(cx);
         debug_assert!(
             !is_deadline || cx.next_deadline() > now,
@@ -146,6 +149,7 @@ impl Subsystems {
             Input::Join { addresses } => lifecycle.join(cx, addresses),
             Input::Remember { members } => lifecycle.restore_peers(cx, members),
             Input::Leave { timeout } => {
+                piggyback.gossip.flush_local(cx);
                 lifecycle.leave(cx, piggyback, prober, timeout);
                 self.watches.on_leave(cx);
             }

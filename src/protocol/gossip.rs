@@ -5,8 +5,12 @@
 //! when sending, so it always sends the latest state and cannot outgrow the table. Delivery is best
 //! effort; anti-entropy repairs the rest. During a storm of changes, [`pacing`] batches the pushes.
 //!
+//! Large metadata changes far more often than membership, and takes a cheaper path: its owner
+//! combines bursts ([`coalescing`]) and broadcasts a patch along a [`tree`].
+//!
 //! Messages also carry heartbeats, [`reachability`] reports and [`convergence`] state.
 
+mod coalescing;
 mod convergence;
 mod pacing;
 mod payload;
@@ -17,15 +21,19 @@ mod reach_reports;
 mod reachability;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use super::common::{HolderSet, TokenBucket};
 use super::context::Context;
 use crate::member::NameHash;
 use crate::time::Instant;
+use coalescing::Coalescer;
 use pacing::Pacer;
 use queue::UpdateQueue;
 use reach_reports::ReachReports;
+use tree::Tree;
 
+pub use coalescing::Pace;
 pub use convergence::{AgreementState, Laggard};
 pub use payload::bare_gossip;
 pub use piggyback::{Fill, Piggyback};
@@ -39,6 +47,8 @@ pub struct Disseminator {
     queue: UpdateQueue,
     push_budget: TokenBucket,
     pacer: Pacer,
+    coalescer: Coalescer,
+    tree: Tree,
     /// The ring position at which the next message continues to pick heartbeats.
     heartbeat_cursor: NameHash,
     /// The members known to hold the same table as this node.
@@ -53,6 +63,8 @@ impl Disseminator {
             queue: UpdateQueue::new(cx.config.spreading),
             push_budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
             pacer: Pacer::default(),
+            coalescer: Coalescer::new(cx.now),
+            tree: Tree::new(cx),
             heartbeat_cursor: NameHash::MIN,
             holders: HolderSet::default(),
             reports: ReachReports::default(),
@@ -62,7 +74,10 @@ impl Disseminator {
     }
 
     /// Drops all queued updates.
-    pub fn reset(&mut self, cx: &Context) {
+    pub fn reset(&mut self, cx: &mut Context) {
+        cx.released = None;
+        self.coalescer = Coalescer::new(cx.now);
+        self.tree = Tree::new(cx);
         self.queue = UpdateQueue::new(cx.config.spreading);
     }
 
@@ -78,6 +93,6 @@ impl Disseminator {
 
     /// The number of updates being disseminated.
     pub fn queued_updates(&self) -> usize {
-        self.queue.len()
+        self.queue.len() + self.tree.len()
     }
 }

@@ -27,6 +27,7 @@
 //! | records hashed per second | 2,000,000 | no answer | `digest` |
 //! | multi-frame deltas | 256 | only the last frame is counted | `adopting` |
 //! | pending metadata fetches | 4,096 | left to anti-entropy | `metadata-pulls` |
+//! | faulty patches per second | 10 | patches are ignored and metadata is fetched | |
 //! | event sequences | 32,768 | the oldest is dropped | |
 //! | events cached in memory | 16,384 | acknowledged, then oldest are evicted | |
 //! | local events to push | 16,384 | fetched later | `event-own` |
@@ -47,13 +48,14 @@
 //! | concurrent TCP call-backs | 16 | request dropped | `relays` |
 //!
 //! [`wire`](crate::wire) and [`member`](crate::member) bound the sizes of names, tags, services,
-//! events, records and messages. Contacts, coordinates, leases, queued updates, probe schedules and
-//! query replay windows hold at most one entry per member.
+//! events, records and messages. Contacts, coordinates, leases, queued updates, broadcasts, probe
+//! schedules and query replay windows hold at most one entry per member.
 
 #[cfg(test)]
 mod tests {
     use super::super::{
-        MEMBERS_MAX, context, events, keyring, lifecycle, membership, probe, queries, sync, watch,
+        MEMBERS_MAX, context, events, keyring, lifecycle, membership, metadata, probe, queries,
+        sync, watch,
     };
     use crate::protocol::Queue;
 
@@ -94,6 +96,10 @@ mod tests {
         ("records hashed per second", sync::HASHED_PER_SECOND as u64),
         ("multi-frame deltas", sync::PARTIAL_DELTAS_MAX as u64),
         ("pending metadata fetches", context::WANTED_MAX as u64),
+        (
+            "faulty patches per second",
+            metadata::FAULTY_PATCHES_PER_SECOND as u64,
+        ),
         ("event sequences", events::SERIES_MAX as u64),
         ("events cached in memory", events::CACHE_MAX as u64),
         ("local events to push", events::OWN_MAX as u64),

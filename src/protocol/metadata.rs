@@ -1,7 +1,8 @@
 //! Member metadata: address, tags, services and maintenance leases.
 //!
 //! Only its owner changes metadata, and raises its version each time ([`local`]). Metadata too
-//! large for a datagram is announced by digest and fetched once over TCP ([`fetch`]).
+//! large for a datagram is announced by digest. Receivers build it from the attached patch
+//! ([`patching`]), or else fetch it once over TCP ([`fetch`]).
 //!
 //! A status never waits for a fetch, because the announcement carries it. Until the fetch
 //! completes, the table and its fingerprint show the previous metadata, so anti-entropy repairs a
@@ -10,6 +11,7 @@
 mod correction;
 mod fetch;
 mod local;
+mod patching;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +26,11 @@ pub use fetch::{
     accept_announcement, finish_announcement, is_as_announced, on_fetch_ended, reset, sweep_fetches,
 };
 pub use local::{change_local, change_services, replace_local, set_attribute};
+pub use patching::{Patcher, attachments};
+
+// For the test of the table in `limits`.
+#[cfg(test)]
+pub use patching::FAULTY_PATCHES_PER_SECOND;
 
 /// The rate in bytes per second at which metadata is served. It covers one large change in a large
 /// cluster.

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::heartbeats::{HEARTBEATS_MAX, HeartbeatEntry, Heartbeats};
 use super::large::Announcement;
-use super::list::List;
+use super::list::{List, Text};
 use super::message::{RecordUpdate, StatusUpdate};
 use super::reach::Ways;
 use super::values::{
@@ -103,6 +103,13 @@ macro_rules! wire_as {
             }
         }
 
+        decode_as!($type => $wire, $from);
+    };
+}
+
+/// The decoding half of [`wire_as`], for types that are encoded without copying them.
+macro_rules! decode_as {
+    ($type:ty => $wire:ty, $from:expr) => {
         impl<C> Decode<C> for $type {
             fn decode<D: Decoder<Context = C>>(
                 decoder: &mut D,
@@ -167,19 +174,28 @@ wire_as!(
     |told| told.iter().collect::<Vec<_>>().into(),
     |list| Ok(list.into_vec().into())
 );
-wire_as!(
-    NodeName => List<u8, NAME_BYTES_MAX>,
-    |name| name.as_str().as_bytes().to_vec().into(),
-    |bytes| NodeName::from_bytes(&bytes).map_err(|_| "invalid name")
-);
+
+impl Encode for NodeName {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.as_str().encode(encoder)
+    }
+}
+
+decode_as!(NodeName => Text<NAME_BYTES_MAX>, |text| text.0.parse().map_err(|_| "invalid name"));
 wire_as!(
     WireRange => (u8, u8),
     |range| (range.min, range.max),
     |(min, max)| Ok(WireRange { min, max })
 );
-wire_as!(
+
+impl Encode for Service {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (&self.name, Raw2(self.port), &self.tags).encode(encoder)
+    }
+}
+
+decode_as!(
     Service => (NodeName, Raw2, TagsOnWire),
-    |service| (service.name.clone(), Raw2(service.port), TagsOnWire(service.tags.clone())),
     |(name, port, tags)| Ok(Service { name, port: port.0, tags: tags.0 })
 );
 
@@ -247,23 +263,16 @@ wire_as!(
     })
 );
 
-type Text = List<u8, METADATA_BYTES_MAX>;
+type TagText = Text<METADATA_BYTES_MAX>;
 
 struct TagsOnWire(Tags);
 
-wire_as!(
-    TagsOnWire => List<(Text, Text), METADATA_ENTRIES_MAX>,
-    |tags| {
-        let text = |text: &String| Text::from(text.as_bytes().to_vec());
-        tags.0.iter().map(|(key, value)| (text(key), text(value))).collect::<Vec<_>>().into()
-    },
+decode_as!(
+    TagsOnWire => List<(TagText, TagText), METADATA_ENTRIES_MAX>,
     |pairs| {
         let mut tags = Tags::new();
         for (key, value) in pairs.into_vec() {
-            let text = |text: Text| {
-                String::from_utf8(text.into_vec()).map_err(|_| "a tag is not UTF-8")
-            };
-            if tags.insert(text(key)?, text(value)?).is_some() {
+            if tags.insert(key.0, value.0).is_some() {
                 return Err("a tag key is given twice");
             }
         }
@@ -348,9 +357,19 @@ fn lease_from_wire((length, reason, left): LeaseOnWire) -> Result<(Lease, Durati
 
 /// Encodes `metadata` without the remaining maintenance time, so all nodes get the same bytes.
 pub(super) fn metadata_bytes(metadata: &Metadata) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    encode_into(&metadata_to_wire(metadata, Duration::ZERO), &mut bytes);
+    let wire = metadata_to_wire(metadata, Duration::ZERO);
+    let mut bytes = Vec::with_capacity(encoded_bytes(&wire));
+    encode_into(&wire, &mut bytes);
     bytes
+}
+
+/// Decodes the metadata of `instance` at the start of `bytes`, and returns the remaining bytes too.
+pub(super) fn split_metadata(
+    bytes: &[u8],
+    instance: (Generation, NodeId),
+) -> Option<(Metadata, &[u8])> {
+    let (wire, read) = bincode::decode_from_slice(bytes, BOUNDED).ok()?;
+    Some((metadata_from_wire(wire, instance).ok()?.0, &bytes[read..]))
 }
 
 wire_as!(
@@ -364,54 +383,53 @@ wire_as!(
     })
 );
 
-fn metadata_to_wire(metadata: &Metadata, lease_left: Duration) -> MetadataOnWire {
+/// The fields of [`MetadataOnWire`], borrowed.
+fn metadata_to_wire(metadata: &Metadata, lease_left: Duration) -> impl Encode {
+    let lease = metadata.maintenance.as_ref();
     (
         metadata.version,
         metadata.address,
-        TagsOnWire(metadata.tags.clone()),
-        metadata.services.clone().into(),
+        &metadata.tags,
+        &metadata.services,
         metadata.wire,
-        metadata
-            .maintenance
-            .as_ref()
-            .map(|lease| lease_to_wire(lease, lease_left)),
+        lease.map(|lease| lease_to_wire(lease, lease_left)),
     )
 }
 
-wire_as!(
+/// Returns the metadata and its remaining maintenance time.
+fn metadata_from_wire(
+    (version, address, tags, services, wire, lease): MetadataOnWire,
+    (generation, node_id): (Generation, NodeId),
+) -> Result<(Metadata, Duration), &'static str> {
+    let (maintenance, lease_left) = lease.map(lease_from_wire).transpose()?.unzip();
+    let metadata = Metadata {
+        generation,
+        node_id,
+        version,
+        address,
+        tags: tags.0,
+        services: services.into_vec(),
+        wire,
+        maintenance,
+    };
+    Ok((metadata, lease_left.unwrap_or_default()))
+}
+
+impl Encode for RecordUpdate {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let Record { name, standing, .. } = &*self.record;
+        let metadata = self.record.current_metadata();
+        let metadata = metadata.map(|metadata| metadata_to_wire(metadata, self.lease_left));
+        (name, standing, self.version, metadata, self.age).encode(encoder)
+    }
+}
+
+decode_as!(
     RecordUpdate => (NodeName, Standing, Version, Option<MetadataOnWire>, Age),
-    |update| {
-        let record = &update.record;
-        (
-            record.name.clone(),
-            record.standing,
-            update.version,
-            record
-                .current_metadata()
-                .map(|metadata| metadata_to_wire(metadata, update.lease_left)),
-            update.age,
-        )
-    },
     |(name, standing, version, metadata, age)| {
-        let mut lease_left = Duration::ZERO;
-        let metadata = match metadata {
-            None => None,
-            Some((version, address, tags, services, wire, lease)) => {
-                let lease = lease.map(lease_from_wire).transpose()?;
-                lease_left = lease.as_ref().map_or(lease_left, |&(_, left)| left);
-                Some(Arc::new(Metadata {
-                    generation: standing.generation,
-                    node_id: standing.node_id,
-                    version,
-                    address,
-                    tags: tags.0,
-                    services: services.into_vec(),
-                    wire,
-                    maintenance: lease.map(|(lease, _)| lease),
-                }))
-            }
-        };
-        let record = Arc::new(Record { name, standing, metadata });
-        Ok(RecordUpdate { record, version, age, lease_left })
+        let metadata = metadata.map(|wire| metadata_from_wire(wire, standing.instance()));
+        let (metadata, lease_left) = metadata.transpose()?.unzip();
+        let record = Arc::new(Record { name, standing, metadata: metadata.map(Arc::new) });
+        Ok(RecordUpdate { record, version, age, lease_left: lease_left.unwrap_or_default() })
     }
 );

@@ -118,6 +118,24 @@ impl<'de, C, T: Decode<C>, const MAX: usize> BorrowDecode<'de, C> for List<T, MA
     }
 }
 
+/// A list of up to `MAX` bytes of UTF-8, decoded in one step.
+pub(super) struct Text<const MAX: usize>(pub String);
+
+impl<C, const MAX: usize> Decode<C> for Text<MAX> {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let len = decode_length(decoder)?;
+        if len > MAX {
+            return Err(DecodeError::Other("a text exceeds its limit"));
+        }
+        decoder.claim_bytes_read(len)?;
+        let bytes = decoder.reader().peek_read(len);
+        let text = bytes.and_then(|bytes| Some(str::from_utf8(bytes).ok()?.to_owned()));
+        let text = text.ok_or(DecodeError::Other("a text is truncated or not UTF-8"))?;
+        decoder.reader().consume(len);
+        Ok(Text(text))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::{Carrier, codec};

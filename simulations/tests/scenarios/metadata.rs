@@ -1,4 +1,5 @@
 //! Tags, services and maintenance.
 
 pub mod maintenance;
+mod patches;
 mod tags;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::seq::IndexedRandom;
 
-use super::Context;
+use super::{Context, Instance};
 use crate::member::{Generation, Metadata, NameHash, NodeName, Standing, Status};
 use crate::protocol::common::{self, Round};
 use crate::wire::{Sender, Target};
@@ -20,10 +20,17 @@ impl Context {
         }
     }
 
-    /// The current metadata of this node, with the version under which it is gossiped.
+    /// The current metadata of this node, including withheld changes.
     pub fn own_metadata(&self) -> Option<&Arc<Metadata>> {
         let own = self.table.get(self.local.hash)?;
         own.record.current_metadata()
+    }
+
+    /// The metadata of `member`, if the table holds that of the process `instance`.
+    pub fn metadata_of(&self, member: NameHash, instance: Instance) -> Option<&Arc<Metadata>> {
+        let record = &self.table.get(member)?.record;
+        let metadata = record.current_metadata();
+        metadata.filter(|_| record.standing.instance() == instance)
     }
 
     /// The name of a known member.
@@ -103,8 +110,10 @@ impl Context {
 
     /// Whether the table has been stable for the quiet period.
     pub fn is_quiet(&self) -> bool {
-        // A pending fetch already explains a fingerprint mismatch.
-        self.announced.is_idle() && self.now.since(self.table.changed_at()) >= self.quiet_period()
+        // A pending fetch or a withheld change already explains a fingerprint mismatch.
+        self.announced.is_idle()
+            && self.released.is_none()
+            && self.now.since(self.table.changed_at()) >= self.quiet_period()
     }
 
     /// The time within which an update normally reaches every member.

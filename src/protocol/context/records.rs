@@ -190,10 +190,27 @@ impl Context {
         self.leases.ends_at(member, now)
     }
 
+    /// The record of `entry` without withheld changes.
+    fn released_record(&self, entry: &Entry<ArrivalWindow>) -> Arc<Record> {
+        let record = &entry.record;
+        match &self.released {
+            Some(released)
+                if record.name.hash() == self.local.hash
+                    && record.standing.instance() == (released.generation, released.node_id) =>
+            {
+                Arc::new(Record {
+                    metadata: Some(Arc::clone(released)),
+                    ..Record::clone(record)
+                })
+            }
+            _ => Arc::clone(record),
+        }
+    }
+
     /// The full record of `entry` in wire form.
     pub fn record_update(&self, entry: &Entry<ArrivalWindow>) -> RecordUpdate {
         RecordUpdate {
-            record: Arc::clone(&entry.record),
+            record: self.released_record(entry),
             version: entry.version,
             age: entry.age(self.now),
             lease_left: self.leases.left(entry.record.name.hash(), self.now),
@@ -202,7 +219,8 @@ impl Context {
 
     /// The record of `entry` for a datagram, or an announcement if its metadata is too large.
     pub fn datagram_update(&self, member: NameHash, entry: &Entry<ArrivalWindow>) -> Update {
-        let large = entry.record.current_metadata();
+        let record = self.released_record(entry);
+        let large = record.current_metadata();
         let large = large.filter(|metadata| metadata.is_large());
         let held = large.map(|metadata| {
             let digest = self.metadata_digest(member, metadata);

@@ -29,6 +29,8 @@ pub enum Timer {
     Queries,
     /// The next batch of coordinate requests.
     Coordinates,
+    /// The next release, forward or repeat of a metadata broadcast.
+    Broadcast,
     /// The next push of membership updates.
     Push,
     /// The next work on user events.

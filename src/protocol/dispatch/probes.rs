@@ -223,7 +223,7 @@ impl Subsystems {
         self.prober.close_probe(cx, answer.seq);
         self.membership
             .count_probe(cx, &probe, ProbeOutcome::WrongTarget);
-        self.merge_updates(cx, answer.updates.iter());
+        self.merge_updates(cx, &answer.updates, &[]);
         match probe.purpose {
             Purpose::Scheduled | Purpose::Suspicion | Purpose::Early => {
                 self.membership

@@ -6,6 +6,7 @@
 
 use super::Subsystems;
 use crate::member::{NameHash, Standing, Version};
+use crate::protocol::command::Notification;
 use crate::protocol::context::{Context, Life, RequestSource};
 use crate::protocol::membership::{self, Source};
 use crate::protocol::metadata;
@@ -13,7 +14,7 @@ use crate::protocol::outbox::ExchangeId;
 use crate::protocol::stats::Rejection;
 use crate::protocol::sync::ReplySource;
 use crate::wire::{
-    Announcement, Delta, Difference, Gossip, RecordUpdate, StatusUpdate, Update, Values,
+    Announcement, Attachment, Delta, Difference, Gossip, RecordUpdate, StatusUpdate, Update, Values,
 };
 
 impl Subsystems {
@@ -23,24 +24,33 @@ impl Subsystems {
         self.piggyback.gossip.on_reports(cx, &gossip.extensions);
         self.membership.begin_message();
         membership::receive_origins(cx, &mut self.piggyback.gossip, gossip);
-        let changed = self.merge_updates(cx, gossip.updates.iter());
+        let attachments = metadata::attachments(cx, gossip);
+        let changed = self.merge_updates(cx, &gossip.updates, &attachments);
         self.membership.correct_ages(cx);
         cx.record_forwarded_heartbeats(&gossip.heartbeats);
         changed
     }
 
     /// Merges updates in order. Returns the number that changed the table.
-    pub(super) fn merge_updates<'a>(
+    pub(super) fn merge_updates(
         &mut self,
         cx: &mut Context,
-        updates: impl IntoIterator<Item = &'a Update>,
+        updates: &[Update],
+        attachments: &[(u8, Attachment)],
     ) -> usize {
+        let attachment = |index| {
+            let found = attachments.iter().find(|(at, _)| usize::from(*at) == index);
+            found.map(|(_, it)| it.clone()).unwrap_or_default()
+        };
         updates
-            .into_iter()
-            .filter(|update| match update {
+            .iter()
+            .enumerate()
+            .filter(|&(index, update)| match update {
                 Update::Record(incoming) => self.merge_record(cx, incoming, Source::Peer),
                 Update::Status(incoming) => self.merge_status(cx, incoming),
-                Update::Announced(incoming) => self.merge_announcement(cx, incoming),
+                Update::Announced(incoming) => {
+                    self.merge_announcement(cx, incoming, attachment(index))
+                }
             })
             .count()
     }
@@ -65,7 +75,19 @@ impl Subsystems {
         self.merge_validated(cx, &incoming, Source::Peer)
     }
 
-    fn merge_announcement(&mut self, cx: &mut Context, incoming: &Announcement) -> bool {
+    fn merge_announcement(
+        &mut self,
+        cx: &mut Context,
+        incoming: &Announcement,
+        mut attachment: Attachment,
+    ) -> bool {
+        let patched = self.patcher.apply(cx, incoming, &mut attachment);
+        self.piggyback
+            .gossip
+            .on_attachment(cx, incoming, attachment);
+        if let Some(record) = patched {
+            return self.validate_and_merge(cx, &record, Source::Peer);
+        }
         metadata::correct_announcement(cx, &mut self.piggyback.gossip, incoming);
         let Some((update, wanted)) = metadata::accept_announcement(cx, incoming) else {
             return false;
@@ -178,6 +200,7 @@ impl Subsystems {
         );
         for record in values.records.iter() {
             if metadata::is_as_announced(cx, member, &record.record) {
+                cx.notify(Notification::MetadataFetched);
                 self.merge_record(cx, record, Source::Peer);
             } else {
                 cx.reject(Rejection::Metadata);

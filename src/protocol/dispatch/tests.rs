@@ -382,3 +382,74 @@ fn a_node_with_a_slow_clock_learns_of_members_that_start_much_later() {
     let held = cluster.hosts[1].node.record_of(&name(3)).unwrap().standing;
     assert_eq!((held.generation, held.status), (generation, Status::Alive));
 }
+
+/// A cluster, and an undelivered push in which node 1 patches its large metadata.
+fn pending_patch(size: usize) -> (Cluster, wire::News) {
+    let mut cluster = Cluster::joined(size);
+    for zone in ["a", "b"] {
+        cluster.run(5);
+        let tags = [
+            ("pad".into(), "x".repeat(500)),
+            ("zone".into(), zone.into()),
+        ];
+        let change = &MetadataChange::Tags(tags.into());
+        cluster.feed(1, Input::Describe { change });
+    }
+    let Some((_, Transmit::Datagram { payload, .. })) = cluster.in_flight.drain(..).next_back()
+    else {
+        panic!("expected a datagram")
+    };
+    match wire::decode(ClusterTag::of("test"), &payload, Carrier::Datagram) {
+        Ok(Message::News(news)) => (cluster, news),
+        other => panic!("expected a push, got {other:?}"),
+    }
+}
+
+/// Delivers `news` from node 1 to node 0.
+fn push(cluster: &mut Cluster, news: wire::News) -> Vec<Notification> {
+    let payload = &wire::encode(ClusterTag::of("test"), &Message::News(news));
+    cluster.feed(
+        0,
+        Input::Datagram {
+            from: address(1),
+            payload,
+        },
+    )
+}
+
+#[test]
+fn a_malformed_patch_is_counted_and_the_metadata_is_fetched() {
+    for reason in [Rejection::Malformed, Rejection::Metadata] {
+        let (mut cluster, mut news) = pending_patch(3);
+        let mut extension = news.gossip.extensions[0].clone();
+        let mut bytes = extension.bytes.into_vec();
+        let zone = bytes.iter().rposition(|&byte| byte == b'b').unwrap();
+        match reason {
+            Rejection::Malformed => bytes.truncate(zone),
+            _ => bytes[zone] = b'c',
+        }
+        extension.bytes = bytes.into();
+        news.gossip.extensions = vec![extension].into();
+        let revision = cluster.hosts[0].node.revision();
+        assert_eq!(push(&mut cluster, news), []);
+        assert_eq!(cluster.hosts[0].node.revision(), revision);
+        cluster.run(2);
+        for (index, Host { node, .. }) in cluster.hosts.iter().enumerate() {
+            let record = node.record_of(&name(1)).unwrap();
+            assert_eq!(record.current_metadata().unwrap().tags["zone"], "b");
+            assert_eq!(node.stats().rejected.get(reason), u64::from(index == 0));
+        }
+    }
+}
+
+#[test]
+fn a_replayed_patch_is_applied_and_forwarded_once() {
+    let (mut cluster, news) = pending_patch(17);
+    assert_eq!(
+        push(&mut cluster, news.clone()),
+        [Notification::MetadataPatched]
+    );
+    assert_eq!(cluster.in_flight.drain(..).count(), 1);
+    assert_eq!(push(&mut cluster, news), []);
+    assert!(cluster.in_flight.is_empty());
+}

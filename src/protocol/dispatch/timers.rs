@@ -81,6 +81,7 @@ impl Subsystems {
             }
             Timer::Queries => self.queries.origin.advance(cx),
             Timer::Coordinates => self.locator.on_timer(cx),
+            Timer::Broadcast => piggyback.gossip.run_broadcasts(cx),
             Timer::Push => piggyback.gossip.on_push(cx),
             Timer::Events => piggyback.events.on_events_due(cx),
             Timer::Convergence => piggyback.gossip.on_convergence_timer(cx),
@@ -122,6 +123,7 @@ impl Subsystems {
         self.locator.on_period(cx);
         self.queries.responder.expire(cx);
         metadata::sweep_fetches(cx);
+        piggyback.gossip.expire_broadcasts(cx);
         piggyback.events.tidy_events(cx);
         membership.expire_returns(cx);
         self.watches.on_period(cx);

@@ -7,9 +7,9 @@ use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::Context;
 use crate::protocol::table::Entry;
 use crate::wire::{
-    self, Centiseconds, Extension, Fingerprint, Flags, GenerationLow, Gossip, HEADER_BYTES,
-    HeartbeatEntry, Heartbeats, Holders, List, NameHashHigh, StatusUpdate, Update, VerdictOrigin,
-    VerdictOrigins, VersionLow,
+    self, Attachment, Attachments, Centiseconds, Extension, Fingerprint, Flags, GenerationLow,
+    Gossip, HEADER_BYTES, HeartbeatEntry, Heartbeats, Holders, List, Message, NameHashHigh, News,
+    StatusUpdate, Update, VerdictOrigin, VerdictOrigins, VersionLow,
 };
 
 /// The maximum encoded size of a heartbeat.
@@ -28,6 +28,9 @@ pub(super) struct Payload {
     pub(super) updates: Vec<Update>,
     members: Vec<NameHash>,
     origins: VerdictOrigins,
+    attachments: Attachments,
+    /// The remaining room in the extension that holds the attachments.
+    attachment_room: usize,
     pub(super) extensions: List<Extension, 16>,
 }
 
@@ -39,13 +42,15 @@ impl Payload {
             updates: Vec::new(),
             members: Vec::new(),
             origins: List::default(),
+            attachments: List::default(),
+            attachment_room: Attachment::ENTRIES_BYTES_MAX,
             extensions: List::default(),
         }
     }
 
     /// Adds `update` and the origin of its verdict, unless `member` already has an update. Returns
     /// `false` if they do not fit.
-    pub(super) fn put(&mut self, cx: &Context, member: NameHash, update: Update) -> bool {
+    fn put(&mut self, cx: &Context, member: NameHash, update: Update) -> bool {
         let origin = cx.verdict_origin(member);
         let Some(origin) = origin.filter(|_| !self.members.contains(&member)) else {
             return self.put_bare(member, update);
@@ -69,11 +74,56 @@ impl Payload {
         true
     }
 
-    /// Encodes the collected origins. Call this once, after the last update.
+    /// Like [`Self::put`], with an attachment. The update never goes without it, because that
+    /// would make the receiver fetch.
+    fn put_with(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        update: Update,
+        with: Attachment,
+    ) -> bool {
+        if with == Attachment::default() || self.members.contains(&member) {
+            return self.put(cx, member, update);
+        }
+        let entry = with.entry_bytes();
+        let bytes = entry + usize::from(self.attachments.is_empty()) * Attachment::LIST_BYTES;
+        if entry > self.attachment_room || bytes > self.room {
+            return false;
+        }
+        let index = self.updates.len() as u8;
+        self.room -= bytes;
+        if !self.put(cx, member, update) {
+            self.room += bytes;
+            return false;
+        }
+        self.attachment_room -= entry;
+        self.attachments.push((index, with));
+        true
+    }
+
+    /// Encodes the collected origins and attachments. Call this once, after the last update.
     pub(super) fn finish(&mut self) {
         if !self.origins.is_empty() {
             self.extensions.push(Extension::verdicts(&self.origins));
         }
+        if !self.attachments.is_empty() {
+            self.extensions.push(Extension::patches(&self.attachments));
+        }
+    }
+
+    /// The message that pushes the updates, if there are any.
+    pub(super) fn into_push(mut self, cx: &Context) -> Option<Message> {
+        self.finish();
+        (!self.updates.is_empty()).then(|| {
+            Message::News(News {
+                sender: cx.sender(),
+                gossip: Gossip {
+                    extensions: self.extensions,
+                    ..bare_gossip(cx, self.updates)
+                },
+            })
+        })
     }
 
     fn put_bare(&mut self, member: NameHash, update: Update) -> bool {
@@ -92,6 +142,26 @@ impl Payload {
 }
 
 impl Disseminator {
+    /// Adds the current state of `member`, if it is still listed. An announcement gets its patch
+    /// and the receiver's `span` in the tree. Returns `false` if there is no room.
+    pub(super) fn put(
+        &self,
+        cx: &Context,
+        payload: &mut Payload,
+        member: NameHash,
+        form: Form,
+        span: Option<u32>,
+    ) -> bool {
+        let Some(update) = update_for(cx, member, form) else {
+            return true;
+        };
+        let Update::Announced(announcement) = &update else {
+            return payload.put(cx, member, update);
+        };
+        let patch = self.tree.patch(announcement);
+        payload.put_with(cx, member, update, Attachment { span, patch })
+    }
+
     /// Adds queued updates, most urgent first.
     pub(super) fn add_queued(&mut self, cx: &Context, payload: &mut Payload) {
         if self.queue.len() == 0 {
@@ -99,10 +169,7 @@ impl Disseminator {
         }
         let mut misfits = 0;
         for (member, form) in self.queue.to_piggyback() {
-            let Some(update) = update_for(cx, member, form) else {
-                continue;
-            };
-            if payload.put(cx, member, update) {
+            if self.put(cx, payload, member, form, None) {
                 self.queue.piggybacked(member);
                 continue;
             }
@@ -116,9 +183,7 @@ impl Disseminator {
     /// Adds the most recently changed records.
     pub(super) fn add_recent(&self, cx: &Context, payload: &mut Payload) {
         for member in self.queue.recent() {
-            if let Some(update) = update_for(cx, member, Form::Record)
-                && !payload.put(cx, member, update)
-            {
+            if !self.put(cx, payload, member, Form::Record, None) {
                 break;
             }
         }
@@ -186,7 +251,7 @@ fn heartbeat_entry(
 }
 
 /// The update for `member`, or `None` if it is no longer listed.
-pub(super) fn update_for(cx: &Context, member: NameHash, form: Form) -> Option<Update> {
+fn update_for(cx: &Context, member: NameHash, form: Form) -> Option<Update> {
     let entry = cx.table.get(member).filter(|entry| entry.listed)?;
     Some(match form {
         Form::Status => {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::Disseminator;
-use super::payload::{Payload, bare_gossip, update_for};
+use super::payload::{Payload, bare_gossip};
 use super::queue::Form;
 use crate::member::NameHash;
 use crate::protocol::common::{self, Round};
 use crate::protocol::context::{Context, Timer};
 use crate::time::Instant;
-use crate::wire::{Gossip, Message, News, Update};
+use crate::wire::{Message, News, Update};
 
 impl Disseminator {
     /// Sets the push timer to the first instant at which an update is due, the push window has
@@ -56,8 +56,7 @@ impl Disseminator {
         let mut payload = Payload::new(cx.datagram_budget());
         let mut done = Vec::new();
         for &(member, form) in batch {
-            let update = update_for(cx, member, form);
-            if update.is_some_and(|update| !payload.put(cx, member, update)) {
+            if !self.put(cx, &mut payload, member, form, None) {
                 self.pacer.record_overflow();
                 break;
             }
@@ -70,23 +69,15 @@ impl Disseminator {
         self.queue
             .pushed(&done, cx.now, self.pacer.repeat_gap(cx), rounds.len());
         let round = rounds.get(number).or(rounds.last());
-        if let (Some(&round), false) = (round, payload.updates.is_empty()) {
-            self.push_to_round(cx, round, payload);
+        if let (Some(&round), Some(message)) = (round, payload.into_push(cx)) {
+            self.push_to_round(cx, round, &message);
         }
     }
 
-    fn push_to_round(&mut self, cx: &mut Context, round: Round, mut payload: Payload) {
-        payload.finish();
-        let message = Message::News(News {
-            sender: cx.sender(),
-            gossip: Gossip {
-                extensions: payload.extensions,
-                ..bare_gossip(cx, payload.updates)
-            },
-        });
+    fn push_to_round(&mut self, cx: &mut Context, round: Round, message: &Message) {
         for peer in cx.push_peers(round) {
             if let Some(to) = cx.address_of(peer) {
-                let bytes = cx.send_measured(to, &message);
+                let bytes = cx.send_measured(to, message);
                 self.push_budget.take(cx.now, bytes);
                 self.pacer.record_datagram(cx);
             }

@@ -99,9 +99,14 @@ impl UpdateQueue {
 
     /// Adds `member` to the recent changes without queueing an update.
     pub fn note_recent(&mut self, member: NameHash) {
-        self.recent.retain(|&held| held != member);
+        self.forget_recent(member);
         self.recent.push_front(member);
         self.recent.truncate(RECENT_MAX);
+    }
+
+    /// Removes `member` from the recent changes.
+    pub fn forget_recent(&mut self, member: NameHash) {
+        self.recent.retain(|&held| held != member);
     }
 
     /// The time of the next push.

@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 use super::Lifecycle;
 use crate::member::{MetadataError, NameHash, Record};
 use crate::protocol::context::{Context, Exchange, Life, TABLE_TIMEOUT};
-use crate::protocol::gossip::Disseminator;
+use crate::protocol::gossip::{Disseminator, Pace};
 use crate::protocol::metadata;
 use crate::protocol::outbox::{MetadataOutcome, RefusalReason};
 use crate::wire::{Ask, Delta, List, Message, Salt};
@@ -29,7 +29,8 @@ impl Lifecycle {
         let mut metadata = (**held).clone();
         metadata.address = address;
         let lease_left = cx.lease_left(cx.local.hash);
-        self.address_version = metadata::replace_local(cx, gossip, metadata, lease_left)?;
+        self.address_version =
+            metadata::replace_local(cx, gossip, metadata, lease_left, Pace::Immediate)?;
         match cx.life {
             Life::Ready => announce_address(cx),
             Life::Joining => {

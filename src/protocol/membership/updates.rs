@@ -249,6 +249,10 @@ impl Membership {
         evidence: Option<Evidence>,
     ) {
         self.apply_locally(cx, prober, member, change, evidence);
+        let is_broadcast = change.metadata && gossip.continue_broadcast(cx, member);
+        if is_broadcast && change.before == Some(change.after) {
+            return;
+        }
         let form = if change.is_new_instance() || change.metadata {
             Form::Record
         } else {

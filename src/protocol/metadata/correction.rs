@@ -7,7 +7,7 @@
 
 use crate::member::{Metadata, Record};
 use crate::protocol::context::{Context, Life};
-use crate::protocol::gossip::Disseminator;
+use crate::protocol::gossip::{Disseminator, Pace};
 use crate::wire::{self, Announcement};
 
 use super::local::replace_local;
@@ -54,6 +54,7 @@ fn supersede(cx: &mut Context, gossip: &mut Disseminator, version: u32) {
         };
         cx.stats.metadata_conflicts += 1;
         let lease_left = cx.lease_left(cx.local.hash);
-        replace_local(cx, gossip, metadata, lease_left).expect("the local metadata is valid");
+        replace_local(cx, gossip, metadata, lease_left, Pace::Immediate)
+            .expect("the local metadata is valid");
     }
 }

@@ -64,7 +64,7 @@ pub fn finish_announcement(
     wanted: bool,
 ) {
     drop_obsolete_fetch(cx, member);
-    if wanted && cx.announced.wanted(member).is_some() {
+    if wanted && cx.announced.wanted(member).is_some() && !gossip.continue_broadcast(cx, member) {
         gossip.publish(cx, member, Form::Record, Urgency::Normal);
     }
     start_fetches(cx);

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use crate::member::tags::{is_tag_key, needs_escaping};
 use crate::member::{
-    Attribute, Metadata, MetadataError, NodeName, Record, Service, ServiceChange, ServiceError,
+    Attribute, Check, Health, Metadata, MetadataError, NodeName, Record, Service, ServiceChange,
+    ServiceError, ServiceSet,
 };
 use crate::protocol::context::Context;
-use crate::protocol::gossip::{Disseminator, Form, Urgency};
+use crate::protocol::gossip::{Disseminator, Pace};
 use crate::protocol::input::MetadataChange;
 use crate::protocol::outbox::{Event, MetadataOutcome};
 use crate::wire::{Age, RecordUpdate};
@@ -54,7 +55,11 @@ fn try_change(
         (_, Some(_)) => cx.lease_left(own),
         (_, None) => Default::default(),
     };
-    replace_local(cx, gossip, metadata, lease_left)?;
+    let pace = match change {
+        MetadataChange::BeginMaintenance(_) | MetadataChange::EndMaintenance => Pace::Immediate,
+        _ => Pace::Prompt,
+    };
+    replace_local(cx, gossip, metadata, lease_left, pace)?;
     Ok(outcome)
 }
 
@@ -96,13 +101,23 @@ pub fn change_services(
     let mut set = current.service_set();
     let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
     let first_if_new = changes.first().filter(is_new);
+    let drains = changes.iter().any(|change| may_drain(change, &set));
     changes.iter().try_for_each(|change| set.apply(change))?;
     let mut metadata = (**current).clone();
     metadata.set_services(&set)?;
     let changed = metadata != **current;
     if changed {
         let lease_left = cx.lease_left(cx.local.hash);
-        replace_local(cx, gossip, metadata, lease_left)?;
+        // Checks that begin to pass during a burst of registrations are part of the burst.
+        let released = cx.released.as_ref().unwrap_or(current);
+        let registers =
+            released.attribute(Attribute::Services) != metadata.attribute(Attribute::Services);
+        let pace = if registers && !drains {
+            Pace::Batched
+        } else {
+            Pace::Prompt
+        };
+        replace_local(cx, gossip, metadata, lease_left, pace)?;
     }
     Ok(match first_if_new {
         Some(ServiceChange::Remove(_)) => MetadataOutcome::Absent,
@@ -110,6 +125,25 @@ pub fn change_services(
         None if changed => MetadataOutcome::Changed,
         None => MetadataOutcome::Unchanged,
     })
+}
+
+/// Whether `change` can take traffic away from an instance in `set`.
+fn may_drain(change: &ServiceChange, set: &ServiceSet) -> bool {
+    let worst = |checks: &[Check]| {
+        let states = checks.iter().map(|check| check.status);
+        states.fold(Health::Passing, Health::max)
+    };
+    match (change, change.id().and_then(|id| set.instance(id))) {
+        (ServiceChange::NodeChecks(checks), _) => worst(checks) > worst(set.node_checks()),
+        (_, None) => false,
+        (ServiceChange::Remove(_), Some(_)) => true,
+        (ServiceChange::SetHealth { status, .. }, Some(old)) => *status > worst(&old.checks),
+        (ServiceChange::Put(new), Some(old)) => {
+            let mut rechecked = old.clone();
+            rechecked.checks.clone_from(&new.checks);
+            rechecked != *new || worst(&new.checks) > worst(&old.checks)
+        }
+    }
 }
 
 /// Sets an attribute, gossips it and reports the outcome.
@@ -125,7 +159,8 @@ pub fn set_attribute(
             metadata.tags.insert(attribute.key().into(), value.into());
             metadata.refit_services();
             let lease_left = cx.lease_left(cx.local.hash);
-            replace_local(cx, gossip, metadata, lease_left).map(|_| MetadataOutcome::Changed)
+            replace_local(cx, gossip, metadata, lease_left, Pace::Prompt)
+                .map(|_| MetadataOutcome::Changed)
         }
         _ => Ok(MetadataOutcome::Unchanged),
     };
@@ -138,6 +173,7 @@ pub fn replace_local(
     gossip: &mut Disseminator,
     mut metadata: Metadata,
     lease_left: Duration,
+    pace: Pace,
 ) -> Result<u32, MetadataError> {
     let (own, version) = (cx.local.hash, metadata.version.saturating_add(1));
     metadata.version = version;
@@ -154,8 +190,9 @@ pub fn replace_local(
         age: Age(0),
         lease_left,
     };
-    if let Some(change) = cx.merge(&update) {
-        gossip.publish(cx, own, Form::Record, Urgency::Normal);
+    let previous = cx.own_metadata().cloned();
+    if let Some((change, previous)) = cx.merge(&update).zip(previous) {
+        gossip.publish_local(cx, previous, pace);
         cx.emit_change(own, &change, None);
     }
     Ok(version)

@@ -15,6 +15,7 @@ fn announced() -> (Context, Context) {
         &mut gossip,
         &MetadataChange::Tags(tags.collect()),
     );
+    gossip.flush_local(&mut owner);
     let entry = owner.table.get(member(0)).unwrap();
     let Update::Announced(announcement) = owner.datagram_update(member(0), entry) else {
         panic!("expected an announcement")

@@ -73,6 +73,7 @@ fn tags_as_large_as_they_may_be_are_known_within_three_seconds() {
         let mut lengths = Vec::new();
         for seed in 1..=4 {
             let (mut world, nodes) = settled(seed, 50);
+            let earlier_syncs = world.total(|stats| stats.exchanges);
             world.set_usual_link(Link::LAN.losing(loss));
             for (number, &node) in nodes.iter().enumerate().take(3) {
                 set_tags(&mut world, node, large(METADATA_BYTES_MAX, number));
@@ -84,7 +85,9 @@ fn tags_as_large_as_they_may_be_are_known_within_three_seconds() {
             }
             let key = |direction| (direction, MessageKind::Values, Transport::Stream);
             let sent = world.total(|stats| stats.messages.get(key(Direction::Sent)));
-            assert!(sent >= 3 * 49, "{sent} pulls");
+            // After a lost announcement, anti-entropy can deliver the record first.
+            let syncs = world.total(|stats| stats.exchanges) - earlier_syncs;
+            assert!(sent + syncs >= 3 * 49, "{sent} pulls, {syncs} syncs");
             assert!(sent <= 3 * 49 * 2, "{sent} pulls of 147 needed");
         }
         println!("64 KiB, N = 50, loss {loss}: {}", summary(lengths));

@@ -7,6 +7,8 @@ use crate::protocol::Notification;
 
 const PROBES_SHED: &str = "rumord_probes_shed_total";
 const PROBE_BACKOFF: &str = "rumord_probe_backoff_factor";
+const PATCHES: &str = "rumord_metadata_patches_total";
+const FETCHES: &str = "rumord_metadata_fetches_total";
 const QUERIES: &str = "rumord_queries_total";
 const RATE_LIMITED: &str = "rumord_queries_rate_limited_total";
 const REPLIES: &str = "rumord_query_replies_total";
@@ -24,6 +26,13 @@ pub(super) fn register() {
     );
     counter!(PROBES_SHED).absolute(0);
     gauge!(PROBE_BACKOFF).set(1.0);
+    describe_counter!(PATCHES, "Changes of tags and services received as patches.");
+    describe_counter!(
+        FETCHES,
+        "Complete copies of a member's tags and services fetched over TCP."
+    );
+    counter!(PATCHES).absolute(0);
+    counter!(FETCHES).absolute(0);
     describe_counter!(QUERIES, "Queries sent and received, without retries.");
     describe_counter!(RATE_LIMITED, "Local queries refused by the rate limit.");
     describe_counter!(
@@ -58,6 +67,8 @@ pub(super) fn record(notification: &Notification) {
             counter!(PROBES_SHED).absolute(load.shed);
             gauge!(PROBE_BACKOFF).set(load.backoff);
         }
+        Notification::MetadataPatched => counter!(PATCHES).increment(1),
+        Notification::MetadataFetched => counter!(FETCHES).increment(1),
         Notification::QueryStarted(Ok(_)) => counter!(QUERIES, "direction" => "sent").increment(1),
         Notification::QueryStarted(Err(QueryError::RateLimited)) => {
             counter!(RATE_LIMITED).increment(1)

@@ -1,0 +1,258 @@
+//! The cost and latency of changes to members with many instances and tags.
+
+use std::time::Duration;
+
+use rumord::member::{Health, Lease, ServiceChange, ServiceInstance, Tags, keyed_hash};
+use rumord::protocol::{Command, Direction, MetadataChange, Notification, Rejection, Transport};
+use rumord_sim::{Carried, Link, ProcessId, World};
+
+use crate::support::{quiet_cluster, seconds, sent};
+
+fn id(number: u16) -> String {
+    format!("web{number}-{:016x}", keyed_hash(number.into(), b"task"))
+}
+
+fn register(number: u16) -> ServiceChange {
+    let instance = ServiceInstance::new(format!("web{number}"), 20_000 + number)
+        .with_id(id(number))
+        .with_tag("traefik.enable=true")
+        .with_tag(format!(
+            "traefik.http.routers.web{number}.rule=Host(`{}`)",
+            id(number)
+        ));
+    ServiceChange::Put(instance.with_health(Health::Passing, ""))
+}
+
+fn report(number: u16, status: Health) -> ServiceChange {
+    ServiceChange::SetHealth {
+        id: id(number),
+        status,
+        output: "connection refused".into(),
+    }
+}
+
+/// A cluster in which one member has many instances.
+struct Fleet {
+    world: World,
+    nodes: Vec<ProcessId>,
+    owner: ProcessId,
+}
+
+impl Fleet {
+    fn new(seed: u64, members: usize, instances: u16) -> Self {
+        let (mut world, nodes) = quiet_cluster(seed, members);
+        let (owner, changes) = (nodes[0], Vec::from_iter((0..instances).map(register)));
+        world.command(owner, Command::ChangeServices(&changes));
+        world.run_for(seconds(5.0));
+        world.take_notifications();
+        assert!(world.everyone_reads(owner));
+        Fleet {
+            world,
+            nodes,
+            owner,
+        }
+    }
+
+    fn change(&mut self, change: ServiceChange) {
+        self.world
+            .command(self.owner, Command::ChangeServices(&[change]));
+    }
+
+    #[track_caller]
+    fn assert_known_within(&mut self, bound: f64) {
+        let known = |world: &World| world.everyone_reads(self.owner);
+        let after = self.world.run_until(seconds(bound), known);
+        assert!(after.is_some(), "the change took over {bound} s");
+    }
+
+    /// The patches applied and the fetches completed since the last call.
+    fn transfers(&mut self) -> [usize; 2] {
+        let all = self.world.take_notifications();
+        [Notification::MetadataPatched, Notification::MetadataFetched]
+            .map(|kind| all.iter().filter(|(_, it)| *it == kind).count())
+    }
+
+    /// The datagrams, and the bytes over UDP and TCP, that all members have sent after 5 s more.
+    fn traffic(mut self) -> (u64, u64) {
+        self.world.run_for(seconds(5.0));
+        assert!(self.world.everyone_reads(self.owner));
+        let (datagrams, bytes) = sent(&self.world);
+        let streams = (Direction::Sent, Transport::Stream);
+        (
+            datagrams,
+            bytes + self.world.total(|it| it.bytes.get(streams)),
+        )
+    }
+}
+
+#[test]
+fn the_cost_of_a_change_does_not_grow_with_other_instances_and_tags() {
+    const MEMBERS: u64 = 30;
+    let tags = |instances: u16, zone: &str| {
+        let mut tags: Tags = (0..instances / 2)
+            .map(|n| (format!("t{n}"), id(n)))
+            .collect();
+        tags.insert("t3".into(), zone.into());
+        MetadataChange::Tags(tags)
+    };
+    let prepared = |instances| {
+        let mut fleet = Fleet::new(1, MEMBERS as usize, instances);
+        fleet.world.describe(fleet.owner, &tags(instances, "a"));
+        fleet.change(report(2, Health::Critical));
+        fleet.world.run_for(seconds(15.0));
+        fleet
+    };
+    for kind in ["failure", "recovery", "tag"] {
+        let [few, many] = [10, 300].map(|instances| {
+            let mut fleet = prepared(instances);
+            match kind {
+                "failure" => fleet.change(report(1, Health::Critical)),
+                "recovery" => fleet.change(report(2, Health::Passing)),
+                _ => fleet.world.describe(fleet.owner, &tags(instances, "b")),
+            }
+            let (busy, idle) = (fleet.traffic(), prepared(instances).traffic());
+            assert!(busy.0 - idle.0 <= 3 * MEMBERS, "{kind}: {busy:?}, {idle:?}");
+            (busy.1 - idle.1) / MEMBERS
+        });
+        println!("{kind}: {few} and {many} bytes per member at 10 and 300 instances");
+        // Each of the two copies may need two more edits of seven bytes, and three longer length
+        // prefixes. One byte per instance would add 580.
+        assert!(many <= few + 2 * (2 * 7 + 3 * 2) && many < 500, "{kind}");
+    }
+}
+
+#[test]
+fn single_changes_need_no_tcp() {
+    let mut fleet = Fleet::new(2, 40, 50);
+    for &node in &fleet.nodes {
+        fleet.world.mute(node, Carried::Streams);
+    }
+    for change in [
+        register(50),
+        report(7, Health::Warning),
+        ServiceChange::Remove(id(3)),
+    ] {
+        fleet.change(change);
+        fleet.assert_known_within(0.01);
+        assert_eq!(fleet.transfers(), [39, 0]);
+        fleet.world.run_for(seconds(1.0));
+    }
+}
+
+#[test]
+fn a_burst_of_registrations_is_sent_as_its_first_and_the_rest() {
+    let mut fleet = Fleet::new(3, 40, 10);
+    for number in 10..60 {
+        fleet.change(register(number));
+        fleet.world.run_for(seconds(0.015));
+    }
+    fleet.assert_known_within(0.25);
+    assert_eq!(fleet.transfers(), [39, 39]);
+}
+
+#[test]
+fn endless_registrations_are_released_periodically() {
+    let mut fleet = Fleet::new(4, 5, 10);
+    let name = fleet.world.process(fleet.owner).name.clone();
+    for number in 10..100 {
+        fleet.change(register(number));
+        fleet.world.run_for(seconds(0.1));
+        let record = fleet.world.process(fleet.nodes[1]).node.record_of(&name);
+        let set = record.unwrap().current_metadata().unwrap().service_set();
+        assert!(set.instances().len() + 21 > number.into(), "at {number}");
+    }
+}
+
+#[test]
+fn nothing_that_drains_traffic_waits_for_a_burst() {
+    let moved = ServiceInstance::new("web1", 81).with_id(id(1));
+    for change in [
+        report(1, Health::Critical),
+        ServiceChange::Remove(id(1)),
+        ServiceChange::Put(moved),
+    ] {
+        let mut fleet = Fleet::new(5, 20, 10);
+        (10..40).for_each(|number| fleet.change(register(number)));
+        fleet.change(change);
+        fleet.assert_known_within(0.03);
+    }
+}
+
+#[test]
+fn reordered_changes_need_no_fetch() {
+    let mut fleet = Fleet::new(6, 40, 50);
+    fleet.world.set_usual_link(Link {
+        reordered: 0.3,
+        reordered_by: Duration::from_millis(30),
+        duplicated: 0.1,
+        ..Link::LAN
+    });
+    for number in 0..50 {
+        fleet.change(report(number, Health::Critical));
+        fleet.world.run_for(seconds(0.02));
+    }
+    fleet.assert_known_within(0.5);
+    let [patches, fetches] = fleet.transfers();
+    assert!(patches <= 39 * 15, "{patches} patches for 50 changes");
+    assert_eq!(fetches, 0);
+    assert_eq!(
+        fleet.world.total(|it| it.rejected.get(Rejection::Metadata)),
+        0
+    );
+}
+
+#[test]
+fn a_change_passes_members_that_have_crashed_unnoticed() {
+    for seed in 1..=10 {
+        let mut fleet = Fleet::new(seed, 100, 10);
+        for &node in fleet.nodes[1..].iter().skip(seed as usize).step_by(5) {
+            fleet.world.crash(node);
+        }
+        fleet.change(report(1, Health::Critical));
+        fleet.assert_known_within(1.0);
+    }
+}
+
+#[test]
+fn a_member_that_missed_versions_catches_up() {
+    let mut fleet = Fleet::new(7, 20, 50);
+    let deaf = fleet.world.deafen(fleet.nodes[5], Carried::Everything);
+    for number in 0..6 {
+        fleet.change(report(number, Health::Critical));
+        fleet.world.run_for(seconds(0.1));
+    }
+    fleet.world.lift(deaf);
+    fleet.change(report(6, Health::Critical));
+    fleet.assert_known_within(0.03);
+    assert!(fleet.transfers()[1] >= 1);
+}
+
+#[test]
+fn a_patch_neither_extends_nor_ends_a_maintenance_window() {
+    let mut fleet = Fleet::new(8, 5, 10);
+    let lease = Lease {
+        length: seconds(20.0),
+        reason: String::new(),
+    };
+    fleet
+        .world
+        .describe(fleet.owner, &MetadataChange::BeginMaintenance(lease));
+    fleet.world.run_for(seconds(5.0));
+    let end = |fleet: &Fleet| {
+        let (observer, owner) = (
+            fleet.world.process(fleet.nodes[1]),
+            fleet.world.process(fleet.owner),
+        );
+        let now = observer.clock.local(fleet.world.now());
+        observer
+            .node
+            .member(owner.name.hash(), now)
+            .unwrap()
+            .maintenance_ends
+            .unwrap()
+    };
+    let before = end(&fleet);
+    fleet.change(report(1, Health::Critical));
+    fleet.assert_known_within(0.01);
+    assert_eq!((end(&fleet), fleet.transfers()[0]), (before, 4));
+}

@@ -1,0 +1,131 @@
+//! Combines bursts of local metadata changes, because every version costs every member work.
+//!
+//! The local table always has the latest version. While that is withheld, peers get the last
+//! released one on every path, so that a fetch or a sync cannot start spreading it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Disseminator;
+use super::queue::{Form, Urgency};
+use crate::member::Metadata;
+use crate::protocol::common::TokenBucket;
+use crate::protocol::config::Spreading;
+use crate::protocol::context::{Context, Life};
+use crate::time::Instant;
+use crate::wire::Patch;
+
+/// The versions released per second, and their burst.
+const RELEASE_RATE: u32 = 10;
+const RELEASE_BURST: u32 = 3;
+/// The pause that ends a burst of registrations.
+const LULL: Duration = Duration::from_millis(200);
+/// The maximum delay of a registration during a burst.
+const DELAY_MAX: Duration = Duration::from_secs(2);
+/// A patch includes the previous one if it follows within this time, since it may overtake it.
+const CHAIN_WINDOW: Duration = Duration::from_millis(500);
+
+/// How soon peers need a change of the local metadata.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Pace {
+    /// The change affects failure detection. It is pushed at once, with full redundancy.
+    Immediate,
+    /// The change is sent at once, up to the release rate.
+    Prompt,
+    /// The change only adds capacity. It waits for the end of a burst, unless it is the first.
+    Batched,
+}
+
+/// Decides when the local metadata is released.
+#[derive(Clone, Debug)]
+pub struct Coalescer {
+    budget: TokenBucket,
+    /// The latest time to release the withheld changes, if there are any.
+    deadline: Option<Instant>,
+    /// The time at which the current burst of registrations ends.
+    lull_at: Instant,
+    /// The patch that leads to the released version, and its time.
+    last_patch: Option<(Instant, Arc<Patch>)>,
+}
+
+impl Coalescer {
+    pub fn new(now: Instant) -> Self {
+        Coalescer {
+            budget: TokenBucket::new(RELEASE_RATE, RELEASE_BURST, now),
+            deadline: None,
+            lull_at: now,
+            last_patch: None,
+        }
+    }
+
+    pub fn next_release(&self, cx: &Context) -> Option<Instant> {
+        let due = self.deadline?.min(self.lull_at);
+        Some(due.max(cx.now + self.budget.wait(cx.now)))
+    }
+
+    fn withhold(&mut self, now: Instant, pace: Pace) {
+        let mut deadline = now;
+        if pace == Pace::Batched && std::mem::replace(&mut self.lull_at, now + LULL) > now {
+            deadline = now + DELAY_MAX;
+        }
+        self.deadline = Some(self.deadline.map_or(deadline, |it| it.min(deadline)));
+    }
+
+    /// Records a release and returns its patch.
+    fn release(&mut self, now: Instant, base: &Metadata, next: &Metadata) -> Option<Arc<Patch>> {
+        self.deadline = None;
+        self.budget.take(now, 1);
+        let last = self.last_patch.take();
+        let patch = Patch::between(base, next)?;
+        let patch = Arc::new(match last {
+            Some((at, last)) if now.since(at) < CHAIN_WINDOW => patch.after(&last),
+            _ => patch,
+        });
+        self.last_patch = Some((now, Arc::clone(&patch)));
+        Some(patch)
+    }
+}
+
+impl Disseminator {
+    /// Spreads the local metadata, which has just replaced `previous`. Metadata that fits into a
+    /// datagram is pushed whole.
+    pub fn publish_local(&mut self, cx: &mut Context, previous: Arc<Metadata>, pace: Pace) {
+        if pace == Pace::Immediate
+            || cx.own_metadata().is_none_or(|own| !own.is_large())
+            || cx.life != Life::Ready
+            || cx.table.active().is_empty()
+            || cx.config.spreading == Spreading::Infection
+        {
+            return self.push_local(cx);
+        }
+        cx.released.get_or_insert(previous);
+        self.coalescer.withhold(cx.now, pace);
+    }
+
+    /// Pushes any withheld changes at once.
+    pub fn flush_local(&mut self, cx: &mut Context) {
+        if cx.released.is_some() {
+            self.push_local(cx);
+        }
+    }
+
+    fn push_local(&mut self, cx: &mut Context) {
+        cx.released = None;
+        (self.coalescer.deadline, self.coalescer.last_patch) = (None, None);
+        self.publish(cx, cx.local.hash, Form::Record, Urgency::Normal);
+    }
+
+    /// Broadcasts the withheld changes as one.
+    pub(super) fn release_local(&mut self, cx: &mut Context) {
+        let (base, own) = (cx.released.take(), cx.local.hash);
+        if let Some(base) = base
+            && let Some(next) = cx.metadata_of(own, (base.generation, base.node_id))
+        {
+            let patch = self.coalescer.release(cx.now, &base, next);
+            self.broadcast(cx, cx.metadata_digest(own, next), patch);
+        } else {
+            // The node has taken a new generation meanwhile.
+            self.push_local(cx);
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! Broadcasts routine changes of large metadata with two copies per member instead of ten.
+//!
+//! The owner splits the hash ring into segments and sends the announcement to the first member of
+//! each, with the number of successors that it must inform in the same way. A member forwards once
+//! it has the metadata, so children that need to fetch it can ask their parent.
+//!
+//! A lost datagram or a dead member leaves a hole. Every member therefore repeats its recent changes
+//! in one batch to the member opposite on the ring, which is in another branch. A member that
+//! learns of a change outside the tree pushes it like any other update, and that fills the hole.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Disseminator;
+use super::payload::Payload;
+use super::queue::Form;
+use crate::member::{NameHash, Status};
+use crate::protocol::common::TokenBucket;
+use crate::protocol::context::{Context, Instance, Timer};
+use crate::time::Instant;
+use crate::wire::{Announcement, Attachment, MetadataDigest, Patch};
+
+/// The number of children of a member.
+const FANOUT: usize = 8;
+/// The maximum number of changes sent before the byte budget is checked again.
+const BATCH_MAX: usize = 16;
+/// The probe miss rate from which repeats are sent sooner, and to two ring successors as well.
+const LOSSY: f64 = 0.06;
+/// The time for which a broadcast and its patch are kept.
+const RETENTION: Duration = Duration::from_secs(10);
+
+/// This node's part in a broadcast.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Role {
+    /// The announcement has arrived only outside the tree.
+    Bystander,
+    /// This many successors are waiting until this node has the metadata.
+    Fetching(u32),
+    /// This many successors are waiting until the byte budget allows sending.
+    Forwarding(u32),
+    Done,
+}
+
+/// The latest announced version of one member's metadata.
+#[derive(Clone, Debug)]
+struct Broadcast {
+    instance: Instance,
+    digest: MetadataDigest,
+    patch: Option<Arc<Patch>>,
+    role: Role,
+    since: Instant,
+}
+
+/// The recent broadcasts. Each collection has at most one entry per member.
+#[derive(Clone, Debug)]
+pub struct Tree {
+    /// Separate from the budget of pushes, so that neither can delay the other.
+    budget: TokenBucket,
+    broadcasts: BTreeMap<NameHash, Broadcast>,
+    forwards: VecDeque<NameHash>,
+    /// Each with the time at which it was forwarded, oldest first.
+    repeats: VecDeque<(Instant, NameHash)>,
+}
+
+impl Tree {
+    pub fn new(cx: &Context) -> Self {
+        Tree {
+            budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
+            broadcasts: BTreeMap::new(),
+            forwards: VecDeque::new(),
+            repeats: VecDeque::new(),
+        }
+    }
+
+    /// The patch that leads to the announced version.
+    pub fn patch(&self, announcement: &Announcement) -> Option<Arc<Patch>> {
+        let broadcast = self.broadcasts.get(&announcement.name.hash())?;
+        let announced = (announcement.standing.instance(), announcement.digest);
+        let patch = broadcast.patch.clone();
+        patch.filter(|_| (broadcast.instance, broadcast.digest) == announced)
+    }
+
+    /// The number of changes that remain to be forwarded or repeated.
+    pub fn len(&self) -> usize {
+        self.forwards.len() + self.repeats.len()
+    }
+
+    fn next_due(&self, cx: &Context) -> Option<Instant> {
+        if !self.forwards.is_empty() {
+            return Some(cx.now);
+        }
+        let &(oldest, _) = self.repeats.front()?;
+        // The oldest waits longer than it must, so that later changes share its datagram.
+        Some(oldest + 3 * repeat_gap(cx))
+    }
+}
+
+impl Disseminator {
+    /// Records what arrived with an announcement. Call this before merging it.
+    pub fn on_attachment(&mut self, cx: &Context, announced: &Announcement, with: Attachment) {
+        let (member, instance) = (announced.name.hash(), announced.standing.instance());
+        let Some(held) = cx.metadata_of(member, instance) else {
+            return;
+        };
+        if member == cx.local.hash {
+            return;
+        }
+        let (digest, known) = (announced.digest, self.tree.broadcasts.get(&member));
+        let is_later =
+            |it: &Broadcast| (it.instance, it.digest.version) < (instance, digest.version);
+        if held.version < digest.version && known.is_none_or(is_later) {
+            self.begin_broadcast(cx, member, instance, digest);
+        }
+        self.join_broadcast(cx, member, digest, with);
+    }
+
+    /// Sends the local metadata, which has this `digest`, to all members.
+    pub(super) fn broadcast(
+        &mut self,
+        cx: &Context,
+        digest: MetadataDigest,
+        patch: Option<Arc<Patch>>,
+    ) {
+        let span = Some(cx.table.active().len() as u32);
+        self.begin_broadcast(cx, cx.local.hash, cx.own_standing().instance(), digest);
+        self.join_broadcast(cx, cx.local.hash, digest, Attachment { span, patch });
+    }
+
+    fn begin_broadcast(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        instance: Instance,
+        digest: MetadataDigest,
+    ) {
+        let broadcast = Broadcast {
+            instance,
+            digest,
+            patch: None,
+            role: Role::Bystander,
+            since: cx.now,
+        };
+        self.tree.broadcasts.insert(member, broadcast);
+    }
+
+    /// Accepts one position in the tree per version, so a replayed datagram causes no traffic.
+    fn join_broadcast(
+        &mut self,
+        cx: &Context,
+        member: NameHash,
+        digest: MetadataDigest,
+        with: Attachment,
+    ) {
+        let broadcast = self.tree.broadcasts.get_mut(&member);
+        let Some(broadcast) = broadcast.filter(|it| it.digest == digest) else {
+            return;
+        };
+        broadcast.patch = broadcast.patch.take().or(with.patch);
+        if let (Role::Bystander, Some(span)) = (broadcast.role, with.span) {
+            broadcast.role = Role::Fetching(span);
+            self.continue_broadcast(cx, member);
+        }
+    }
+
+    /// Call this when metadata of `member` was announced or merged. Returns whether the tree
+    /// spreads its latest version; otherwise the caller must publish it.
+    pub fn continue_broadcast(&mut self, cx: &Context, member: NameHash) -> bool {
+        let Some(broadcast) = self.tree.broadcasts.get_mut(&member) else {
+            return false;
+        };
+        let Some(held) = cx.metadata_of(member, broadcast.instance) else {
+            return false;
+        };
+        let wanted = cx.announced.wanted(member);
+        let latest = wanted.map_or(held.version, |(_, digest)| digest.version);
+        if broadcast.role == Role::Bystander || latest != broadcast.digest.version {
+            return false;
+        }
+        // A copy that overtook the tree would make its receiver push the change.
+        self.queue.forget_recent(member);
+        if let (Role::Fetching(span), true) = (broadcast.role, held.version == latest) {
+            broadcast.role = Role::Forwarding(span);
+            if !self.tree.forwards.contains(&member) {
+                self.tree.forwards.push_back(member);
+            }
+        }
+        true
+    }
+
+    /// Drops old broadcasts.
+    pub fn expire_broadcasts(&mut self, cx: &Context) {
+        let broadcasts = &mut self.tree.broadcasts;
+        broadcasts.retain(|_, broadcast| cx.now.since(broadcast.since) < RETENTION);
+    }
+
+    /// Sends whatever is due, and sets the timer for the rest.
+    pub fn run_broadcasts(&mut self, cx: &mut Context) {
+        loop {
+            let release = self.coalescer.next_release(cx);
+            let Some(due) = release.into_iter().chain(self.tree.next_due(cx)).min() else {
+                return;
+            };
+            let wait = due.since(cx.now).max(self.tree.budget.wait(cx.now));
+            if !wait.is_zero() {
+                return cx.timers.set(Timer::Broadcast, cx.now, wait);
+            }
+            if release.is_some_and(|at| at <= cx.now) {
+                self.release_local(cx);
+            }
+            if self.tree.forwards.is_empty() {
+                self.repeat(cx);
+            } else {
+                self.forward(cx);
+            }
+        }
+    }
+
+    fn forward(&mut self, cx: &mut Context) {
+        let mut batches = BTreeMap::<_, Vec<_>>::new();
+        let count = self.tree.forwards.len().min(BATCH_MAX);
+        for member in self.tree.forwards.drain(..count).collect::<Vec<_>>() {
+            if let Some(broadcast) = self.tree.broadcasts.get_mut(&member)
+                && let Role::Forwarding(span) = broadcast.role
+            {
+                broadcast.role = Role::Done;
+                for (child, span) in children(cx, span as usize) {
+                    batches.entry(child).or_default().push((member, Some(span)));
+                }
+                if self.tree.repeats.iter().all(|&(_, it)| it != member) {
+                    self.tree.repeats.push_back((cx.now, member));
+                }
+            }
+        }
+        for (child, batch) in batches {
+            self.send_batch(cx, child, &batch);
+        }
+    }
+
+    /// Repeats the changes that have had time to pass through the tree.
+    fn repeat(&mut self, cx: &mut Context) {
+        let repeats = &mut self.tree.repeats;
+        let count = repeats.partition_point(|&(at, _)| at + repeat_gap(cx) <= cx.now);
+        let due = repeats.drain(..count.min(BATCH_MAX));
+        let batch: Vec<_> = due.map(|(_, member)| (member, None)).collect();
+        for &(member, _) in &batch {
+            self.queue.note_recent(member);
+        }
+        let mut positions = BTreeSet::from([cx.table.active().len() / 2]);
+        if is_lossy(cx) {
+            positions.extend([0, 1]);
+        }
+        for position in positions {
+            if let Some(peer) = successor(cx, position) {
+                self.send_batch(cx, peer, &batch);
+            }
+        }
+    }
+
+    /// Sends the records of some members, with their spans, in as few datagrams as possible.
+    fn send_batch(&mut self, cx: &mut Context, peer: NameHash, batch: &[(NameHash, Option<u32>)]) {
+        let Some(to) = cx.address_of(peer).filter(|_| !cx.is_silent()) else {
+            return;
+        };
+        let mut batch = batch.iter().peekable();
+        while let Some(&(member, span)) = batch.next() {
+            let mut payload = Payload::new(cx.datagram_budget());
+            let mut put = |member, span| self.put(cx, &mut payload, member, Form::Record, span);
+            put(member, span);
+            while batch
+                .next_if(|&&(member, span)| put(member, span))
+                .is_some()
+            {}
+            if let Some(message) = payload.into_push(cx) {
+                let bytes = cx.send_measured(to, &message);
+                self.tree.budget.take(cx.now, bytes);
+            }
+        }
+    }
+}
+
+fn is_lossy(cx: &Context) -> bool {
+    cx.loss.share() >= LOSSY
+}
+
+/// The minimum time between forwarding a change and repeating it.
+fn repeat_gap(cx: &Context) -> Duration {
+    let gap = cx.config.push_gap * cx.backoff.factor();
+    if is_lossy(cx) { gap / 4 } else { gap }
+}
+
+/// The active member that follows this node on the ring after `skipped` others.
+fn successor(cx: &Context, skipped: usize) -> Option<NameHash> {
+    let ring = cx.table.active();
+    let position = cx.table.ring_after(cx.local.hash) + skipped;
+    Some(ring[position.checked_rem(ring.len())?])
+}
+
+/// Divides the next `span` members among children, and returns those with their own spans. A
+/// member that may be down becomes a leaf.
+fn children(cx: &Context, span: usize) -> Vec<(NameHash, u32)> {
+    let span = span.min(cx.table.active().len());
+    let mut children = Vec::new();
+    for segment in 0..FANOUT {
+        let (start, end) = (span * segment / FANOUT, span * (segment + 1) / FANOUT);
+        for (skipped, child) in (start..end).filter_map(|at| Some((at, successor(cx, at)?))) {
+            let status = cx.table.get(child).map(|it| it.record.standing.status);
+            if status == Some(Status::Alive) && !cx.in_maintenance(child) {
+                children.push((child, (end - skipped - 1) as u32));
+                break;
+            }
+            children.push((child, 0));
+        }
+    }
+    children
+}

@@ -1,0 +1,76 @@
+//! Applies the patches that accompany announcements.
+
+use crate::member::Record;
+use crate::protocol::command::Notification;
+use crate::protocol::common::TokenBucket;
+use crate::protocol::context::Context;
+use crate::protocol::stats::Rejection;
+use crate::wire::{Announcement, Attachment, Attachments, Extension, Gossip, RecordUpdate};
+
+/// The faulty patches tried per second. Finding the fault can take milliseconds.
+pub const FAULTY_PATCHES_PER_SECOND: u32 = 10;
+
+/// The attachments in a message. Malformed ones are counted, and leave plain announcements.
+pub fn attachments(cx: &mut Context, message: &Gossip) -> Attachments {
+    let decoded = message.extensions.iter().find_map(Extension::as_patches);
+    if let Some(Err(_)) = decoded {
+        cx.reject(Rejection::Malformed);
+    }
+    decoded.and_then(Result::ok).unwrap_or_default()
+}
+
+/// Builds announced metadata from the version in the table.
+#[derive(Clone, Debug)]
+pub struct Patcher {
+    fault_budget: TokenBucket,
+}
+
+impl Patcher {
+    /// Creates a patcher with a full budget.
+    pub fn new(cx: &Context) -> Self {
+        let rate = FAULTY_PATCHES_PER_SECOND;
+        Patcher {
+            fault_budget: TokenBucket::new(rate, rate, cx.now),
+        }
+    }
+
+    /// The announced record, if it is new and the attached patch produces it. A faulty patch is
+    /// counted and removed, so that it is not forwarded.
+    pub fn apply(
+        &mut self,
+        cx: &mut Context,
+        announced: &Announcement,
+        attachment: &mut Attachment,
+    ) -> Option<RecordUpdate> {
+        let (member, patch) = (announced.name.hash(), attachment.patch.as_ref()?);
+        let base = cx.metadata_of(member, announced.standing.instance())?;
+        if member == cx.local.hash
+            || base.version >= announced.digest.version
+            || !patch.applies_to(base.version)
+            || !self.fault_budget.wait(cx.now).is_zero()
+        {
+            return None;
+        }
+        // Patches leave the lease alone, because they do not carry its remaining time.
+        let patched = patch.apply(base, announced.digest);
+        let patched = patched.filter(|it| it.maintenance == base.maintenance && it.check().is_ok());
+        let Some(metadata) = patched else {
+            attachment.patch = None;
+            self.fault_budget.take(cx.now, 1);
+            cx.reject(Rejection::Metadata);
+            return None;
+        };
+        cx.notify(Notification::MetadataPatched);
+        let record = Record {
+            name: announced.name.clone(),
+            standing: announced.standing,
+            metadata: Some(metadata.into()),
+        };
+        Some(RecordUpdate {
+            record: record.into(),
+            version: announced.version,
+            age: announced.age,
+            lease_left: cx.lease_left(member),
+        })
+    }
+}

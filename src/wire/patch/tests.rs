@@ -1,0 +1,131 @@
+//! Making, chaining and applying patches.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::member::{Health, ServiceInstance, ServiceSet, Tags, initial_metadata, keyed_hash};
+use crate::wire::metadata_digest;
+
+/// Metadata with `count` instances, of which those in `failing` are critical.
+fn services(version: u32, count: u16, failing: &[u16]) -> Metadata {
+    let instance = |n: u16| {
+        let failed = failing.contains(&n);
+        let health = if failed {
+            Health::Critical
+        } else {
+            Health::Passing
+        };
+        ServiceInstance::new(format!("web{n}"), 1000 + n)
+            .with_id(format!("{:016x}", keyed_hash(n.into(), b"id")))
+            .with_tag(format!("host=web{n}.example.com"))
+            .with_health(health, "connection refused")
+    };
+    let set = ServiceSet::new((0..count).map(instance).collect(), Vec::new());
+    Metadata {
+        version,
+        ..initial_metadata(&Tags::new(), &set).unwrap()
+    }
+}
+
+fn tagged(version: u32, value: &str) -> Metadata {
+    Metadata {
+        tags: Tags::from([("zone".into(), value.into())]),
+        ..services(version, 0, &[])
+    }
+}
+
+#[test]
+fn an_attachment_has_a_fixed_layout() {
+    let patch = Patch::between(&tagged(6, "a"), &tagged(7, "b")).map(Arc::new);
+    let attachments = vec![(
+        2,
+        Attachment {
+            span: Some(9),
+            patch,
+        },
+    )]
+    .into();
+    let extension = Extension::patches(&attachments);
+    let (entry, step) = ([1, 2, 1, 9, 1], [0, 1, 6, 2]);
+    let (copy, rest) = (
+        [1, 7, 0, 0, 1, 0, 0, 13],
+        [5, b'b', 0, 1, 2, 0, 0, 0, 0, 0, 0, 0],
+    );
+    assert_eq!(extension.tag, 19);
+    assert_eq!(*extension.bytes, [&entry[..], &step, &copy, &rest].concat());
+    assert_eq!(extension.as_patches(), Some(Ok(attachments)));
+}
+
+#[test]
+fn one_change_makes_a_small_patch_at_any_size() {
+    for count in [10, 300, 1000] {
+        let failing: Vec<u16> = (0..count).step_by(7).collect();
+        let base = services(1, count, &failing);
+        for target in [
+            services(2, count, &[&failing[..], &[5]].concat()),
+            services(2, count, &failing[1..]),
+            services(2, count + 1, &failing),
+            services(2, count - 1, &failing),
+        ] {
+            let patch = Patch::between(&base, &target).unwrap();
+            assert!(codec::encoded_bytes(&patch) < 200, "{count}: {patch:?}");
+            assert_eq!(patch.apply(&base, metadata_digest(&target)), Some(target));
+        }
+    }
+}
+
+#[test]
+fn a_large_change_makes_no_patch() {
+    let (base, target) = (services(1, 10, &[]), services(2, 100, &[]));
+    assert_eq!(Patch::between(&base, &target), None);
+}
+
+#[test]
+fn a_chain_starts_from_each_of_the_last_versions() {
+    let versions: Vec<_> = (0..7).map(|n| services(n.into(), 10, &[n])).collect();
+    let patches = versions
+        .windows(2)
+        .map(|pair| Patch::between(&pair[0], &pair[1]).unwrap());
+    let chain = patches
+        .reduce(|earlier, next| next.after(&earlier))
+        .unwrap();
+    let (last, bases) = versions.split_last().unwrap();
+    for base in bases {
+        let expected = (base.version >= 2).then(|| last.clone());
+        assert_eq!(chain.applies_to(base.version), expected.is_some());
+        assert_eq!(chain.apply(base, metadata_digest(last)), expected);
+    }
+}
+
+#[test]
+fn a_result_beyond_the_limit_is_refused() {
+    let edits = edits::diff(&[7; 100], &[7; 1000]).unwrap();
+    assert!(edits::apply(&[7; 100], &edits, 1000).is_some());
+    assert_eq!(edits::apply(&[7; 100], &edits, 999), None);
+}
+
+proptest! {
+    #[test]
+    fn edits_rebuild_the_target(
+        base in prop::collection::vec(0..3u8, 0..600),
+        target in prop::collection::vec(0..3u8, 0..600),
+    ) {
+        let edits = edits::diff(&base, &target).unwrap();
+        prop_assert_eq!(edits::apply(&base, &edits, RESULT_BYTES_MAX), Some(target));
+    }
+
+    #[test]
+    fn a_damaged_patch_gives_the_announced_metadata_or_nothing(
+        count in 3..6u16,
+        position: prop::sample::Index,
+        byte: u8,
+    ) {
+        let (base, target) = (services(1, 4, &[]), services(2, count, &[1]));
+        let mut bytes = Vec::new();
+        codec::encode_into(&Patch::between(&base, &target).unwrap(), &mut bytes);
+        *position.get_mut(&mut bytes) = byte;
+        let patch = codec::decode::<Patch>(&bytes, Carrier::Datagram).ok();
+        let result = patch.and_then(|patch| patch.apply(&base, metadata_digest(&target)));
+        prop_assert!(result.is_none_or(|result| result == target));
+    }
+}
