@@ -8,12 +8,16 @@
 
 pub(crate) mod catalog;
 #[cfg(feature = "daemon")]
+mod commit;
+#[cfg(feature = "daemon")]
 mod damping;
 #[cfg(feature = "daemon")]
 mod definition;
 mod directory;
 #[cfg(feature = "daemon")]
 mod error;
+#[cfg(feature = "daemon")]
+mod files;
 #[cfg(feature = "daemon")]
 mod registry;
 #[cfg(feature = "daemon")]
@@ -22,6 +26,8 @@ mod saved;
 mod scheduler;
 #[cfg(feature = "daemon")]
 mod state;
+#[cfg(all(test, feature = "daemon"))]
+mod tests;
 
 pub(crate) use self::directory::{Directory, View, Views};
 #[cfg(feature = "daemon")]

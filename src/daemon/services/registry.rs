@@ -1,20 +1,21 @@
 //! The registry of this node's service instances and checks.
 //!
-//! A registration is applied to a copy of the state, published and saved, and takes effect only if
-//! all three succeed. A check result cannot be refused, so it is published even if the disk is full.
+//! A registration is applied, published and saved, and is reverted unless all three succeed. A check
+//! result cannot be refused, so it is published even if the disk is full.
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::pin::Pin;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Notify, oneshot};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::commit::{Committer, Edit, Publication};
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
-use super::saved::{self, Saved};
+use super::files::Files;
 use super::state::{Origin, Output, State};
 use crate::daemon::checks::{Check, Outcome};
 use crate::member::{self, Attribute, Metadata, ServiceChange, ServiceSet, Tags};
@@ -22,27 +23,16 @@ use crate::node::{Described, Expected, RegisterError, Stopped};
 
 /// The delay before a TTL renewal is saved, which batches the writes.
 const RENEWAL_SAVE_DELAY: Duration = Duration::from_secs(1);
-const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
-
-type Publication = Pin<Box<dyn Future<Output = Result<Described, RegisterError>> + Send>>;
+/// Timeout for the final write at shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to the registry. Checks run while [`run_checks`](Self::run_checks) is polled.
 #[derive(Clone)]
 pub(crate) struct Registry {
-    pub(super) inner: Arc<Mutex<Inner>>,
+    pub(super) committer: Arc<Committer>,
+    is_persistent: bool,
     /// Tells the scheduler that checks or deadlines have changed.
     pub(super) changed: Arc<Notify>,
-}
-
-pub(super) struct Inner {
-    pub(super) state: State,
-    /// Applies changes to the node's metadata.
-    publish: Box<dyn Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync>,
-    published: ServiceSet,
-    path: Option<PathBuf>,
-    saved: Saved,
-    /// The time at which unsaved state is written.
-    pub(super) save_at: Option<Instant>,
 }
 
 /// The options of [`Registry::register`].
@@ -57,8 +47,7 @@ pub(crate) struct Registration {
 #[derive(Default)]
 pub(crate) struct Restored {
     state: State,
-    path: Option<PathBuf>,
-    saved: Saved,
+    files: Option<Files>,
 }
 
 impl Restored {
@@ -69,24 +58,18 @@ impl Restored {
         definitions: &Definitions,
         data_dir: Option<&Path>,
     ) -> io::Result<(Self, Metadata)> {
-        let mut state = State {
-            configured_tags: tags.clone(),
-            ..State::default()
-        };
+        let mut state = State::new(tags.clone());
         state
             .configure(&Definitions::default(), definitions)
             .map_err(io::Error::other)?;
-        let path = data_dir.map(|dir| dir.join(saved::FILE_NAME));
-        let saved = path
-            .as_deref()
-            .map(Saved::read)
-            .transpose()?
-            .unwrap_or_default();
-        saved.clone().restore(&mut state);
+        let files = data_dir.map(Files::open).transpose()?;
+        if let Some(files) = &files {
+            files.contents().restore(&mut state);
+        }
         let metadata =
             member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped));
         Ok((
-            Restored { state, path, saved },
+            Restored { state, files },
             metadata.map_err(io::Error::other)?,
         ))
     }
@@ -94,31 +77,25 @@ impl Restored {
 
 impl Registry {
     pub(crate) fn new(
-        Restored { state, path, saved }: Restored,
+        Restored { state, files }: Restored,
         publish: impl Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync + 'static,
     ) -> Self {
-        let inner = Inner {
-            published: state.service_set(Output::Gossiped),
-            publish: Box::new(publish),
-            state,
-            path,
-            saved,
-            save_at: Some(Instant::now()),
-        };
         Registry {
-            inner: Arc::new(Mutex::new(inner)),
+            is_persistent: files.is_some(),
+            committer: Arc::new(Committer::new(state, files, Box::new(publish))),
             changed: Arc::default(),
         }
     }
 
     /// Whether there is a data directory to save registrations in.
     pub(crate) async fn is_persistent(&self) -> bool {
-        self.inner.lock().await.path.is_some()
+        self.is_persistent
     }
 
     /// The local instances and checks, with the full output of each check's latest run.
     pub(crate) async fn local(&self) -> ServiceSet {
-        self.inner.lock().await.state.service_set(Output::Latest)
+        let live = self.committer.live.lock().await;
+        live.state.service_set(Output::Latest)
     }
 
     /// Adds or replaces an instance. Checks that exist already keep their state.
@@ -178,36 +155,45 @@ impl Registry {
         reason: Option<String>,
     ) -> Result<(), RegistryError> {
         self.edit(move |state| {
-            match service {
-                Some(id) => state.instance_mut(&id)?.maintenance = reason,
-                None => state.maintenance = reason,
+            match &service {
+                Some(id) => state.instance_mut(id)?.maintenance.clone_from(&reason),
+                None => state.set_node_maintenance(reason.clone()),
             }
             Ok(())
         })
         .await
     }
 
-    /// Sets the state of a TTL check and restarts its TTL.
+    /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
+    /// before this returns.
     pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
-        let (inner, id) = (Arc::clone(&self.inner), id.to_owned());
-        self.complete(async move {
-            let mut inner = inner.lock().await;
-            let changed = match inner.state.checks.get_mut(&id) {
-                Some(check) if check.is_ttl() => check.record(&id, outcome),
+        let (committer, id) = (Arc::clone(&self.committer), id.to_owned());
+        let task = self.spawn(async move {
+            let mut live = committer.live.lock().await;
+            let changed = match live.state.checks.get(&id) {
+                Some(check) if check.is_ttl() => live.state.record(&id, outcome),
                 Some(_) => return Err(RegistryError::NotTtl(id)),
                 None => return Err(RegistryError::UnknownCheck(id)),
             };
             if changed {
-                inner.publish_state().await?;
-                inner.save_or_retry().await;
+                live.publish(None).await?;
+                drop(live);
+                committer.save().await;
             } else {
-                inner
-                    .save_at
+                live.save_at
                     .get_or_insert(Instant::now() + RENEWAL_SAVE_DELAY);
             }
             Ok(())
-        })
-        .await
+        });
+        task.await.map_err(|_| RegisterError::from(Stopped))?
+    }
+
+    /// Writes the whole state to `services.json`, where earlier releases also find it.
+    pub(crate) async fn flush(&self) {
+        let saved = tokio::time::timeout(FLUSH_TIMEOUT, self.committer.save_whole()).await;
+        if saved.is_err() {
+            tracing::warn!("timed out saving the state of services at shutdown");
+        }
     }
 
     /// Applies the differences between the `old` and `new` settings.
@@ -240,7 +226,7 @@ impl Registry {
             state
                 .tag_overrides
                 .retain(|key, _| state.configured_tags.get(key) == tags.get(key));
-            state.configured_tags = tags;
+            state.configured_tags.clone_from(&tags);
             Ok(())
         })
         .await
@@ -248,7 +234,7 @@ impl Registry {
 
     async fn edit(
         &self,
-        edit: impl FnOnce(&mut State) -> Result<(), RegistryError> + Send + 'static,
+        edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Result<(), RegistryError> {
         self.transact(None, edit).await.map(drop)
     }
@@ -257,102 +243,29 @@ impl Registry {
     async fn transact(
         &self,
         subject: Option<(String, Expected)>,
-        edit: impl FnOnce(&mut State) -> Result<(), RegistryError> + Send + 'static,
+        edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Result<Described, RegistryError> {
-        let inner = Arc::clone(&self.inner);
-        self.complete(async move {
-            let mut inner = inner.lock().await;
-            let mut next = inner.state.clone();
-            edit(&mut next)?;
-            let described = inner
-                .publish(next.service_set(Output::Gossiped), subject)
-                .await?;
-            let saved = Saved::of(&next);
-            if !saved.has_same_registrations(&inner.saved)
-                && let Err(error) = inner.save(saved).await
-            {
-                inner.publish_state().await?;
-                return Err(error);
-            }
-            inner.state = next;
-            Ok(described)
-        })
-        .await
+        let (reply, result) = oneshot::channel();
+        let edit = Edit {
+            subject,
+            apply: Box::new(edit),
+            reply,
+        };
+        let committer = Arc::clone(&self.committer);
+        self.spawn(async move { committer.commit(edit).await });
+        result.await.map_err(|_| RegisterError::from(Stopped))?
     }
 
     /// Runs `work` in its own task, so that a client that disconnects cannot leave it half done.
-    async fn complete<T: Send + 'static>(
+    fn spawn<T: Send + 'static>(
         &self,
-        work: impl Future<Output = Result<T, RegistryError>> + Send + 'static,
-    ) -> Result<T, RegistryError> {
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
         let changed = Arc::clone(&self.changed);
-        let task = tokio::spawn(async move {
+        tokio::spawn(async move {
             let result = work.await;
             changed.notify_one();
             result
-        });
-        task.await.map_err(|_| RegisterError::from(Stopped))?
-    }
-}
-
-impl Inner {
-    pub(super) async fn publish_state(&mut self) -> Result<Described, RegisterError> {
-        self.publish(self.state.service_set(Output::Gossiped), None)
-            .await
-    }
-
-    /// Sends only the differences, which preserves instances that an embedding program registered
-    /// on the node directly.
-    async fn publish(
-        &mut self,
-        set: ServiceSet,
-        subject: Option<(String, Expected)>,
-    ) -> Result<Described, RegisterError> {
-        let (subject, expected) = subject.unzip();
-        let old = &self.published;
-        let removed = old
-            .instances()
-            .iter()
-            .filter(|one| set.instance(&one.id).is_none());
-        let changed = set
-            .instances()
-            .iter()
-            .filter(|one| old.instance(&one.id) != Some(one));
-        let others = removed.chain(changed).map(|one| &one.id);
-        let others = others.filter(|id| {
-            subject
-                .as_ref()
-                .is_none_or(|subject| !subject.eq_ignore_ascii_case(id))
-        });
-        let change = |id: &String| match set.instance(id) {
-            Some(instance) => ServiceChange::Put(instance.clone()),
-            None => ServiceChange::Remove(id.clone()),
-        };
-        let mut changes: Vec<_> = subject.iter().chain(others).map(change).collect();
-        if old.node_checks() != set.node_checks() {
-            changes.push(ServiceChange::NodeChecks(set.node_checks().to_vec()));
-        }
-        let described = (self.publish)(changes, expected.unwrap_or(Expected::Any)).await?;
-        self.published = set;
-        Ok(described)
-    }
-
-    async fn save(&mut self, saved: Saved) -> Result<(), RegistryError> {
-        if let Some(path) = self.path.clone()
-            && saved != self.saved
-        {
-            let written = saved.write(&path).await;
-            written.map_err(|source| RegistryError::Save { path, source })?;
-            self.saved = saved;
-        }
-        self.save_at = None;
-        Ok(())
-    }
-
-    pub(super) async fn save_or_retry(&mut self) {
-        if let Err(error) = self.save(Saved::of(&self.state)).await {
-            tracing::warn!(%error, "cannot save the state of services; will retry");
-            self.save_at = Some(Instant::now() + SAVE_RETRY_DELAY);
-        }
+        })
     }
 }

@@ -1,28 +1,26 @@
-//! `services.json` in the data directory: persistent registrations, TTL states, maintenance and tags.
+//! The contents of `services.json`: persistent registrations, TTL states, maintenance and tags.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::sync::Arc;
 use std::time::SystemTime;
-use std::{fs, io};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::definition::Definition;
 use super::state::{Origin, State};
 use crate::daemon::checks::Check;
-use crate::daemon::credentials::secret;
 use crate::member::{Health, ServiceInstance};
 
 pub(crate) const FILE_NAME: &str = "services.json";
 
 /// The contents of the file.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Saved {
-    instances: Vec<ServiceInstance>,
+    instances: Vec<Shared<ServiceInstance>>,
     checks: BTreeMap<String, SavedCheck>,
-    reports: BTreeMap<String, Report>,
+    pub(super) reports: Reports,
     service_maintenance: BTreeMap<String, String>,
     node_maintenance: Option<String>,
     tags: BTreeMap<String, Option<String>>,
@@ -31,16 +29,44 @@ pub(super) struct Saved {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct SavedCheck {
     service: Option<String>,
-    check: Check,
+    check: Shared<Check>,
 }
 
+/// A definition that is shared with the [`State`], which makes it cheap to copy and compare.
+#[derive(Clone, PartialEq)]
+struct Shared<T>(Arc<T>);
+
+impl<T: Serialize> Serialize for Shared<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        T::serialize(&self.0, serializer)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Shared<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::deserialize(deserializer).map(|value| Shared(Arc::new(value)))
+    }
+}
+
+/// TTL states by check ID.
+pub(super) type Reports = BTreeMap<String, Report>;
+
 /// The state of a TTL check.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct Report {
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Report {
     status: Health,
     output: String,
     /// `None` once the TTL has passed.
     expires: Option<SystemTime>,
+    /// The time that `expires` was converted from. Each conversion gives a slightly different result.
+    #[serde(skip)]
+    deadline: Option<Instant>,
+}
+
+impl PartialEq for Report {
+    fn eq(&self, other: &Self) -> bool {
+        (self.status, &self.output, self.deadline) == (other.status, &other.output, other.deadline)
+    }
 }
 
 impl Saved {
@@ -52,9 +78,7 @@ impl Saved {
         };
         for (key, local) in &state.instances {
             if local.origin == Origin::Persistent {
-                saved
-                    .instances
-                    .push(ServiceInstance::clone(&local.instance));
+                saved.instances.push(Shared(Arc::clone(&local.instance)));
             }
             if let Some(reason) = &local.maintenance {
                 saved
@@ -62,9 +86,11 @@ impl Saved {
                     .insert(key.clone(), reason.clone());
             }
         }
+        let (now, wall_clock) = (Instant::now(), SystemTime::now());
         for (id, local) in &state.checks {
             if local.origin == Origin::Persistent {
-                let (service, check) = (local.service.clone(), Check::clone(&local.definition));
+                let (service, check) =
+                    (local.service.clone(), Shared(Arc::clone(&local.definition)));
                 saved
                     .checks
                     .insert(id.clone(), SavedCheck { service, check });
@@ -73,9 +99,8 @@ impl Saved {
                 let report = Report {
                     status: local.status,
                     output: local.output.clone(),
-                    expires: local
-                        .expires
-                        .map(|time| SystemTime::now() + (time - Instant::now())),
+                    expires: local.expires.map(|time| wall_clock + (time - now)),
+                    deadline: local.expires,
                 };
                 saved.reports.insert(id.clone(), report);
             }
@@ -92,9 +117,24 @@ impl Saved {
             && self.tags == other.tags
     }
 
+    /// The TTL states that differ from those of `base`, or `None` if anything else differs.
+    pub(super) fn reports_since(&self, base: &Saved) -> Option<Reports> {
+        if !self.has_same_registrations(base) || !self.reports.keys().eq(base.reports.keys()) {
+            return None;
+        }
+        let pairs = self.reports.iter().zip(base.reports.values());
+        let changed = pairs.filter(|((_, new), old)| new != old);
+        Some(
+            changed
+                .map(|((id, new), _)| (id.clone(), new.clone()))
+                .collect(),
+        )
+    }
+
     /// Adds the saved entries to `state`. The settings take precedence for the IDs that they define.
     pub(super) fn restore(self, state: &mut State) {
-        for instance in self.instances {
+        for Shared(instance) in self.instances {
+            let instance = Arc::unwrap_or_clone(instance);
             if state.instance_mut(&instance.id).is_err()
                 && let Err(error) =
                     state.register(&Definition::from(instance), Origin::Persistent, true)
@@ -105,7 +145,7 @@ impl Saved {
         for (id, SavedCheck { service, check }) in self.checks {
             if !state.checks.contains_key(&id)
                 && let Err(error) =
-                    state.put_check(id, service.as_deref(), &check, Origin::Persistent)
+                    state.put_check(id, service.as_deref(), &check.0, Origin::Persistent)
             {
                 tracing::warn!(%error, "skipped a saved health check");
             }
@@ -131,34 +171,5 @@ impl Saved {
         state.maintenance = self.node_maintenance;
         state.tag_overrides = self.tags;
         state.expire(now);
-    }
-
-    /// Reads the file, if there is one. A damaged file is renamed, so that the agent can start.
-    pub(super) fn read(path: &Path) -> io::Result<Self> {
-        secret::restrict_permissions(path);
-        let bytes = match fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Saved::default()),
-            result => result?,
-        };
-        serde_json::from_slice(&bytes).or_else(|error| {
-            let seconds = SystemTime::UNIX_EPOCH
-                .elapsed()
-                .unwrap_or_default()
-                .as_secs();
-            let moved = path.with_extension(format!("json.damaged-{seconds}"));
-            fs::rename(path, &moved)?;
-            // The message of the error could quote a check's credentials.
-            tracing::error!(
-                moved_to = %moved.display(), line = error.line(), column = error.column(),
-                "the saved services are damaged; register them again"
-            );
-            Ok(Saved::default())
-        })
-    }
-
-    /// Replaces the file. It is private, because check headers may hold credentials.
-    pub(super) async fn write(&self, path: &Path) -> io::Result<()> {
-        let (path, bytes) = (path.to_owned(), serde_json::to_vec(self)?);
-        tokio::task::spawn_blocking(move || secret::write_atomically(&path, &bytes)).await?
     }
 }

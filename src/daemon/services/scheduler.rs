@@ -38,48 +38,49 @@ impl Registry {
             running: BTreeMap::new(),
             results,
         };
-        runners.update(&self.inner.lock().await.state);
-        let mut runs = Vec::new();
+        let live = &self.committer.live;
+        runners.update(&live.lock().await.state);
+        let (mut runs, mut saving) = (Vec::new(), JoinSet::new());
         loop {
-            let deadline = self.advance(std::mem::take(&mut runs)).await;
+            let deadline = self.advance(std::mem::take(&mut runs), &mut saving).await;
             tokio::select! {
                 _ = received.recv_many(&mut runs, CHECKS_MAX) => {}
-                () = self.changed.notified() => runners.update(&self.inner.lock().await.state),
+                Some(_) = saving.join_next() => {}
+                () = self.changed.notified() => runners.update(&live.lock().await.state),
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
             }
         }
     }
 
-    /// Records `runs`, handles the deadlines that have passed and returns the next one.
-    async fn advance(&self, runs: Vec<Run>) -> Option<Instant> {
-        let mut inner = self.inner.lock().await;
+    /// Records `runs`, handles the deadlines that have passed and returns the next one. A save runs
+    /// in `saving`, so that it delays no result.
+    async fn advance(&self, runs: Vec<Run>, saving: &mut JoinSet<()>) -> Option<Instant> {
+        let mut live = self.committer.live.lock().await;
         let mut changed = false;
         for run in runs {
-            if let Some(check) = inner.state.checks.get_mut(&run.id)
+            if let Some(check) = live.state.checks.get(&run.id)
                 && Arc::ptr_eq(&check.definition, &run.definition)
             {
-                changed |= check.record(&run.id, run.outcome);
+                changed |= live.state.record(&run.id, run.outcome);
             }
         }
         let now = Instant::now();
-        let expired = inner.state.expire(now);
+        let expired = live.state.expire(now);
         if expired {
+            live.save_at = Some(now);
             self.changed.notify_one();
         }
         if (changed || expired)
-            && let Err(error) = inner.publish_state().await
+            && let Err(error) = live.publish(None).await
         {
             tracing::warn!(%error, "cannot publish the health of services");
         }
-        if expired || inner.save_at.is_some_and(|time| time <= now) {
-            inner.save_or_retry().await;
+        if saving.is_empty() && live.save_at.is_some_and(|time| time <= now) {
+            let committer = Arc::clone(&self.committer);
+            saving.spawn(async move { committer.save().await });
         }
-        inner
-            .state
-            .next_deadline()
-            .into_iter()
-            .chain(inner.save_at)
-            .min()
+        let save_at = live.save_at.filter(|_| saving.is_empty());
+        live.state.next_deadline().into_iter().chain(save_at).min()
     }
 }
 

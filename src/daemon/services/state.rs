@@ -9,7 +9,7 @@ use super::damping::Damper;
 use super::definition::{Definition, Definitions};
 use super::error::RegistryError;
 use crate::daemon::checks::{Check, Kind, Outcome};
-use crate::member::{self, Health, ServiceInstance, ServiceSet, Tags};
+use crate::member::{self, Health, ServiceChange, ServiceInstance, ServiceSet, Tags};
 
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
@@ -35,6 +35,9 @@ pub(super) struct State {
     pub(super) configured_tags: Tags,
     /// Saved differences from those tags. `None` removes a tag.
     pub(super) tag_overrides: BTreeMap<String, Option<String>>,
+    /// The keys of the instances that may have changed since they were published. `None` stands for
+    /// the node checks.
+    unpublished: BTreeSet<Option<String>>,
 }
 
 #[derive(Clone)]
@@ -72,6 +75,13 @@ pub(super) enum Output {
 }
 
 impl State {
+    pub(super) fn new(configured_tags: Tags) -> Self {
+        State {
+            configured_tags,
+            ..State::default()
+        }
+    }
+
     /// Adds or replaces an instance. Checks that exist already keep their state.
     pub(super) fn register(
         &mut self,
@@ -87,6 +97,7 @@ impl State {
             maintenance: self.instances.remove(&key).and_then(|old| old.maintenance),
         };
         self.instances.insert(key.clone(), instance);
+        self.unpublished.insert(Some(key.clone()));
         let mut ids = BTreeSet::new();
         for (id, check) in definition.identified_checks() {
             let existing = self.checks.get(&id);
@@ -105,6 +116,7 @@ impl State {
         let key = id.to_ascii_lowercase();
         self.instances.remove(&key);
         self.checks.retain(|_, check| !check.belongs_to(&key));
+        self.unpublished.insert(Some(key));
     }
 
     pub(super) fn put_check(
@@ -120,11 +132,15 @@ impl State {
         if let Some(service) = service {
             self.instance_mut(service)?;
         }
+        if let Some(old) = self.checks.get(&id) {
+            self.unpublished.insert(old.service.clone());
+        }
         let local = self
             .checks
             .entry(id)
             .or_insert_with(|| LocalCheck::new(check, origin));
         local.service = service.map(str::to_ascii_lowercase);
+        self.unpublished.insert(local.service.clone());
         local.origin = origin;
         if *local.definition != *check {
             local.definition = Arc::new(check.clone());
@@ -135,9 +151,10 @@ impl State {
 
     /// Removes a check. Removing a maintenance check ends the maintenance.
     pub(super) fn remove_check(&mut self, id: &str) {
-        self.checks.remove(id);
-        if id == NODE_MAINTENANCE {
-            self.maintenance = None;
+        if let Some(check) = self.checks.remove(id) {
+            self.unpublished.insert(check.service);
+        } else if id == NODE_MAINTENANCE {
+            self.set_node_maintenance(None);
         } else if let Some(service) = id.strip_prefix(SERVICE_MAINTENANCE)
             && let Ok(local) = self.instance_mut(service)
         {
@@ -145,9 +162,53 @@ impl State {
         }
     }
 
+    pub(super) fn set_node_maintenance(&mut self, reason: Option<String>) {
+        self.maintenance = reason;
+        self.unpublished.insert(None);
+    }
+
     pub(super) fn instance_mut(&mut self, id: &str) -> Result<&mut LocalInstance, RegistryError> {
-        let found = self.instances.get_mut(&id.to_ascii_lowercase());
-        found.ok_or_else(|| RegistryError::UnknownService(id.to_owned()))
+        let key = id.to_ascii_lowercase();
+        let found = self.instances.get_mut(&key);
+        let local = found.ok_or_else(|| RegistryError::UnknownService(id.to_owned()))?;
+        self.unpublished.insert(Some(key));
+        Ok(local)
+    }
+
+    /// Records a result of the check `id`, and returns whether there is a change to gossip.
+    pub(super) fn record(&mut self, id: &str, outcome: Outcome) -> bool {
+        let Some(check) = self.checks.get_mut(id) else {
+            return false;
+        };
+        let changed = check.record(id, outcome);
+        if changed {
+            self.unpublished.insert(check.service.clone());
+        }
+        changed
+    }
+
+    /// Returns to the registrations of `earlier`, but keeps the check results recorded since.
+    pub(super) fn revert_to(&mut self, earlier: State) {
+        let mut later = std::mem::replace(self, earlier);
+        for (id, check) in &mut self.checks {
+            if let Some(newer) = later.checks.remove(id) {
+                let is_same = newer.definition == check.definition;
+                *check = LocalCheck {
+                    definition: Arc::clone(&check.definition),
+                    service: check.service.take(),
+                    origin: check.origin,
+                    expires: if is_same {
+                        newer.expires
+                    } else {
+                        check.expires
+                    },
+                    ..newer
+                };
+            }
+        }
+        let keys = self.instances.keys().chain(later.instances.keys());
+        self.unpublished
+            .extend(keys.cloned().map(Some).chain([None]));
     }
 
     /// Applies the differences between two versions of the settings, so that unrelated changes made
@@ -159,7 +220,11 @@ impl State {
     ) -> Result<(), RegistryError> {
         let owners = new.check_owners();
         self.checks.retain(|id, check| {
-            check.origin != Origin::Settings || owners.get(id) == Some(&check.service)
+            let stays = check.origin != Origin::Settings || owners.get(id) == Some(&check.service);
+            if !stays {
+                self.unpublished.insert(check.service.clone());
+            }
+            stays
         });
         for Definition { instance, .. } in &old.services {
             if new.service(&instance.id).is_none() {
@@ -211,6 +276,7 @@ impl State {
         for (id, check) in &mut self.checks {
             if check.expires.take_if(|expires| *expires <= now).is_some() {
                 check.set(id, Health::Critical, "TTL expired".into());
+                self.unpublished.insert(check.service.clone());
                 changed = true;
             }
             if check.deregisters().is_some_and(|deadline| deadline <= now) {
@@ -227,9 +293,37 @@ impl State {
         changed || !removed.is_empty()
     }
 
+    /// The changes that bring the node's metadata up to date, removals first.
+    pub(super) fn unpublished_changes(&self) -> Vec<ServiceChange> {
+        let keys = || self.unpublished.iter().flatten();
+        let removed = keys().filter(|key| !self.instances.contains_key(*key));
+        let present = keys().filter_map(|key| self.instances.get_key_value(key));
+        let (instances, node_checks) = self.describe(present, Output::Gossiped);
+        let mut changes: Vec<_> = removed.cloned().map(ServiceChange::Remove).collect();
+        changes.extend(instances.into_iter().map(ServiceChange::Put));
+        if self.unpublished.contains(&None) {
+            changes.push(ServiceChange::NodeChecks(node_checks));
+        }
+        changes
+    }
+
+    pub(super) fn mark_published(&mut self) {
+        self.unpublished.clear();
+    }
+
     pub(super) fn service_set(&self, output: Output) -> ServiceSet {
+        let (instances, node_checks) = self.describe(self.instances.iter(), output);
+        ServiceSet::new(instances, node_checks)
+    }
+
+    /// Returns the `selected` instances with their checks, and the node checks.
+    fn describe<'a>(
+        &self,
+        selected: impl Iterator<Item = (&'a String, &'a LocalInstance)>,
+        output: Output,
+    ) -> (Vec<ServiceInstance>, Vec<member::Check>) {
         let mut instances = BTreeMap::new();
-        for (key, local) in &self.instances {
+        for (key, local) in selected {
             let mut instance = ServiceInstance::clone(&local.instance);
             if let Some(reason) = &local.maintenance {
                 let id = format!("{SERVICE_MAINTENANCE}{}", instance.id);
@@ -244,19 +338,16 @@ impl State {
             node_checks.push(maintenance_check(NODE_MAINTENANCE.into(), "Node", reason));
         }
         for (id, check) in &self.checks {
-            match check
-                .service
-                .as_ref()
-                .and_then(|key| instances.get_mut(key))
-            {
-                Some(instance) => {
-                    let name = format!("Service '{}' check", instance.name);
-                    instance.checks.push(check.describe(id, name, output));
-                }
-                None => node_checks.push(check.describe(id, id.clone(), output)),
+            let Some(key) = &check.service else {
+                node_checks.push(check.describe(id, id.clone(), output));
+                continue;
+            };
+            if let Some(instance) = instances.get_mut(key) {
+                let name = format!("Service '{}' check", instance.name);
+                instance.checks.push(check.describe(id, name, output));
             }
         }
-        ServiceSet::new(instances.into_values().collect(), node_checks)
+        (instances.into_values().collect(), node_checks)
     }
 }
 
@@ -295,7 +386,7 @@ impl LocalCheck {
 
     /// Records a run or a TTL report, and returns whether there is a change to gossip. A report
     /// is the service's own decision, so it is not damped.
-    pub(super) fn record(&mut self, id: &str, outcome: Outcome) -> bool {
+    fn record(&mut self, id: &str, outcome: Outcome) -> bool {
         self.expires = expiry(&self.definition);
         let counts = (self.definition.rise, self.definition.fall);
         let applies = self.is_ttl()
