@@ -9,6 +9,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
+use tracing::level_filters::LevelFilter;
+
 use crate::daemon::json::refusal;
 use crate::member::{NodeName, Status};
 use crate::protocol::{Event, EventKind, JoinOutcome, MemberEvent};
@@ -20,7 +22,8 @@ const ADDRESSES_MAX: usize = 1024;
 
 /// Hands events to the thread that logs them.
 pub(super) struct Journal {
-    events: SyncSender<Event>,
+    /// Boxed, because the channel allocates all of its slots at once.
+    events: SyncSender<Box<Event>>,
     dropped: Arc<AtomicU64>,
 }
 
@@ -41,17 +44,31 @@ impl Journal {
 
     /// Queues `event` for logging without blocking.
     pub(super) fn note(&self, event: &Event) {
-        let quiet = matches!(event, Event::ProbeAnswered(_) | Event::Late(_));
-        if !quiet && self.events.try_send(event.clone()).is_err() {
+        if is_logged(event) && self.events.try_send(Box::new(event.clone())).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
-fn write(queue: &Receiver<Event>, dropped: &AtomicU64) {
+/// Filters out the frequent events that would wake the thread for nothing.
+fn is_logged(event: &Event) -> bool {
+    match event {
+        Event::Member(change) if is_metadata_update(change) => {
+            LevelFilter::current() >= LevelFilter::DEBUG
+        }
+        Event::User(_) | Event::MetadataSet(_) | Event::ProbeAnswered(_) | Event::Late(_) => false,
+        _ => true,
+    }
+}
+
+fn is_metadata_update(event: &MemberEvent) -> bool {
+    event.kind == EventKind::MemberUpdated && event.from == Some(event.to)
+}
+
+fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
     let mut joins = JoinFailures::default();
     for event in queue {
-        match &event {
+        match &*event {
             Event::Member(change) => log_member(change),
             Event::Join { address, outcome } => {
                 if joins.should_log(*address, outcome) {
@@ -157,6 +174,7 @@ fn log_member(event: &MemberEvent) {
         | EventKind::MemberForgotten
         | EventKind::Conflict
         | EventKind::Isolated => line!(warn),
+        _ if is_metadata_update(event) => line!(debug),
         _ => line!(info),
     }
 }
