@@ -6,8 +6,9 @@
 //!
 //! A dedicated thread writes members and events with group commit. The protocol waits for the disk
 //! only when it raises its generation. While writes fail, membership continues in memory and is
-//! saved once the disk recovers. A crash loses the last few milliseconds of member events. Log ids
-//! are never reused: after a crash they continue in the new generation's range.
+//! saved once the disk recovers. A crash loses the last few milliseconds of member events, and up
+//! to ten seconds of routine entries that no handler takes. Log ids are never reused: after a crash
+//! they continue in the new generation's range.
 //!
 //! A user event, its log entry and the response stored under its idempotency key are committed in
 //! one transaction before the client gets that response.
@@ -29,6 +30,7 @@ mod keys;
 mod lock;
 mod parking;
 mod retention;
+mod routine_rows;
 mod rows;
 mod writer;
 
@@ -269,13 +271,13 @@ impl SqliteStore {
 
     /// Queues a task for the writer, unless the queue is full.
     fn submit(&self, task: Task, waiting: Waiting) -> Result<(), Waiting> {
-        let request = Request::Task(Box::new(task), waiting);
+        let request = Request::Task(Box::new((task, waiting)));
         let sent = self
             .requests
             .as_ref()
             .map(|requests| requests.try_send(request));
         match sent {
-            Some(Err(TrySendError::Full(Request::Task(_, waiting)))) => Err(waiting),
+            Some(Err(TrySendError::Full(Request::Task(task)))) => Err(task.1),
             // If the writer has stopped, the caller sees its reply channel close.
             _ => Ok(()),
         }
@@ -308,6 +310,13 @@ impl SqliteStore {
     /// Makes drop return without waiting for the writer thread. Uncommitted changes are lost.
     pub fn give_up(&self) {
         self.stuck.store(true, Ordering::Relaxed);
+    }
+
+    fn wake_writer(&self) {
+        if let Some(requests) = &self.requests {
+            // With a full queue the writer is already awake.
+            let _ = requests.try_send(Request::Wake);
+        }
     }
 
     /// Sends a request to the writer. Returns false if it has stopped.
@@ -348,11 +357,13 @@ impl Store for SqliteStore {
     }
 
     fn wake(&self) {
-        // With a full queue the writer is already awake.
-        let _ = self
-            .requests
-            .as_ref()
-            .map(|requests| requests.try_send(Request::Wake));
+        if self
+            .events
+            .get()
+            .is_some_and(|log| self.shared.must_save(log))
+        {
+            self.wake_writer();
+        }
     }
 
     fn accept(&self, offer: Offer) {
@@ -371,12 +382,12 @@ impl Store for SqliteStore {
     fn receive(&self, arrivals: Vec<Arrival>) {
         self.shared
             .queue_arrivals(arrivals.into_iter().map(Incoming::Arrival));
-        self.wake();
+        self.wake_writer();
     }
 
     fn receive_gap(&self, gap: &EventRange) -> bool {
         self.shared.queue_arrivals([Incoming::Gap(gap.clone())]);
-        self.wake();
+        self.wake_writer();
         true
     }
 

@@ -5,7 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use super::SerfFilter;
+use crate::daemon::json;
 use crate::member::Tags;
+use crate::node::Logged;
 
 /// The kind with which a handler subscribes to queries.
 pub(crate) const QUERY_KIND: &str = "query";
@@ -81,6 +83,23 @@ pub struct Subject<'a> {
     pub tags: Option<&'a Tags>,
 }
 
+impl<'a> Subject<'a> {
+    /// Describes a log entry, without tags.
+    pub(crate) fn of(what: &'a Logged) -> Self {
+        Subject {
+            kind: json::kind(what),
+            name: match what {
+                Logged::Member(event) => event.member.as_str(),
+                Logged::User(event) => event.name.as_str(),
+                Logged::Conflict(conflict) => conflict.event.name.as_str(),
+                Logged::Health(event) => &event.service,
+                Logged::Gap(gap) => gap.origin.as_str(),
+            },
+            tags: None,
+        }
+    }
+}
+
 /// Omits possible secrets: header values and the URL's credentials, path and query.
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -112,9 +131,6 @@ impl Filter {
     /// Returns whether the event matches.
     #[must_use]
     pub fn takes(&self, subject: &Subject<'_>) -> bool {
-        let among = |list: &[String], word: &str| {
-            list.is_empty() || list.iter().any(|item| item.eq_ignore_ascii_case(word))
-        };
         let tagged = || {
             self.tags.iter().all(|(key, value)| {
                 let held = subject
@@ -123,7 +139,12 @@ impl Filter {
                 held == Some(value.as_str())
             })
         };
-        self.takes_kind(subject) && among(&self.names, subject.name) && tagged()
+        self.takes_kind_and_name(subject) && tagged()
+    }
+
+    pub(crate) fn takes_kind_and_name(&self, subject: &Subject<'_>) -> bool {
+        let matches = |name: &String| name.eq_ignore_ascii_case(subject.name);
+        self.takes_kind(subject) && (self.names.is_empty() || self.names.iter().any(matches))
     }
 
     fn takes_kind(&self, subject: &Subject<'_>) -> bool {

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
+use super::routine_rows::IS_ROUTINE;
 use super::rows::{millis, time};
 use crate::daemon::handlers::{Call, CallCursor, CallView, NextCall, Redriven, Settled, Target};
 
@@ -219,41 +220,53 @@ pub(super) fn park_others(
 
 /// Enforces the queue limits by parking the oldest pending deliveries and dropping the oldest
 /// parked ones. Returns the number dropped.
+///
+/// Routine entries and others are limited separately, so that the former displace no user events.
 pub(super) fn bound(transaction: &Transaction<'_>, targets: &[Target]) -> rusqlite::Result<usize> {
     transaction.execute(ORDER_INDEX, [])?;
     let in_memory = transaction.path() == Some("");
     let budget = if in_memory { 0 } else { QUEUE_BYTES };
     let mut dropped = 0;
+    let others = format!("not {IS_ROUTINE}");
     for Target { name, .. } in targets {
-        if let Some(id) = overflow(transaction, name, false, budget)? {
-            let parked = transaction.execute(
-                "update call set parked = 1, error = ?3
-                 where target = ?1 and parked = 0 and id <= ?2",
-                params![name, id, OVERFLOW],
-            )?;
-            tracing::warn!(name, parked, "parked the oldest deliveries of a full queue");
-        }
-        if let Some(id) = overflow(transaction, name, true, budget)? {
-            dropped += transaction.execute(
-                "delete from call where target = ?1 and parked = 1 and id <= ?2",
-                params![name, id],
-            )?;
+        // Telling the kinds apart reads the bodies, so check the whole queue first.
+        let excess = |parked, kinds| match overflow(transaction, name, parked, "true", budget)? {
+            Some(_) => overflow(transaction, name, parked, kinds, budget),
+            None => Ok(None),
+        };
+        for kinds in [IS_ROUTINE, &others] {
+            if let Some(id) = excess(false, kinds)? {
+                let sql = format!(
+                    "update call set parked = 1, error = ?3
+                     where target = ?1 and parked = 0 and id <= ?2 and {kinds}"
+                );
+                let parked = transaction.execute(&sql, params![name, id, OVERFLOW])?;
+                tracing::warn!(name, parked, "parked the oldest deliveries of a full queue");
+            }
+            if let Some(id) = excess(true, kinds)? {
+                let sql = format!(
+                    "delete from call where target = ?1 and parked = 1 and id <= ?2 and {kinds}"
+                );
+                dropped += transaction.execute(&sql, params![name, id])?;
+            }
         }
     }
     Ok(dropped)
 }
 
 /// Returns the newest delivery of a queue that is beyond both [`QUEUE_LENGTH`] and `budget` bytes.
+/// Only rows that meet the SQL condition `kinds` count.
 fn overflow(
     connection: &Connection,
     target: &str,
     parked: bool,
+    kinds: &str,
     budget: u64,
 ) -> rusqlite::Result<Option<i64>> {
-    let mut statement = connection.prepare_cached(
+    let mut statement = connection.prepare_cached(&format!(
         "select id, octet_length(body) from call
-         where target = ?1 and parked = ?2 order by id desc",
-    )?;
+         where target = ?1 and parked = ?2 and {kinds} order by id desc"
+    ))?;
     let mut rows = statement.query(params![target, parked])?;
     let (mut length, mut bytes) = (0, 0);
     while let Some(row) = rows.next()? {
@@ -409,9 +422,26 @@ mod tests {
         let transaction = connection.transaction().expect("valid");
         fill(&transaction, "a", 1..QUEUE_LENGTH + 101);
         let bytes = 2 * (QUEUE_LENGTH + 100);
-        assert_eq!(overflow(&transaction, "a", false, bytes), Ok(None));
-        assert_eq!(overflow(&transaction, "a", false, bytes - 6), Ok(Some(3)));
-        assert_eq!(overflow(&transaction, "a", false, 0), Ok(Some(100)));
+        assert_eq!(overflow(&transaction, "a", false, "true", bytes), Ok(None));
+        assert_eq!(
+            overflow(&transaction, "a", false, "true", bytes - 6),
+            Ok(Some(3))
+        );
+        assert_eq!(overflow(&transaction, "a", false, "true", 0), Ok(Some(100)));
+    }
+
+    #[test]
+    fn routine_deliveries_displace_no_others() {
+        let mut connection = database();
+        let transaction = connection.transaction().expect("valid");
+        fill(&transaction, "a", 1..2);
+        let body =
+            r#"{"id":9007199254740991,"time":"2026-12-02T09:14:03.120Z","kind":"member-updated"}"#;
+        for event in 2..2 * QUEUE_LENGTH + 5 {
+            write(&transaction, &target("a"), (event, body), now()).expect("valid");
+        }
+        assert_eq!(bound(&transaction, &[target("a")]), Ok(3));
+        assert_eq!(due(&transaction, now()), Some(1));
     }
 
     #[test]

@@ -15,6 +15,13 @@ use crate::daemon::handlers::{
 impl SqliteStore {
     /// Sets the handlers and webhooks that receive events. Pending deliveries to others are parked.
     pub fn tell(&self, targets: Vec<Target>) {
+        if let Some(log) = self.events.get() {
+            // Entries that await the next batch predate the new targets.
+            let head = log.head();
+            if !self.shared.must_save(log) {
+                self.shared.note_told(head);
+            }
+        }
         self.shared.targets.store(targets.into());
     }
 

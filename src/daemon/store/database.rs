@@ -102,6 +102,10 @@ const TABLES_SINCE_2: &str = "
 ";
 /// Capacity of the prepared statement cache.
 const STATEMENTS_MAX: usize = 64;
+/// Pages cached between transactions. The kernel caches the rest.
+const CACHE_PAGES: u32 = 48;
+/// Pages that a transaction may change before it starts writing them out.
+const DIRTY_PAGES_MAX: u32 = 500;
 
 /// An existing database and the state restored from it.
 pub(super) struct Found {
@@ -278,6 +282,8 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     // Sync every commit to disk before it returns.
     connection.pragma_update(None, "synchronous", "full")?;
     connection.pragma_update(None, "mmap_size", 0)?;
+    connection.pragma_update(None, "cache_size", CACHE_PAGES)?;
+    connection.pragma_update(None, "cache_spill", DIRTY_PAGES_MAX)?;
     Ok(connection)
 }
 

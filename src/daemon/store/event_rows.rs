@@ -13,6 +13,7 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension, Row, Transaction, params};
 
 use super::super::digest::{Sum, content_of};
+use super::routine_rows::{self, IS_ROUTINE};
 use super::rows::{millis, time};
 use crate::daemon::json::EventJson;
 use crate::member::{
@@ -183,6 +184,17 @@ pub(super) fn scan_log(
     connection: &Connection,
     ids: RangeInclusive<u64>,
     order: Order,
+    visit: impl FnMut(LogEntry, usize) -> bool,
+) -> rusqlite::Result<()> {
+    scan(connection, ids, 0, order, visit)
+}
+
+/// Like [`scan_log`], but skips the routine entries before the id `routine_from`.
+fn scan(
+    connection: &Connection,
+    ids: RangeInclusive<u64>,
+    routine_from: u64,
+    order: Order,
     mut visit: impl FnMut(LogEntry, usize) -> bool,
 ) -> rusqlite::Result<()> {
     let order = match order {
@@ -194,10 +206,10 @@ pub(super) fn scan_log(
         "select {COLUMNS}, null from user_event where log_id between ?1 and ?2
          union all
          select null, null, null, null, null, null, null, null, null, id, body from event
-         where id between ?1 and ?2
+         where id between ?1 and ?2 and (id >= ?3 or not {IS_ROUTINE})
          order by 10 {order}"
     ))?;
-    let mut rows = statement.query([clamped(*ids.start()), clamped(*ids.end())])?;
+    let mut rows = statement.query([*ids.start(), *ids.end(), routine_from].map(clamped))?;
     while let Some(row) = rows.next()? {
         let id = unsigned(row, 9)?;
         let more = match row.get::<_, Option<String>>(10)? {
@@ -233,14 +245,21 @@ pub(super) fn read_log(
         bytes: EVENT_BYTES_MAX,
     };
     let cutoff = cutoff_ms(SystemTime::now(), KEY_RETENTION);
-    scan_log(connection, 0..=u64::MAX, Order::NewestFirst, |entry, _| {
-        if let (Logged::User(event), true) = (&entry.what, millis(entry.time) >= cutoff) {
-            events.push(Arc::clone(event));
-        }
-        let more = budget.spend(entry.what.payload_bytes());
-        entries.push(entry);
-        more
-    })?;
+    let routine_from = routine_rows::start_of_newest(connection, EVENTS_MAX)?;
+    scan(
+        connection,
+        0..=u64::MAX,
+        routine_from,
+        Order::NewestFirst,
+        |entry, _| {
+            if let (Logged::User(event), true) = (&entry.what, millis(entry.time) >= cutoff) {
+                events.push(Arc::clone(event));
+            }
+            let more = entry.what.is_routine() || budget.spend(entry.what.payload_bytes());
+            entries.push(entry);
+            more
+        },
+    )?;
     entries.reverse();
     let mut statement = connection.prepare(&format!(
         "select {COLUMNS} from user_event where log_id is null and kept_ms >= ?1

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use super::batch::{Incoming, Task, Waiting};
 use super::keyring_writer::KeyringWriter;
 use super::retention::Retention;
-use crate::daemon::handlers::Target;
+use crate::daemon::handlers::{Subject, Target};
 use crate::daemon::telemetry::Metrics;
 use crate::member::{Delivery, Keyring};
-use crate::node::{Arrival, Kept};
+use crate::node::{Arrival, EventLog, Kept, Logged};
 
 /// Maximum tasks per transaction.
 const TASKS_MAX: usize = 512;
@@ -24,11 +24,13 @@ const ARRIVALS_BATCH_MAX: usize = 1024;
 /// Queue length at which at-most-once events are dropped. Nothing else is ever dropped: the core
 /// stops delivering at-least-once events while too many are unconfirmed.
 const ARRIVALS_MAX: usize = 16_384;
+/// The number of unsaved routine entries that is worth a commit.
+const ROUTINE_BATCH: u64 = 512;
 
 /// A query that sends its own result.
 type Read = Box<dyn FnOnce(&rusqlite::Connection) -> rusqlite::Result<()> + Send>;
 
-/// A request to the writer.
+/// A request to the writer. Large variants are boxed, because the queue is allocated in full.
 pub(super) enum Request {
     /// Start persisting a node's state.
     Follow {
@@ -39,7 +41,7 @@ pub(super) enum Request {
     /// There are new events.
     Wake,
     /// Run a task and send its result.
-    Task(Box<Task>, Waiting),
+    Task(Box<(Task, Waiting)>),
     /// Run a query between transactions.
     Read(Read),
     /// Make a generation durable.
@@ -63,7 +65,7 @@ pub(super) struct Inbox {
 impl Inbox {
     pub(super) fn add(&mut self, request: Request) {
         match request {
-            Request::Task(task, waiting) => self.tasks.push((*task, waiting)),
+            Request::Task(task) => self.tasks.push(*task),
             Request::Wake => self.woken = true,
             control => self.control = Some(control),
         }
@@ -104,6 +106,9 @@ pub(super) struct Progress {
     pub(super) failures: u64,
     /// The last event written.
     pub(super) written: u64,
+    /// The id up to which no deliveries remain to be queued. A rebuilt database receives the log
+    /// again, and must not repeat them.
+    pub(super) told: u64,
     /// A lower bound of the stored ids, if the store may hold more than the in-memory log.
     pub(super) oldest: Option<u64>,
     /// Idempotency keys that are remembered.
@@ -135,6 +140,23 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the unsaved entries of `log` must be committed now instead of in the next batch.
+    pub(super) fn must_save(&self, log: &EventLog) -> bool {
+        let (written, targets) = (self.progress().written, self.targets.load());
+        let is_urgent = |what: &Logged| {
+            // Tags are ignored, because they could change while the entry waits.
+            let takes = |target: &Target| target.filter.takes_kind_and_name(&Subject::of(what));
+            !what.is_routine() || targets.iter().any(takes)
+        };
+        log.head() >= written + ROUTINE_BATCH || log.any_after(written, is_urgent)
+    }
+
+    /// Records that no deliveries remain to be queued up to the entry `id`.
+    pub(super) fn note_told(&self, id: u64) {
+        let mut progress = self.progress();
+        progress.told = progress.told.max(id);
     }
 
     /// Writes the keyring. A failed write is retried later.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use rusqlite::Transaction;
 
+use super::inbox::Shared;
 use super::{call_rows, event_rows};
 use crate::daemon::handlers::{Payload, Subject, Target};
-use crate::daemon::json;
 use crate::member::Tags;
 use crate::node::{Kept, LogEntry, Logged, Snapshot};
 
@@ -21,9 +21,11 @@ pub(super) struct Journal<'a> {
     pub(super) targets: &'a [Target],
     /// The member table, used to look up tags.
     snapshot: Arc<Snapshot>,
-    /// The last entry whose deliveries were queued. A rebuilt database receives the log again, and
-    /// must not repeat them.
+    shared: &'a Shared,
+    /// The last entry whose deliveries were queued.
     told: u64,
+    /// Whether readers can get older entries from the database. Otherwise it needs no routine ones.
+    has_history: bool,
 }
 
 impl<'a> Journal<'a> {
@@ -31,13 +33,16 @@ impl<'a> Journal<'a> {
         transaction: &'a Transaction<'a>,
         targets: &'a [Target],
         kept: &Kept,
-        told: u64,
+        shared: &'a Shared,
     ) -> Self {
+        let told = shared.progress().told;
         Journal {
             transaction,
             targets,
             snapshot: kept.snapshot.load_full(),
+            shared,
             told,
+            has_history: shared.retention().bytes.is_some(),
         }
     }
 
@@ -57,7 +62,9 @@ impl<'a> Journal<'a> {
 
     /// Writes one entry. Every entry passes through here, in log order.
     pub(super) fn log(&self, entry: &LogEntry) -> rusqlite::Result<()> {
-        event_rows::log(self.transaction, entry)?;
+        if self.has_history || !entry.what.is_routine() {
+            event_rows::log(self.transaction, entry)?;
+        }
         if self.targets.is_empty() || entry.id <= self.told {
             return Ok(());
         }
@@ -80,21 +87,22 @@ impl<'a> Journal<'a> {
                 .map_err(|error| rusqlite::Error::ToSqlConversionFailure(error.into()))?;
             call_rows::write(self.transaction, target, (entry.id, &body), entry.time)?;
         }
+        // The writer answers the woken tasks only after this transaction.
+        self.shared.wake_callers();
         Ok(())
     }
 
     fn subject<'b>(&'b self, what: &'b Logged) -> Subject<'b> {
-        let (name, member) = match what {
-            Logged::Member(event) => (event.member.as_str(), &event.member),
-            Logged::User(event) => (event.name.as_str(), &event.origin),
-            Logged::Conflict(conflict) => (conflict.event.name.as_str(), &conflict.event.origin),
-            Logged::Health(event) => (event.service.as_str(), &event.member),
-            Logged::Gap(gap) => (gap.origin.as_str(), &gap.origin),
+        let member = match what {
+            Logged::Member(event) => &event.member,
+            Logged::User(event) => &event.origin,
+            Logged::Conflict(conflict) => &conflict.event.origin,
+            Logged::Health(event) => &event.member,
+            Logged::Gap(gap) => &gap.origin,
         };
         Subject {
-            kind: json::kind(what),
-            name,
             tags: self.tags(member.as_str()),
+            ..Subject::of(what)
         }
     }
 

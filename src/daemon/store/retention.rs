@@ -1,20 +1,24 @@
 //! Limits the stored event log by age and size.
 //!
 //! The writer calls [`Pruner::prune`] between transactions. The pruner measures only the rows added
-//! since its last run, and deletes from the oldest end in bounded batches.
+//! since its last run, and deletes from the oldest end in bounded batches. Routine entries do not
+//! count against the others: they get the space that those leave, or a small reserve.
 
 use std::time::{Duration, Instant, SystemTime};
 
-use rusqlite::{Connection, TransactionBehavior};
+use rusqlite::{Connection, Row, TransactionBehavior};
 
 use super::event_rows::{self, Order};
+use super::routine_rows::{self, IS_ROUTINE};
 use super::rows::millis;
-use crate::node::{EVENT_AGE_MAX, EventLog};
+use crate::node::{EVENT_AGE_MAX, EVENTS_MAX, EventLog};
 
 /// Default size limit with a data directory.
 pub(super) const DISK_BYTES_DEFAULT: u64 = 256 << 20;
 /// Bytes charged per row in addition to its payload, for the other columns and the indexes.
 const ROW_BYTES: u64 = 160;
+/// Routine entries may always take the size limit divided by this.
+const ROUTINE_RESERVE_DIVISOR: u64 = 16;
 /// The pruner runs after this much time or this many new entries.
 const PERIOD: Duration = Duration::from_secs(1);
 const PERIOD_ENTRIES: u64 = 256;
@@ -30,6 +34,8 @@ pub(super) struct Retention {
     pub(super) age: Duration,
     /// The size limit. `None` stores only the entries that the in-memory log holds.
     pub(super) bytes: Option<u64>,
+    /// The number of routine entries that stay in the in-memory log once they are stored.
+    pub(super) routine_in_memory: usize,
 }
 
 impl Default for Retention {
@@ -37,14 +43,19 @@ impl Default for Retention {
         Retention {
             age: crate::protocol::Config::lan().event_retention,
             bytes: None,
+            routine_in_memory: EVENTS_MAX,
         }
     }
 }
 
-/// Tracks the size of the event tables. Replace it whenever the connection is replaced.
+/// Tracks the size of the event tables. Replace it after an error or a new connection.
 #[derive(Default)]
 pub(super) struct Pruner {
+    /// The size of all but the routine entries.
     bytes: u64,
+    routine_bytes: u64,
+    /// No routine entry is stored before this id.
+    routine_from: u64,
     /// The highest measured rowid of `user_event` and of `event`.
     measured: (i64, i64),
     /// The time and the log's head at the last run.
@@ -80,25 +91,97 @@ impl Pruner {
         };
         if let Some(keep_from) = keep_from {
             let copy_cutoff = event_rows::cutoff_ms(now, retention.age);
-            let freed = delete_before(connection, keep_from, copy_cutoff)?;
-            self.bytes = self.bytes.saturating_sub(freed);
+            self.delete_before(connection, keep_from, copy_cutoff)?;
             // SQLite reuses rowids after the highest ones are deleted.
             self.measured = highest_rowids(connection)?;
+        }
+        if let Some(limit) = retention.bytes {
+            self.trim(connection, limit)?;
         }
         self.last_run = Some((Instant::now(), log.head()));
         Ok(())
     }
 
+    fn size_mut(&mut self, routine: bool) -> &mut u64 {
+        if routine {
+            &mut self.routine_bytes
+        } else {
+            &mut self.bytes
+        }
+    }
+
     fn measure(&mut self, connection: &Connection) -> rusqlite::Result<()> {
-        let mut statement = connection.prepare_cached(
-            "select (select coalesce(sum(length(payload) + ?3), 0) from user_event where rowid > ?1)
-                  + (select coalesce(sum(octet_length(body) + ?3), 0) from event where id > ?2)",
-        )?;
-        let parameters = [self.measured.0, self.measured.1, ROW_BYTES.cast_signed()];
-        let added: i64 = statement.query_row(parameters, |row| row.get(0))?;
-        self.measured = highest_rowids(connection)?;
-        self.bytes += added.unsigned_abs();
+        let highest = highest_rowids(connection)?;
+        if highest == self.measured {
+            return Ok(());
+        }
+        let mut statement = connection.prepare_cached(&format!(
+            "select length(payload), false from user_event where rowid > ?1
+             union all select octet_length(body), {IS_ROUTINE} from event where id > ?2"
+        ))?;
+        for row in statement.query_map(self.measured, charge)? {
+            let (bytes, routine) = row?;
+            *self.size_mut(routine) += bytes;
+        }
+        self.measured = highest;
         Ok(())
+    }
+
+    /// Deletes one batch of the routine entries for which there is no room.
+    fn trim(&mut self, connection: &mut Connection, limit: u64) -> rusqlite::Result<()> {
+        let room = limit
+            .saturating_sub(self.bytes)
+            .max(limit / ROUTINE_RESERVE_DIVISOR);
+        let excess = bytes_to_delete(self.routine_bytes, room);
+        if excess == 0 {
+            return Ok(());
+        }
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let (mut freed, mut entries) = (0, 0);
+        let next = routine_rows::trim(&transaction, self.routine_from, |bytes| {
+            freed += bytes + ROW_BYTES;
+            entries += 1;
+            freed < excess && entries < BATCH_ENTRIES_MAX
+        })?;
+        routine_rows::forget_before(&transaction, oldest_id(&transaction)?.unwrap_or(next))?;
+        transaction.commit()?;
+        self.routine_from = next;
+        self.routine_bytes = self.routine_bytes.saturating_sub(freed);
+        Ok(())
+    }
+
+    /// Deletes the entries before `id`, the copies stored among them, and expired copies.
+    fn delete_before(
+        &mut self,
+        connection: &mut Connection,
+        id: u64,
+        copy_cutoff_ms: i64,
+    ) -> rusqlite::Result<()> {
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let entries =
+            format!("delete from event where id < ?1 returning octet_length(body), {IS_ROUTINE}");
+        for (sql, bound) in [
+            (entries.as_str(), id.cast_signed()),
+            (
+                "delete from user_event where rowid <=
+                 (select rowid from user_event where log_id < ?1 order by log_id desc limit 1)
+                 returning length(payload), false",
+                id.cast_signed(),
+            ),
+            (
+                "delete from user_event where log_id is null and kept_ms < ?1
+                 returning length(payload), false",
+                copy_cutoff_ms,
+            ),
+        ] {
+            let mut statement = transaction.prepare_cached(sql)?;
+            for row in statement.query_map([bound], charge)? {
+                let (bytes, routine) = row?;
+                let size = self.size_mut(routine);
+                *size = size.saturating_sub(bytes);
+            }
+        }
+        transaction.commit()
     }
 
     /// The id before which to delete, or `None` if the log is within its limits.
@@ -109,10 +192,7 @@ impl Pruner {
         cutoff_ms: i64,
         oldest_in_memory: u64,
     ) -> rusqlite::Result<Option<u64>> {
-        let mut excess = match self.bytes.saturating_sub(limit) {
-            0 => 0,
-            excess => excess.max(BATCH_BYTES_MIN.min(limit / 16)),
-        };
+        let mut excess = bytes_to_delete(self.bytes, limit);
         let (mut keep_from, mut entries) = (None, 0);
         event_rows::scan_log(
             connection,
@@ -123,7 +203,9 @@ impl Pruner {
                 if excess == 0 && !expired {
                     return false;
                 }
-                excess = excess.saturating_sub(bytes as u64 + ROW_BYTES);
+                if !entry.what.is_routine() {
+                    excess = excess.saturating_sub(bytes as u64 + ROW_BYTES);
+                }
                 keep_from = Some(entry.id + 1);
                 entries += 1;
                 entries < BATCH_ENTRIES_MAX
@@ -141,39 +223,19 @@ fn highest_rowids(connection: &Connection) -> rusqlite::Result<(i64, i64)> {
     statement.query_row([], |row| Ok((row.get(0)?, row.get(1)?)))
 }
 
-/// Deletes the entries before `id`, the copies stored among them, and expired copies. Returns the
-/// bytes freed.
-fn delete_before(
-    connection: &mut Connection,
-    id: u64,
-    copy_cutoff_ms: i64,
-) -> rusqlite::Result<u64> {
-    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let mut freed = 0;
-    for (sql, bound) in [
-        (
-            "delete from event where id < ?1 returning octet_length(body)",
-            id.cast_signed(),
-        ),
-        (
-            "delete from user_event where rowid <=
-             (select rowid from user_event where log_id < ?1 order by log_id desc limit 1)
-             returning length(payload)",
-            id.cast_signed(),
-        ),
-        (
-            "delete from user_event where log_id is null and kept_ms < ?1
-             returning length(payload)",
-            copy_cutoff_ms,
-        ),
-    ] {
-        let mut statement = transaction.prepare_cached(sql)?;
-        for bytes in statement.query_map([bound], |row| row.get::<_, i64>(0))? {
-            freed += bytes?.unsigned_abs() + ROW_BYTES;
-        }
+/// Reads a row's size and whether it is routine.
+fn charge(row: &Row) -> rusqlite::Result<(u64, bool)> {
+    Ok((
+        row.get::<_, i64>(0)?.unsigned_abs() + ROW_BYTES,
+        row.get(1)?,
+    ))
+}
+
+fn bytes_to_delete(size: u64, limit: u64) -> u64 {
+    match size.saturating_sub(limit) {
+        0 => 0,
+        excess => excess.max(BATCH_BYTES_MIN.min(limit / 16)),
     }
-    transaction.commit()?;
-    Ok(freed)
 }
 
 /// The id of the oldest stored entry.

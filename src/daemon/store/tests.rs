@@ -12,6 +12,7 @@ mod events;
 mod history;
 mod keeping;
 mod keys;
+mod routine;
 
 const NOW: u64 = RELEASE_UNIX_SECONDS + 1000;
 const DAY: u64 = 24 * 3600;

@@ -2,7 +2,8 @@
 //!
 //! The writer puts all queued work, up to a limit, into one transaction and replies after the
 //! commit. The next group accumulates meanwhile. A user event is logged and broadcast only after
-//! its commit.
+//! its commit. Routine entries do not wake the writer: they join the next transaction, or are saved
+//! periodically.
 
 mod disk;
 mod doubt;
@@ -38,6 +39,8 @@ use members::WrittenMembers;
 const LINGER: Duration = Duration::from_millis(5);
 /// How often the member table is checked for changes.
 const TICK: Duration = Duration::from_secs(1);
+/// How often routine entries are saved. A tick may pass before the writer notices.
+const FLUSH_PERIOD: Duration = Duration::from_secs(9);
 /// How often expired keys and deliveries are deleted.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
@@ -69,8 +72,6 @@ pub(super) struct Writer {
     identity: Identity,
     kept: Option<Kept>,
     written: Written,
-    /// The id up to which handler deliveries have been queued.
-    told: u64,
     marks: Marks,
     count: KeyCount,
     last_token: u64,
@@ -81,6 +82,7 @@ pub(super) struct Writer {
     /// Failures in a row.
     failing: u32,
     retry_at: Instant,
+    flush_at: Instant,
     sweep_at: Instant,
 }
 
@@ -105,7 +107,6 @@ impl Writer {
                 marks: true,
                 ..Written::default()
             },
-            told: 0,
             marks,
             count,
             last_token: 0,
@@ -115,6 +116,7 @@ impl Writer {
             shared,
             failing: 0,
             retry_at: Instant::now(),
+            flush_at: Instant::now() + FLUSH_PERIOD,
             sweep_at: Instant::now() + SWEEP_PERIOD,
         })
     }
@@ -128,7 +130,7 @@ impl Writer {
                 match requests.recv_timeout(self.pause()) {
                     Ok(request) => inbox.add(request),
                     Err(RecvTimeoutError::Timeout) => {}
-                    Err(RecvTimeoutError::Disconnected) => return,
+                    Err(RecvTimeoutError::Disconnected) => return self.save_last_batch(),
                 }
             }
             if inbox.is_woken_only() && !self.shared.has_arrivals() {
@@ -147,11 +149,22 @@ impl Writer {
         }
     }
 
+    /// Saves the waiting entries of a store that is dropped without being closed.
+    fn save_last_batch(&mut self) {
+        if let Some(kept) = self.kept.clone()
+            && self.failing == 0
+            && kept.events.head() > self.written.event
+        {
+            // A failure is logged.
+            let _ = self.attempt(|writer| writer.save_events(&kept));
+        }
+    }
+
     fn control(&mut self, request: Option<Request>) -> std::ops::ControlFlow<()> {
         match request {
             Some(Request::Follow { kept, written }) => {
                 self.written.event = written;
-                self.told = written;
+                self.shared.note_told(written);
                 // Park the deliveries of removed handlers immediately.
                 self.sweep_at = Instant::now();
                 self.identity.generation = self.identity.generation.max(kept.generation.0);
@@ -245,7 +258,7 @@ impl Writer {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         doubt::undo(&transaction, self.doubt.as_ref())?;
         let targets = self.shared.targets();
-        let journal = Journal::new(&transaction, &targets, &kept, self.told);
+        let journal = Journal::new(&transaction, &targets, &kept, &self.shared);
         journal.catch_up(&kept, self.written.event)?;
         let context = BatchContext {
             journal,
@@ -344,7 +357,11 @@ impl Writer {
         let Some(kept) = self.kept.clone() else {
             return Ok(());
         };
-        self.save_events(&kept)?;
+        let is_recovering = self.failing > 0 || !self.written.marks;
+        if is_recovering || Instant::now() >= self.flush_at || self.shared.must_save(&kept.events) {
+            self.save_events(&kept)?;
+            self.flush_at = Instant::now() + FLUSH_PERIOD;
+        }
         self.prune(&kept)?;
         self.sweep()?;
         let snapshot = kept.snapshot.load();
@@ -360,7 +377,7 @@ impl Writer {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         doubt::undo(&transaction, self.doubt.as_ref())?;
         let targets = self.shared.targets();
-        let journal = Journal::new(&transaction, &targets, kept, self.told);
+        let journal = Journal::new(&transaction, &targets, kept, &self.shared);
         let written = journal.catch_up(kept, self.written.event)?;
         drop(journal);
         if marks {
@@ -379,10 +396,7 @@ impl Writer {
     fn note_written(&mut self, event: u64) {
         self.written.event = event;
         self.shared.progress().written = event;
-        if event > self.told {
-            self.told = event;
-            self.shared.wake_callers();
-        }
+        self.shared.note_told(event);
     }
 
     /// Enforces the retention limits, unless the rows of a failed commit have yet to be undone.
@@ -397,6 +411,8 @@ impl Writer {
         if retention.bytes.is_some() {
             let oldest = retention::oldest_id(connection)?.unwrap_or(self.written.event + 1);
             self.shared.progress().oldest = Some(oldest);
+            kept.events
+                .trim(retention.routine_in_memory, self.written.event);
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! The in-memory event log: a bounded ring of entries with increasing ids.
 
+mod entries;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -8,9 +10,11 @@ use tokio::sync::watch;
 
 use super::health::HealthEvent;
 use crate::member::{EventRange, Generation, NodeName, UserEvent};
-use crate::protocol::MemberEvent;
+use crate::protocol::{EventKind, MemberEvent};
+use entries::Entries;
 
-/// Maximum entries held in memory; the oldest are evicted.
+/// Maximum entries held in memory; the oldest are evicted. The limit applies separately to
+/// [routine](Logged::is_routine) entries and to all others.
 pub const EVENTS_MAX: usize = 16_384;
 /// Maximum payload bytes held in memory; the oldest entries are evicted.
 pub const EVENT_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -63,6 +67,17 @@ pub struct KeyConflict {
 }
 
 impl Logged {
+    /// Whether this is a `member-updated` or `service-health` entry. These are frequent and their
+    /// outcome is in the member table, so they are saved in batches and never evict other entries.
+    #[must_use]
+    pub fn is_routine(&self) -> bool {
+        match self {
+            Logged::Member(event) => event.kind == EventKind::MemberUpdated,
+            Logged::Health(_) => true,
+            Logged::User(_) | Logged::Conflict(_) | Logged::Gap(_) => false,
+        }
+    }
+
     /// Bytes of the payload that a client sent, which count against [`EVENT_BYTES_MAX`].
     #[must_use]
     pub fn payload_bytes(&self) -> usize {
@@ -98,6 +113,46 @@ pub struct Page {
     pub head: u64,
 }
 
+impl Page {
+    /// Takes up to `limit` of the entries that follow the cursor `after`, or of all entries if the
+    /// cursor is beyond `head`.
+    pub(crate) fn new(
+        following: impl Iterator<Item = Arc<LogEntry>>,
+        after: u64,
+        limit: usize,
+        head: u64,
+    ) -> Self {
+        let mut following = following.peekable();
+        let start = following
+            .peek()
+            .map_or(head, |first| first.id.saturating_sub(1));
+        let entries: Vec<_> = following.take(limit).collect();
+        Page {
+            next: entries.last().map_or(start, |last| last.id),
+            reset: match after > head {
+                true => Some(Reset::Ahead),
+                false => (after > 0 && start > after).then_some(Reset::Gap),
+            },
+            entries,
+            head,
+        }
+    }
+
+    /// Ends a page that resumes exactly at `after` before the first missing id, so that the next
+    /// read reports the gap.
+    pub(crate) fn until_gap(mut self, after: u64) -> Self {
+        let mut pairs = self.entries.windows(2);
+        if after > 0
+            && self.reset.is_none()
+            && let Some(last) = pairs.position(|pair| pair[0].id + 1 != pair[1].id)
+        {
+            self.next = self.entries[last].id;
+            self.entries.truncate(last + 1);
+        }
+        self
+    }
+}
+
 /// The result of looking up an id.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Lookup {
@@ -121,11 +176,9 @@ struct Shared {
 
 #[derive(Debug)]
 struct Ring {
-    /// Sorted by id; ids may be missing where a crash lost them.
-    entries: VecDeque<Arc<LogEntry>>,
+    /// Ids are missing where entries were trimmed or lost in a crash.
+    entries: Entries,
     head: u64,
-    /// Total payload size of `entries`.
-    bytes: usize,
     /// Entries appended during a reservation.
     deferred: Option<Deferred>,
 }
@@ -154,12 +207,11 @@ impl EventLog {
         let after_held = held.last().map_or(0, |entry| entry.id + 1);
         let head = next.unwrap_or(first).max(after_held).max(1) - 1;
         let mut ring = Ring {
-            entries: VecDeque::new(),
+            entries: Entries::default(),
             head,
-            bytes: 0,
             deferred: None,
         };
-        held.into_iter().for_each(|entry| ring.push(entry));
+        held.into_iter().for_each(|entry| ring.entries.push(entry));
         EventLog(Arc::new(Shared {
             ring: Mutex::new(ring),
             head: watch::channel(head).0,
@@ -224,51 +276,32 @@ impl EventLog {
             let age = now.duration_since(entry.time);
             age.is_ok_and(|age| age > EVENT_AGE_MAX)
         };
-        while ring.entries.front().is_some_and(old) {
-            ring.drop_oldest();
+        while ring.entries.oldest().is_some_and(old) {
+            ring.entries.drop_oldest();
         }
     }
 
     /// Reads up to `limit` entries after the cursor `after`. Cursor 0 starts at the oldest entry.
+    /// A page may end early where entries are missing; the next read then reports the gap.
     #[must_use]
     pub fn read(&self, after: u64, limit: usize) -> Page {
+        self.read_across_gaps(after, limit).until_gap(after)
+    }
+
+    pub(crate) fn read_across_gaps(&self, after: u64, limit: usize) -> Page {
         let ring = self.ring();
-        let ahead = after > ring.head;
-        let from = if ahead { 0 } else { after };
-        let start = ring.entries.partition_point(|entry| entry.id <= from);
-        let taken = ring.entries.range(start..).take(limit);
-        let entries: Vec<_> = taken.cloned().collect();
-        let following = ring
-            .entries
-            .get(start)
-            .map_or(ring.head + 1, |entry| entry.id);
-        let reset = match ahead {
-            true => Some(Reset::Ahead),
-            false if after > 0 && following > after + 1 => Some(Reset::Gap),
-            false => None,
-        };
-        let all = start + entries.len() == ring.entries.len();
-        let next = match entries.last() {
-            Some(last) => last.id,
-            None if all => ring.head,
-            None => following - 1,
-        };
-        Page {
-            entries,
-            next,
-            reset,
-            head: ring.head,
-        }
+        let from = if after > ring.head { 0 } else { after };
+        Page::new(ring.entries.after(from).cloned(), after, limit, ring.head)
     }
 
     /// Looks up an entry by id.
     #[must_use]
     pub fn get(&self, id: u64) -> Lookup {
         let ring = self.ring();
-        match ring.entries.binary_search_by_key(&id, |entry| entry.id) {
-            Ok(index) => Lookup::Found(Arc::clone(&ring.entries[index])),
-            Err(_) if id > ring.head || id == 0 => Lookup::Unknown,
-            Err(_) => Lookup::Gone,
+        match ring.entries.after(id.saturating_sub(1)).next() {
+            Some(entry) if entry.id == id => Lookup::Found(Arc::clone(entry)),
+            _ if id > ring.head || id == 0 => Lookup::Unknown,
+            _ => Lookup::Gone,
         }
     }
 
@@ -276,7 +309,9 @@ impl EventLog {
     #[must_use]
     pub fn oldest(&self) -> u64 {
         let ring = self.ring();
-        ring.entries.front().map_or(ring.head + 1, |entry| entry.id)
+        ring.entries
+            .oldest()
+            .map_or(ring.head + 1, |entry| entry.id)
     }
 
     /// The last id assigned.
@@ -296,26 +331,39 @@ impl EventLog {
     }
 }
 
+#[cfg(feature = "store")]
+impl EventLog {
+    /// Whether any entry after `id` meets `condition`, which runs with the log locked.
+    pub(crate) fn any_after(&self, id: u64, condition: impl Fn(&Logged) -> bool) -> bool {
+        self.ring()
+            .entries
+            .after(id)
+            .any(|entry| condition(&entry.what))
+    }
+
+    /// Evicts the routine entries up to the id `last`, except for the newest `keep`.
+    pub(crate) fn trim(&self, keep: usize, last: u64) {
+        self.ring().entries.trim(keep, last);
+    }
+
+    /// Whether all of `ids` are known to be evicted routine entries.
+    pub(crate) fn was_trimmed(&self, ids: &std::ops::Range<u64>) -> bool {
+        self.ring().entries.was_trimmed(ids)
+    }
+
+    /// The id from which on nothing has been evicted.
+    pub(crate) fn complete_from(&self) -> u64 {
+        let trimmed_below = self.ring().entries.trimmed_below();
+        trimmed_below.max(self.oldest())
+    }
+}
+
 impl Ring {
     fn append(&mut self, time: SystemTime, what: Logged) -> u64 {
         self.head += 1;
         let id = self.head;
-        self.push(LogEntry { id, time, what });
+        self.entries.push(LogEntry { id, time, what });
         id
-    }
-
-    fn push(&mut self, entry: LogEntry) {
-        self.bytes += entry.what.payload_bytes();
-        self.entries.push_back(Arc::new(entry));
-        while self.entries.len() > EVENTS_MAX || self.bytes > EVENT_BYTES_MAX {
-            self.drop_oldest();
-        }
-    }
-
-    fn drop_oldest(&mut self) {
-        if let Some(entry) = self.entries.pop_front() {
-            self.bytes -= entry.what.payload_bytes();
-        }
     }
 }
 

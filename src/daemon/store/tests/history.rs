@@ -26,7 +26,7 @@ fn fetch(fed: &Fed, first: u64, last: u64) -> Vec<u64> {
     events.iter().map(|event| event.sequence).collect()
 }
 
-fn block_on<T>(future: impl Future<Output = Result<T, Unreadable>>) -> T {
+pub(super) fn block_on<T>(future: impl Future<Output = Result<T, Unreadable>>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();
@@ -36,11 +36,11 @@ fn block_on<T>(future: impl Future<Output = Result<T, Unreadable>>) -> T {
         .expect("readable")
 }
 
-fn page(fed: &Fed, after: u64, limit: usize) -> Page {
+pub(super) fn page(fed: &Fed, after: u64, limit: usize) -> Page {
     block_on(fed.store.read_log(&fed.kept.events, after, limit))
 }
 
-fn reopen(fed: Fed, dir: &TestDir) -> Fed {
+pub(super) fn reopen(fed: Fed, dir: &TestDir) -> Fed {
     fed.store.close();
     drop(fed);
     Fed::open(dir, "default", NOW).0

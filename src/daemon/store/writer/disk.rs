@@ -111,6 +111,7 @@ impl Writer {
         let pause = RETRY_MIN
             .saturating_mul(1 << self.failing.min(8))
             .min(RETRY_MAX);
+        self.pruner = Pruner::default();
         self.failing = self.failing.saturating_add(1);
         self.retry_at = Instant::now() + pause;
         let mut progress = self.shared.progress();
@@ -166,6 +167,7 @@ impl Writer {
         let outcome = self.attempt(|writer| {
             writer.written.members.mark_dirty();
             writer.pruner.schedule();
+            writer.flush_at = Instant::now();
             writer.save()?;
             let next = writer.kept.as_ref().map(|kept| kept.events.head() + 1);
             let Some(connection) = &mut writer.connection else {

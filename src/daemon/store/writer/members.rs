@@ -44,6 +44,11 @@ impl Writer {
         };
         let members = member_rows(snapshot);
         let held = &self.written.members.rows;
+        if members == *held && !due {
+            // The rows hold no tags or services, so most changes do not affect them.
+            self.written.members.index = Some(snapshot.index);
+            return Ok(());
+        }
         let transaction = connection.transaction()?;
         if self.written.members.index.is_none() {
             // The snapshot includes every stored member that is still wanted.

@@ -173,3 +173,21 @@ fn the_log_is_bounded_by_bytes() {
     }
     assert_eq!((log.oldest(), log.head()), (4, held + 3));
 }
+
+#[test]
+fn routine_entries_evict_only_each_other_and_leave_a_reported_gap() {
+    let mut updated = up();
+    if let Logged::Member(event) = &mut updated {
+        event.kind = EventKind::MemberUpdated;
+    }
+    let log = EventLog::new(Generation(0), vec![entry(1)], None);
+    log.append(SystemTime::now(), user(1));
+    for _ in 0..EVENTS_MAX + 5 {
+        log.append(SystemTime::now(), updated.clone());
+    }
+    assert_eq!(ids(&log.read(0, 4)), [1, 2, 8, 9]);
+    let page = log.read(1, 2);
+    assert_eq!((ids(&page), page.next, page.reset), (vec![2], 2, None));
+    let page = log.read(2, 2);
+    assert_eq!((ids(&page), page.reset), (vec![8, 9], Some(Reset::Gap)));
+}

@@ -225,3 +225,52 @@ fn a_cursor_or_index_from_another_node_is_recognised() {
         }
     }
 }
+
+/// Logs more health changes than fit in memory or in a stored log of 1 MiB.
+fn flood_with_health_changes(agent: &Agent) {
+    let end = head(agent) + rumord::node::EVENTS_MAX as u64 + 1000;
+    for status in ["passing", "critical"].iter().cycle() {
+        let before = head(agent);
+        if before > end {
+            return;
+        }
+        let answer = agent.put(
+            "/v1/self/checks/disk",
+            &json!({ "status": status }).to_string(),
+        );
+        assert_eq!(answer.expect("it serves").status, 204);
+        poll("health entries", || (head(agent) > before).then_some(()));
+    }
+}
+
+/// Writes settings with a node check that decides the health of 400 instances.
+fn busy_config(dir: &Dir) -> String {
+    let services = (0..400).map(|n| format!("[[service]]\nname = 'web'\nid = 'w{n}'\nport = 1\n"));
+    let text = services.collect::<String>() + "[[check]]\nname = 'disk'\nttl = '1h'\n";
+    let path = dir.data("busy.toml");
+    std::fs::write(&path, text).expect("written");
+    path
+}
+
+#[test]
+fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
+    let dir = Dir::new();
+    let config = busy_config(&dir);
+    let n1 = Member::new(
+        "n1",
+        &dir,
+        &["--event-retention-size", "1MiB", "--config", &config],
+    );
+    let mut sender = n1.start();
+    let n2 = Member::new("n2", &dir, &["--join", &sender.gossip]);
+    let mut receiver = n2.start();
+    publish(&sender, "first");
+    wait_for_payloads(&receiver, 1);
+    terminate(&mut receiver);
+    publish(&sender, "missed");
+    flood_with_health_changes(&sender);
+    publish(&sender, "last");
+    sender.kill();
+    let (_sender, receiver) = (n1.start(), n2.start());
+    assert_eq!(wait_for_payloads(&receiver, 3), ["first", "missed", "last"]);
+}

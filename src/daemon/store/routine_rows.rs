@@ -1,0 +1,83 @@
+//! Deletes [routine](crate::node::Logged::is_routine) entries from among the others.
+//!
+//! The table `event_trimmed` records the runs of deleted ids, so that a reader of other kinds can be
+//! told that it has missed nothing. It is created on first use, and earlier releases ignore it.
+
+use std::ops::Range;
+
+use rusqlite::{Connection, OptionalExtension, Transaction};
+
+/// An SQL condition for a routine row of `event` or `call`. It examines only the start of the body,
+/// which holds the id, time and kind, because a tag may also be named `kind`.
+pub(super) const IS_ROUTINE: &str = r#"(instr(substr(body, 1, 88), '"kind":"member-updated"')
+    or instr(substr(body, 1, 88), '"kind":"service-health"'))"#;
+
+/// Deletes routine entries from the id `from` on, passing each one's size to `more` until it returns
+/// false. Returns the id at which to continue.
+pub(super) fn trim(
+    transaction: &Transaction,
+    from: u64,
+    mut more: impl FnMut(u64) -> bool,
+) -> rusqlite::Result<u64> {
+    transaction.execute_batch(
+        "create table if not exists event_trimmed (
+             next_id integer primary key,
+             first_id integer not null
+         ) strict",
+    )?;
+    let mut runs: Vec<Range<i64>> = Vec::new();
+    let mut statement = transaction.prepare(&format!(
+        "select id, octet_length(body) from event where id >= ?1 and {IS_ROUTINE} order by id"
+    ))?;
+    for row in statement.query_map([from.cast_signed()], |row| row.try_into())? {
+        let (id, bytes): (i64, i64) = row?;
+        match runs.last_mut() {
+            Some(run) if run.end == id => run.end += 1,
+            _ => runs.push(id..id + 1),
+        }
+        if !more(bytes.unsigned_abs()) {
+            break;
+        }
+    }
+    let mut delete = transaction.prepare("delete from event where id >= ?1 and id < ?2")?;
+    let mut extend = transaction
+        .prepare("update or replace event_trimmed set next_id = ?2 where next_id = ?1")?;
+    let mut insert = transaction
+        .prepare("insert or ignore into event_trimmed (first_id, next_id) values (?1, ?2)")?;
+    for run in &runs {
+        delete.execute([run.start, run.end])?;
+        if extend.execute([run.start, run.end])? == 0 {
+            insert.execute([run.start, run.end])?;
+        }
+    }
+    Ok(runs.last().map_or(from, |run| run.end.cast_unsigned()))
+}
+
+/// Forgets the runs that do not reach the `oldest` stored entry. Call this after [`trim`].
+pub(super) fn forget_before(transaction: &Transaction, oldest: u64) -> rusqlite::Result<()> {
+    let sql = "delete from event_trimmed where next_id < ?1";
+    transaction.execute(sql, [oldest.cast_signed()]).map(drop)
+}
+
+/// Whether [`trim`] deleted all of `ids`.
+pub(super) fn was_trimmed(connection: &Connection, ids: &Range<u64>) -> rusqlite::Result<bool> {
+    let mut table =
+        connection.prepare("select 1 from sqlite_schema where name = 'event_trimmed'")?;
+    if !table.exists([])? {
+        return Ok(false);
+    }
+    let covered = connection.query_row(
+        "select first_id <= ?1 from event_trimmed where next_id >= ?2 order by next_id limit 1",
+        [ids.start.cast_signed(), ids.end.cast_signed()],
+        |row| row.get(0),
+    );
+    Ok(covered.optional()?.unwrap_or(false))
+}
+
+/// The id from which on there are at most `count` routine entries.
+pub(super) fn start_of_newest(connection: &Connection, count: usize) -> rusqlite::Result<u64> {
+    let sql =
+        format!("select id + 1 from event where {IS_ROUTINE} order by id desc limit 1 offset ?1");
+    let id = connection.query_row(&sql, [count as i64], |row| row.get(0));
+    Ok(id.optional()?.map_or(0, i64::cast_unsigned))
+}

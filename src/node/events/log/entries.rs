@@ -1,0 +1,95 @@
+//! The entries that a log holds in memory, and their limits.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{EVENT_BYTES_MAX, EVENTS_MAX, LogEntry};
+
+/// Two queues sorted by id. [Routine](super::Logged::is_routine) entries have their own, so that
+/// they never evict the others.
+#[derive(Debug, Default)]
+pub(super) struct Entries {
+    main: VecDeque<Arc<LogEntry>>,
+    routine: VecDeque<Arc<LogEntry>>,
+    /// Total payload size of `main`.
+    bytes: usize,
+    /// The runs of consecutive ids that were trimmed from `routine`, in order.
+    trimmed: VecDeque<Range<u64>>,
+}
+
+impl Entries {
+    pub(super) fn push(&mut self, entry: LogEntry) {
+        if entry.what.is_routine() {
+            self.trim(EVENTS_MAX - 1, u64::MAX);
+            self.routine.push_back(Arc::new(entry));
+            return;
+        }
+        self.bytes += entry.what.payload_bytes();
+        self.main.push_back(Arc::new(entry));
+        while self.main.len() > EVENTS_MAX || self.bytes > EVENT_BYTES_MAX {
+            self.drop_oldest();
+        }
+    }
+
+    /// Evicts the routine entries up to the id `last`, except for the newest `keep`.
+    pub(super) fn trim(&mut self, keep: usize, last: u64) {
+        while self.routine.len() > keep
+            && let Some(id) = self.routine.front().map(|entry| entry.id)
+            && id <= last
+        {
+            self.routine.pop_front();
+            match self.trimmed.back_mut() {
+                Some(run) if run.end == id => run.end += 1,
+                _ => self.trimmed.push_back(id..id + 1),
+            }
+        }
+    }
+
+    pub(super) fn drop_oldest(&mut self) {
+        let Some(oldest) = self.oldest().cloned() else {
+            return;
+        };
+        if oldest.what.is_routine() {
+            return self.trim(0, oldest.id);
+        }
+        self.main.pop_front();
+        self.bytes -= oldest.what.payload_bytes();
+        let earlier = self.trimmed.partition_point(|run| run.start < oldest.id);
+        self.trimmed.drain(..earlier);
+    }
+
+    pub(super) fn oldest(&self) -> Option<&Arc<LogEntry>> {
+        let fronts = self.main.front().into_iter().chain(self.routine.front());
+        fronts.min_by_key(|entry| entry.id)
+    }
+
+    /// The entries after `id`, in order.
+    pub(super) fn after(&self, id: u64) -> impl Iterator<Item = &Arc<LogEntry>> {
+        let [mut main, mut routine] = [&self.main, &self.routine].map(|queue| {
+            let start = queue.partition_point(|entry| entry.id <= id);
+            queue.range(start..).peekable()
+        });
+        std::iter::from_fn(move || {
+            main.next_if(|entry| routine.peek().is_none_or(|other| entry.id < other.id))
+                .or_else(|| routine.next())
+        })
+    }
+
+    /// The id below which routine entries may be missing.
+    #[cfg(feature = "store")]
+    pub(super) fn trimmed_below(&self) -> u64 {
+        match self.routine.front() {
+            // A store restores only as many as fit.
+            Some(oldest) if self.routine.len() == EVENTS_MAX => oldest.id,
+            _ => self.trimmed.back().map_or(0, |run| run.end),
+        }
+    }
+
+    #[cfg(feature = "store")]
+    pub(super) fn was_trimmed(&self, ids: &Range<u64>) -> bool {
+        let index = self.trimmed.partition_point(|run| run.end < ids.end);
+        let run = self.trimmed.get(index);
+        run.is_some_and(|run| run.start <= ids.start)
+    }
+}
