@@ -1,9 +1,12 @@
-//! Compatibility with the released version: its data, its interfaces and its running agents.
+//! Compatibility with the released versions: their data, interfaces and running agents.
 //!
-//! `cargo-semver-checks` covers the Rust API; see `.ci/run`.
+//! `cargo-semver-checks` covers the Rust API; see `.ci/check-api`.
 
+mod busy_cluster;
 mod exits;
 mod interfaces;
+#[cfg(feature = "locks")]
+mod locks;
 mod mixed_cluster;
 mod queries;
 mod rollback;
@@ -15,13 +18,44 @@ use serde_json::Value;
 use crate::agent::Agent;
 use crate::tools;
 
-/// The path of a binary built from the released commit, or `None` if the test is to be skipped.
-fn released_program() -> Option<String> {
-    let program = std::env::var("RUMORD_RELEASED_BIN").ok();
-    if program.is_none() {
-        tools::skip("RUMORD_RELEASED_BIN does not name a released binary (.ci/run builds one)");
+/// A released version.
+#[derive(Clone, Copy, Debug)]
+enum Release {
+    V0_1,
+    V0_2,
+}
+
+impl Release {
+    const ALL: [Release; 2] = [Release::V0_1, Release::V0_2];
+
+    /// The path of its binary, or `None` if the test is to be skipped.
+    fn program(self) -> Option<String> {
+        let variable = match self {
+            Release::V0_1 => "RUMORD_RELEASE_0_1_BIN",
+            Release::V0_2 => "RUMORD_RELEASE_0_2_BIN",
+        };
+        let program = std::env::var(variable).ok();
+        if program.is_none() {
+            tools::skip(&format!(
+                "{variable} is not set (.ci/build-release builds the binary)"
+            ));
+        }
+        program
     }
-    program
+
+    /// The path of a file that was recorded with this release.
+    fn fixture(self, file: &str) -> String {
+        let commit = match self {
+            Release::V0_1 => "5803108",
+            Release::V0_2 => "c86b679",
+        };
+        tools::repository(&format!("tests/fixtures/{commit}/{file}"))
+    }
+}
+
+/// The binaries of all releases that are not skipped.
+fn released_programs() -> impl Iterator<Item = String> {
+    Release::ALL.into_iter().filter_map(Release::program)
 }
 
 fn get_json(agent: &Agent, path: &str) -> Value {

@@ -1,16 +1,16 @@
-//! Exit detection in a cluster that includes a released agent.
+//! Exit detection in a cluster that includes an agent of 0.1.0.
 
 use std::thread;
 use std::time::Duration;
 
-use super::released_program;
+use super::Release;
 use crate::agent::{Agent, Starting, member, poll};
 use crate::support::all_alive;
 use crate::watches::{await_watches, knows_exit};
 
 #[test]
 fn a_released_agent_is_not_watched_but_witnesses_an_exit() {
-    let Some(released) = released_program() else {
+    let Some(released) = Release::V0_1.program() else {
         return;
     };
     let old = Starting::spawn_program(&[&released], "old", &[]).ready();

@@ -1,31 +1,29 @@
-//! Every command, flag, setting, route, JSON field and metric of the release still exists.
+//! Every command, flag, setting, route, JSON field and metric of each release still exists.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{get_json, released_program};
+use super::{get_json, released_programs};
 use crate::agent::{Agent, PROGRAM, Starting};
 use crate::support::Dir;
 use crate::tools;
 
 type Names = BTreeSet<String>;
 
-/// Asserts that `list` finds in the current program every name that it finds in the released one.
+/// Asserts that `list` finds in the current program every name that it finds in a released one.
 fn assert_nothing_removed(list: impl Fn(&str) -> Names) {
-    let Some(released) = released_program() else {
-        return;
-    };
-    let (before, now) = (list(&released), list(PROGRAM));
-    assert!(
-        before.len() > 20,
-        "too few names to be complete: {before:?}"
-    );
-    let removed: Vec<_> = before.difference(&now).collect();
-    assert!(
-        removed.is_empty(),
-        "removed since the release: {removed:#?}"
-    );
+    let now = LazyCell::new(|| list(PROGRAM));
+    for released in released_programs() {
+        let before = list(&released);
+        assert!(
+            before.len() > 20,
+            "too few names to be complete: {before:?}"
+        );
+        let removed: Vec<_> = before.difference(&now).collect();
+        assert!(removed.is_empty(), "removed since {released}: {removed:#?}");
+    }
 }
 
 fn output(program: &str, arguments: &[&str]) -> String {
@@ -122,7 +120,7 @@ fn routes_and_json_fields_remain() {
                 }
             }
         }
-        // The released document lists these, but only `GET /v1/events/{id}` ever returned them.
+        // The document of 0.1.0 lists these, but only `GET /v1/events/{id}` ever returned them.
         for field in ["complete", "delivered", "owed"] {
             names.remove(&format!("get /v1/events 200.events.{field}"));
         }
@@ -141,43 +139,38 @@ fn metrics_remain() {
 
 #[test]
 fn the_released_settings_file_is_accepted() {
-    let Some(released) = released_program() else {
-        return;
-    };
-    let dir = Dir::new();
-    let file = dir.data("rumord.toml");
-    std::fs::write(&file, output(&released, &["config", "default"])).expect("writable");
-    let checked = tools::run(PROGRAM, &["config", "check", &file], "");
-    assert!(checked.status.success(), "{checked:?}");
+    for released in released_programs() {
+        let dir = Dir::new();
+        let file = dir.data("rumord.toml");
+        std::fs::write(&file, output(&released, &["config", "default"])).expect("writable");
+        let checked = tools::run(PROGRAM, &["config", "check", &file], "");
+        assert!(checked.status.success(), "{checked:?}");
+    }
 }
 
 #[test]
 fn clients_and_agents_of_either_version_work_together() {
-    let Some(released) = released_program() else {
-        return;
-    };
-    for (client, agent) in [(released.as_str(), PROGRAM), (PROGRAM, &released)] {
-        let agent = start(agent);
-        let url = format!("http://{}", agent.http);
-        for command in [
-            "members",
-            "info",
-            "explain n1",
-            "ring user-1",
-            "event deploy v1",
-        ] {
-            let arguments: Vec<_> = command.split(' ').chain(["--http", &url]).collect();
-            let printed = output(client, &arguments);
-            assert!(printed.contains("n1"), "{client} {command}: {printed}");
+    for released in released_programs() {
+        for (client, agent) in [(released.as_str(), PROGRAM), (PROGRAM, &released)] {
+            let agent = start(agent);
+            let url = format!("http://{}", agent.http);
+            for command in [
+                "members",
+                "info",
+                "explain n1",
+                "ring user-1",
+                "event deploy v1",
+            ] {
+                let arguments: Vec<_> = command.split(' ').chain(["--http", &url]).collect();
+                let printed = output(client, &arguments);
+                assert!(printed.contains("n1"), "{client} {command}: {printed}");
+            }
         }
     }
 }
 
 #[test]
 fn exit_codes_remain() {
-    let Some(released) = released_program() else {
-        return;
-    };
     let commands = [
         "tags set a\x07b=1",
         "tags set =1",
@@ -196,5 +189,7 @@ fn exit_codes_remain() {
             (command, tools::run(program, &arguments, "").status.code())
         })
     };
-    assert_eq!(exit_codes(PROGRAM), exit_codes(&released));
+    for released in released_programs() {
+        assert_eq!(exit_codes(PROGRAM), exit_codes(&released), "{released}");
+    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{get_json, released_program};
+use super::{Release, get_json};
 use crate::agent::{Agent, PROGRAM, Starting, member, poll};
 use crate::support::{Dir, all_alive, key_file, keygen, user_events};
 
@@ -99,7 +99,7 @@ impl<'a> Cluster<'a> {
             assert!(output.status.success(), "{output:?}");
         }
         assert_eq!(get_json(&new, "/v1/self")["node_id"], node_id);
-        // Released agents do not order events across a sender's restarts.
+        // Agents of 0.1.0 do not order events across a sender's restarts.
         self.assert_delivered(index);
         *self.agents[index].lock().expect("not poisoned") = Some(new);
         self.wait_for_more_events(index);
@@ -126,8 +126,8 @@ impl<'a> Cluster<'a> {
     }
 }
 
-fn upgrade_under_traffic(flags: &[&str]) {
-    let Some(released) = released_program() else {
+fn upgrade_under_traffic(release: Release, flags: &[&str]) {
+    let Some(released) = release.program() else {
         return;
     };
     let cluster = Cluster::start(&released, flags);
@@ -150,18 +150,25 @@ fn upgrade_under_traffic(flags: &[&str]) {
 
 #[test]
 fn a_rolling_upgrade_and_a_rollback_lose_no_event() {
-    upgrade_under_traffic(&[]);
+    for release in Release::ALL {
+        upgrade_under_traffic(release, &[]);
+    }
 }
 
 #[test]
 fn an_encrypted_rolling_upgrade_and_a_rollback_lose_no_event() {
     let dir = Dir::new();
-    upgrade_under_traffic(&["--key-file", &key_file(&dir, "key", &[&keygen()])]);
+    for release in Release::ALL {
+        upgrade_under_traffic(
+            release,
+            &["--key-file", &key_file(&dir, "key", &[&keygen()])],
+        );
+    }
 }
 
 #[test]
 fn attributes_and_capabilities_pass_through_a_released_agent() {
-    let Some(released) = released_program() else {
+    let Some(released) = Release::V0_1.program() else {
         return;
     };
     let full_name = "gke-production-europe-west1-default-pool-4f9c2a1b-x7kq.c.example.internal";
@@ -180,11 +187,11 @@ fn attributes_and_capabilities_pass_through_a_released_agent() {
     assert_eq!(member(&table, "old")["wire_version"], 1);
 }
 
-/// A released agent knows only an origin's last four generations and forwards no links to earlier
+/// An agent of 0.1.0 knows only an origin's last four generations and forwards no links to earlier
 /// ones. Current agents must not lose events by catching up from it.
 #[test]
 fn a_released_seed_does_not_hide_early_generations() {
-    let Some(released) = released_program() else {
+    let Some(released) = Release::V0_1.program() else {
         return;
     };
     let dir = Dir::new();

@@ -1,8 +1,8 @@
-//! Queries and coordinates in a cluster with a released agent, which has neither.
+//! Queries and coordinates in a cluster with an agent of 0.1.0, which has neither.
 
 use std::process::Output;
 
-use super::released_program;
+use super::Release;
 use crate::agent::{Agent, Starting};
 use crate::support::all_alive;
 
@@ -16,7 +16,7 @@ fn assert_fails_with(output: Output, expected: &str) {
 
 #[test]
 fn a_released_member_is_unsupported_and_receives_no_unknown_message() {
-    let Some(released) = released_program() else {
+    let Some(released) = Release::V0_1.program() else {
         return;
     };
     let new = Agent::start("new", &[]);

@@ -1,12 +1,12 @@
-//! A released agent replaces a current one whose peers still send it checksums.
+//! An agent of 0.1.0 replaces a current one whose peers still send it checksums.
 
-use super::released_program;
+use super::Release;
 use crate::agent::{Agent, Starting, count, member};
 use crate::support::{Dir, all_alive};
 
 /// Rolls the seed back at the same address. It has no join address with which to announce itself.
 fn roll_back_seed(flags: &[&str], wait_until_dead: bool) {
-    let Some(released) = released_program() else {
+    let Some(released) = Release::V0_1.program() else {
         return;
     };
     let seed = Agent::start("n1", flags);

@@ -1,14 +1,14 @@
-//! Service instances and free-form tags in a cluster with released agents.
+//! Service instances and free-form tags in a cluster with agents of 0.1.0.
 
 use serde_json::json;
 
-use super::{get_json, released_program};
+use super::{Release, get_json};
 use crate::agent::{Agent, Starting, member, poll};
 use crate::support::Dir;
 
 #[test]
 fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
-    let Some(released) = released_program() else {
+    let Some(released) = Release::V0_1.program() else {
         return;
     };
     let dir = Dir::new();

@@ -1,50 +1,61 @@
-//! Opens a data directory that the released agent left behind after a crash.
+//! Opens the data directories that released agents left behind after a crash.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
 
-use super::get_json;
-use crate::agent::{Agent, Starting, member};
+use super::{Release, get_json};
+use crate::agent::{Agent, Starting, member, poll};
 use crate::support::Dir;
 use crate::tools;
 
-fn fixture(file: &str) -> String {
-    tools::repository(&format!("tests/fixtures/5803108/{file}"))
-}
-
 /// A response that the released agent gave before it was killed.
-fn recorded(file: &str) -> Value {
-    let text = fs::read_to_string(fixture(file)).expect("the fixture exists");
+fn recorded(release: Release, file: &str) -> Value {
+    let text = fs::read_to_string(release.fixture(file)).expect("the fixture exists");
     serde_json::from_str(&text).expect("the fixture is JSON")
 }
 
-/// Starts the current agent on a copy of the fixture.
-fn start(dir: &Dir, wrapper: &[&str]) -> Agent {
-    // Git does not keep file modes.
-    let chmod = |file, mode| {
-        fs::set_permissions(dir.data(file), fs::Permissions::from_mode(mode)).expect("chmod");
+/// Copies a file or directory for its owner only. Git does not keep file modes.
+fn copy_private(from: &Path, to: &Path) {
+    let mode = if from.is_dir() {
+        fs::create_dir(to).expect("the directory is new");
+        for entry in fs::read_dir(from).expect("the fixture is readable") {
+            let name = entry.expect("the fixture is readable").file_name();
+            copy_private(&from.join(&name), &to.join(&name));
+        }
+        0o700
+    } else {
+        fs::copy(from, to).expect("the fixture exists");
+        0o600
     };
-    fs::create_dir(dir.data("data")).expect("the directory is new");
-    chmod("data", 0o700);
-    for file in [
-        "gossip.key",
-        "data/keyring.json",
-        "data/rumord.db",
-        "data/rumord.db-wal",
-    ] {
-        fs::copy(fixture(file), dir.data(file)).expect("the fixture exists");
-        chmod(file, 0o600);
-    }
-    let flags = [
-        ["--data-dir", &dir.data("data")],
-        ["--key-file", &dir.data("gossip.key")],
-        ["--config", &fixture("rumord.toml")],
+    fs::set_permissions(to, fs::Permissions::from_mode(mode)).expect("chmod");
+}
+
+/// Starts the current agent as `n1` on a copy of the fixture.
+fn start(release: Release, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
+    copy_private(release.fixture("").as_ref(), dir.data("copy").as_ref());
+    let common = [
+        ["--data-dir", &dir.data("copy/data")],
+        ["--key-file", &dir.data("copy/gossip.key")],
+        ["--config", &dir.data("copy/rumord.toml")],
         ["--log-level", "error"],
     ];
-    Starting::spawn_by(wrapper, "n1", flags.as_flattened()).ready()
+    Starting::spawn_by(wrapper, "n1", &[common.as_flattened(), flags].concat()).ready()
+}
+
+/// Like [`start`], with the clock set to a minute after the recording, for records that expire.
+/// Returns `None` if the test is to be skipped.
+fn start_after_recording(release: Release, dir: &Dir) -> Option<Agent> {
+    tools::find("faketime", "faketime")?;
+    let recorded_at = recorded(release, "recorded-at")
+        .as_i64()
+        .expect("Unix seconds");
+    let now = UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+    let offset = format!("FAKETIME={:+}", recorded_at + 60 - now.cast_signed());
+    Some(start(release, dir, &tools::with_fake_clock(&offset), &[]))
 }
 
 /// Asserts that `now` has every field and list item of `before`. It may have more.
@@ -66,49 +77,122 @@ fn assert_contains(now: &Value, before: &Value, path: &str) {
 
 #[test]
 fn identity_and_keyring_are_kept() {
-    let dir = Dir::new();
-    let agent = start(&dir, &[]);
-    let (now, before) = (get_json(&agent, "/v1/self"), recorded("self.json"));
-    assert_eq!(now["node_id"], before["node_id"]);
-    assert!(now["generation"].as_u64() > before["generation"].as_u64());
-    assert_contains(&now["sealing"], &before["sealing"], "sealing");
-    let ids = |keyring: Value| -> Vec<Value> {
-        let keys = keyring["keys"].as_array().expect("a list of keys");
-        keys.iter().map(|key| key["id"].clone()).collect()
+    for release in Release::ALL {
+        let dir = Dir::new();
+        let agent = start(release, &dir, &[], &[]);
+        let (now, before) = (get_json(&agent, "/v1/self"), recorded(release, "self.json"));
+        assert_eq!(now["node_id"], before["node_id"]);
+        assert!(now["generation"].as_u64() > before["generation"].as_u64());
+        assert_contains(&now["sealing"], &before["sealing"], "sealing");
+        let ids = |keyring: Value| -> Vec<Value> {
+            let keys = keyring["keys"].as_array().expect("a list of keys");
+            keys.iter().map(|key| key["id"].clone()).collect()
+        };
+        assert_eq!(
+            ids(get_json(&agent, "/v1/keys")),
+            ids(recorded(release, "keys.json"))
+        );
+    }
+}
+
+#[test]
+fn events_deliveries_idempotency_keys_and_peers_are_kept() {
+    for release in Release::ALL {
+        let dir = Dir::new();
+        let Some(agent) = start_after_recording(release, &dir) else {
+            return;
+        };
+
+        let log = get_json(&agent, "/v1/events?after=0");
+        assert_contains(
+            &log["events"],
+            &recorded(release, "events.json")["events"],
+            "events",
+        );
+        assert_contains(
+            &get_json(&agent, "/v1/outbox"),
+            &recorded(release, "outbox.json"),
+            "outbox",
+        );
+        let table = get_json(&agent, "/v1/members");
+        assert_eq!(member(&table, "n2")["address"], "127.0.9.2:7480");
+
+        let request = r#"{"name":"charge","payload":"250"}"#;
+        let replay = agent
+            .post_once("/v1/events", request, "order-1")
+            .expect("a response");
+        assert_eq!(replay.status, 200, "{}", replay.body);
+        let replay: Value = serde_json::from_str(&replay.body).expect("JSON");
+        assert_eq!(replay, recorded(release, "published.json"));
+    }
+}
+
+#[test]
+fn registrations_checks_and_saved_tags_are_kept() {
+    let (release, dir) = (Release::V0_2, Dir::new());
+    let Some(agent) = start_after_recording(release, &dir) else {
+        return;
     };
+    let registrations = get_json(&agent, "/v1/agent/services");
+    assert_contains(
+        &registrations,
+        &recorded(release, "registrations.json"),
+        "registrations",
+    );
+    let mut checks = recorded(release, "checks.json");
+    for (index, check) in checks
+        .as_array_mut()
+        .expect("a list")
+        .iter_mut()
+        .enumerate()
+    {
+        // These run again, and the wording of their errors may change.
+        if check["kind"] == "tcp" || check["kind"] == "http" {
+            check["output"] = poll("a result for the saved target", || {
+                let output = get_json(&agent, "/v1/self/checks")[index]["output"].take();
+                output.as_str()?.contains("127.0.9.1:1").then_some(output)
+            });
+        }
+    }
+    assert_contains(&get_json(&agent, "/v1/self/checks"), &checks, "checks");
+    // The settings also have a tag whose removal was saved.
     assert_eq!(
-        ids(get_json(&agent, "/v1/keys")),
-        ids(recorded("keys.json"))
+        get_json(&agent, "/v1/self/tags"),
+        recorded(release, "tags.json")
     );
 }
 
-/// These records expire, so the agent's clock is set to a minute after the recording.
+/// Two of the three recorded voters form a majority only if both keep their ids and logs.
+#[cfg(feature = "locks")]
 #[test]
-fn events_deliveries_idempotency_keys_and_peers_are_kept() {
-    if !tools::has("faketime", "faketime") {
-        return;
-    }
-    let recorded_at = recorded("recorded-at").as_i64().expect("Unix seconds");
-    let now = UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
-    let offset = format!("FAKETIME={:+}", recorded_at + 60 - now.cast_signed());
-    let dir = Dir::new();
-    let agent = start(&dir, &tools::with_fake_clock(&offset));
+fn voters_and_a_held_lock_are_kept() {
+    use serde_json::json;
 
-    let log = get_json(&agent, "/v1/events?after=0");
-    assert_contains(&log["events"], &recorded("events.json")["events"], "events");
-    assert_contains(
-        &get_json(&agent, "/v1/outbox"),
-        &recorded("outbox.json"),
-        "outbox",
+    use crate::lock_support::Api;
+
+    let (release, dir) = (Release::V0_2, Dir::new());
+    let first = start(release, &dir, &[], &["--voter"]);
+    let (data, key) = (dir.data("copy/data-n2"), dir.data("copy/gossip.key"));
+    let _second = Agent::start(
+        "n2",
+        &[
+            "--voter",
+            "--data-dir",
+            &data,
+            "--key-file",
+            &key,
+            "--join",
+            &first.gossip,
+        ],
     );
-    let table = get_json(&agent, "/v1/members");
-    assert_eq!(member(&table, "n2")["address"], "127.0.9.2:7480");
+    let (api, path) = (Api::new(&first.http), "/v1/locks/backup");
+    let held = recorded(release, "lock.json");
+    assert_contains(&api.get(path), &held, "lock");
 
-    let request = r#"{"name":"charge","payload":"250"}"#;
-    let replay = agent
-        .post_once("/v1/events", request, "order-1")
-        .expect("a response");
-    assert_eq!(replay.status, 200, "{}", replay.body);
-    let replay: Value = serde_json::from_str(&replay.body).expect("JSON");
-    assert_eq!(replay, recorded("published.json"));
+    let rival = json!({"holder": "another-holder-0002", "ttl": "5m"});
+    assert_eq!(api.send("POST", path, &rival).0, 409);
+    let renewal = json!({"holder": "recorded-holder-0001", "token": held["token"]});
+    assert_eq!(api.send("PUT", path, &renewal).0, 200);
+    let (_, next) = api.send("POST", "/v1/locks/other", &rival);
+    assert!(next["token"].as_u64() > held["token"].as_u64(), "{next}");
 }

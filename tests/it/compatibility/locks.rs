@@ -1,0 +1,53 @@
+//! Voters of 0.2.0 and current ones in one group.
+
+use serde_json::json;
+
+use super::Release;
+use crate::agent::{Agent, PROGRAM, Starting};
+use crate::lock_support::{Api, voters};
+use crate::support::Dir;
+
+#[test]
+fn a_rolling_upgrade_and_a_rollback_lose_no_lock() {
+    let Some(released) = Release::V0_2.program() else {
+        return;
+    };
+    let dir = Dir::new();
+    let gateway = Agent::start("gateway", &[]);
+    let start = |index: usize, program: &str, flags: &[&str]| {
+        let name = format!("n{index}");
+        let common = [
+            "--voter",
+            "--data-dir",
+            &dir.data(&name),
+            "--join",
+            &gateway.gossip,
+        ];
+        Starting::spawn_program(&[program], &name, &[&common[..], flags].concat()).ready()
+    };
+    let mut agents = [0, 1, 2].map(|index| start(index, &released, &[]));
+    voters(&gateway, &["init", "n0", "n1", "n2"]);
+
+    let mut held = Vec::new();
+    for (index, program) in [
+        (0, PROGRAM),
+        (1, PROGRAM),
+        (2, PROGRAM),
+        (0, &released),
+        (1, &released),
+    ] {
+        // While this voter is down, a grant needs the one that was replaced before it.
+        agents[index].kill();
+        let path = format!("/v1/locks/lock-{}", held.len());
+        let request = json!({"holder": "the-only-holder-0001", "ttl": "5m"});
+        let (_, lock) = Api::new(&gateway.http).send("POST", &path, &request);
+        held.push((path, lock["token"].as_u64().expect("the lock is granted")));
+        agents[index] = start(index, program, &["--bind", &agents[index].gossip]);
+    }
+    assert!(held.is_sorted_by(|a, b| a.1 < b.1), "{held:?}");
+    for agent in &agents {
+        for (path, token) in &held {
+            assert_eq!(Api::new(&agent.http).get(path)["token"], *token, "{path}");
+        }
+    }
+}
