@@ -97,6 +97,10 @@
 //! in one cluster, and stored data opens in every later release. The wording of messages and logs
 //! may change, and a wrong result may be corrected.
 //!
+//! One break is known. Since 0.2.0, the default feature `locks` has depended on `byte-unit` through
+//! openraft. That crate adds comparisons to `u64` and `u128`, so `n < x.into()` becomes ambiguous.
+//! Write `u64::from(x)`, or select the feature `daemon` in place of the defaults.
+//!
 //! The minimum supported Rust version is 1.89. It is raised only in minor versions.
 
 #![deny(missing_docs)]
