@@ -1,0 +1,29 @@
+# Settings and functions for the scripts in this directory. Changes to the repository's root.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+cache=${RUMORD_CI_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/rumord-ci}
+export PATH="$cache/bin:$PATH:/usr/sbin:/sbin"
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+
+# The commits that the compatibility promises refer to, by version.
+declare -A releases=([0.1]=5803108 [0.2]=c86b679)
+oldest_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+
+# Runs a command that compiles another copy of rumord, reusing this checkout's dependency builds.
+# Dependencies never have debug information. Turning it off for the copy as well keeps Cargo from
+# mistaking the copy's artifacts for the checkout's.
+sharing_dependencies() {
+    CARGO_TARGET_DIR=$target CARGO_PROFILE_DEV_DEBUG=false "$@"
+}
+
+# Extracts a commit to $cache/COMMIT/source. It gets today's profiles, so that dependency builds
+# match, and new timestamps, so that Cargo never takes another copy's artifacts as up to date.
+extract_release() {
+    local source=$cache/$1/source
+    mkdir -p "$source"
+    git archive "$1" | tar -xm -C "$source"
+    sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
+    sed -n '/^\[profile\./,$p' Cargo.toml >>"$source/Cargo.toml"
+}
