@@ -13,12 +13,12 @@ mod cluster;
 mod crowd;
 #[path = "../../tests/support/flags.rs"]
 mod flags;
+mod namespace;
 mod program;
 mod query;
 mod report;
 mod usage;
 
-use std::os::unix::process::CommandExt;
 use std::process::{self, Command};
 use std::time::Duration;
 
@@ -29,9 +29,6 @@ use crowd::Scenario;
 use flags::{Flags, number};
 use program::Program;
 use report::Results;
-
-/// Passed to the copy of this program that runs in the network namespace.
-const IN_NAMESPACE: &str = "--in-namespace";
 
 /// Benchmark parameters.
 struct Plan {
@@ -98,9 +95,7 @@ impl Plan {
 fn main() {
     let flags = Flags::given();
     let plan = Plan::from(&flags);
-    if !flags.has(IN_NAMESPACE) {
-        enter_namespace();
-    }
+    namespace::enter(&flags);
     let programs = programs(&flags);
     let sizes = plan.sizes.iter();
     let runs = sizes.flat_map(|&nodes| programs.iter().map(move |&program| (program, nodes)));
@@ -139,19 +134,6 @@ fn programs(flags: &Flags) -> Vec<Program> {
             vec![Program::Rumord]
         }
     }
-}
-
-/// Re-executes this program in a private network namespace, where every port is free and the
-/// loopback counters include only the agents' traffic.
-fn enter_namespace() -> ! {
-    let error = Command::new("unshare")
-        .args(["--map-root-user", "--net", "sh", "-c"])
-        .args([r#"ip link set lo up && exec "$@""#, "sh"])
-        .arg(std::env::current_exe().expect("this program has a path"))
-        .args(std::env::args_os().skip(1))
-        .arg(IN_NAMESPACE)
-        .exec();
-    fail(&format!("cannot run unshare (from util-linux): {error}"))
 }
 
 fn fail(message: &str) -> ! {

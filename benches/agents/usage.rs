@@ -54,7 +54,7 @@ fn loopback_bytes() -> f64 {
 }
 
 /// Parses word `index` after `label` in a file.
-fn field(path: &str, label: &str, index: usize) -> f64 {
+pub fn field(path: &str, label: &str, index: usize) -> f64 {
     let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{path}: {error}"));
     text.rsplit_once(label)
         .and_then(|(_, rest)| rest.split_whitespace().nth(index)?.parse().ok())

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::net::UdpSocket;
+use std::time::Duration;
 
 use domain::base::iana::{Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
@@ -13,6 +14,9 @@ use crate::agent::{BOUND, poll};
 pub const HTTP_PORT: usize = 11_000;
 pub const DNS_PORT: usize = 12_000;
 
+/// The longest wait of a blocking query.
+pub const WAIT_MAX: Duration = Duration::from_secs(300);
+
 pub fn address(port: usize) -> String {
     format!("127.0.0.1:{port}")
 }
@@ -22,31 +26,57 @@ pub struct Http {
     client: ureq::Agent,
     origin: String,
     body: Vec<u8>,
+    /// The `X-Consul-Index` of the latest response.
+    index: u64,
 }
 
 impl Http {
     pub fn new(index: usize) -> Self {
         let config = ureq::Agent::config_builder()
             .proxy(None)
-            .timeout_recv_response(Some(BOUND));
+            .timeout_recv_response(Some(WAIT_MAX + BOUND));
         Http {
             client: config.build().into(),
             origin: format!("http://{}", address(HTTP_PORT + index)),
             body: Vec::new(),
+            index: 0,
         }
     }
 
     /// Returns the body of a successful response.
     pub fn get(&mut self, path: &str) -> Option<&[u8]> {
-        let response = self.client.get(format!("{}{path}", self.origin)).call();
+        let response = self
+            .client
+            .get(format!("{}{path}", self.origin))
+            .call()
+            .ok()?;
+        let index = response.headers().get("X-Consul-Index");
+        self.index = index
+            .and_then(|it| it.to_str().ok()?.parse().ok())
+            .unwrap_or(0);
         self.body.clear();
         response
-            .ok()?
             .into_body()
             .into_reader()
             .read_to_end(&mut self.body)
             .ok()?;
         Some(&self.body)
+    }
+
+    /// Like `get`, but blocks for up to `wait` while the previous response is current. `path` must
+    /// have a query string.
+    pub fn get_next(&mut self, path: &str, wait: Duration) -> Option<&[u8]> {
+        self.get(&format!(
+            "{path}&index={}&wait={}s",
+            self.index,
+            wait.as_secs()
+        ))
+    }
+
+    /// The length of the JSON list at `path`.
+    pub fn count(&mut self, path: &str) -> Option<usize> {
+        let list: Vec<IgnoredAny> = serde_json::from_slice(self.get(path)?).ok()?;
+        Some(list.len())
     }
 
     pub fn put(&mut self, path: &str, body: &str) {
@@ -58,10 +88,7 @@ impl Http {
 
     /// Waits until `path` returns a JSON list of this length.
     pub fn await_list(&mut self, path: &str, length: usize) {
-        poll(path, || {
-            let list: Vec<IgnoredAny> = serde_json::from_slice(self.get(path)?).ok()?;
-            (list.len() == length).then_some(())
-        });
+        poll(path, || (self.count(path)? == length).then_some(()));
     }
 }
 

@@ -1,52 +1,61 @@
 //! Starts agents of either program on fixed loopback ports.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{PipeWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::{self, Child, Command, Stdio};
 
-use crate::agent::PROGRAM;
 use crate::clients::{DNS_PORT, HTTP_PORT, Http, address};
+use crate::program::Program;
 
 const GOSSIP_PORT: usize = 10_000;
+/// A gossip key for both programs. It protects nothing, because the network is private.
+const KEY: &str = "cnVtb3JkIGRpc2NvdmVyeSBiZW5jaG1hcmsga2V5ISE=";
 
-/// A program under test.
-#[derive(Clone, Copy, Debug)]
-pub enum Program {
-    Rumord,
-    Consul,
-}
-
-impl Program {
-    pub fn installed() -> Vec<Program> {
-        if consul().arg("version").status().is_ok() {
-            return vec![Program::Rumord, Program::Consul];
-        }
-        eprintln!("consul is not on the PATH; measuring only rumord");
-        vec![Program::Rumord]
-    }
-}
-
-fn consul() -> Command {
-    let mut command = Command::new("consul");
-    command.env("CHECKPOINT_DISABLE", "1");
-    command
+enum Setup {
+    /// One IP address, no encryption, and data in memory, so that agents do not compete for a disk.
+    Plain,
+    /// An IP address per agent, encryption, and data on disk. Agents log their verdicts to the
+    /// pipe, and have a lower priority than the clients that time them.
+    Production(PipeWriter),
 }
 
 /// Running agents, which are killed on drop. Agent 0 is the seed and Consul's server.
 pub struct Cluster {
     pub program: Program,
     pub agents: Vec<Child>,
-    /// The data directories. They are in memory, so that the agents do not compete for one disk.
+    setup: Setup,
+    /// Holds the data directories and the key file.
     dir: PathBuf,
 }
 
 impl Cluster {
-    pub fn new(program: Program) -> Self {
-        let dir = PathBuf::from(format!("/dev/shm/rumord-discovery-{}", process::id()));
-        fs::create_dir(&dir).expect("/dev/shm is writable");
+    pub fn new(program: &Program) -> Self {
+        Self::create(program, Setup::Plain, "/dev/shm")
+    }
+
+    /// A cluster that is configured as in production and logs to `log`.
+    pub fn production(program: &Program, log: PipeWriter) -> Self {
+        let cluster = Self::create(program, Setup::Production(log), env!("CARGO_TARGET_TMPDIR"));
+        let path = cluster.dir.join("key");
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path);
+        file.and_then(|mut file| writeln!(file, "{KEY}"))
+            .expect("the key file is writable");
+        cluster
+    }
+
+    fn create(program: &Program, setup: Setup, parent: &str) -> Self {
+        let dir = PathBuf::from(format!("{parent}/rumord-discovery-{}", process::id()));
+        fs::create_dir_all(&dir).expect(parent);
         Cluster {
-            program,
+            program: program.clone(),
             agents: Vec::new(),
+            setup,
             dir,
         }
     }
@@ -54,8 +63,7 @@ impl Cluster {
     /// Adds agents until there are `size`, and waits until each lists them all.
     pub fn grow(&mut self, size: usize) {
         for index in self.agents.len()..size {
-            let mut command = self.command(index);
-            let child = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn();
+            let child = self.command(index).stdin(Stdio::null()).spawn();
             self.agents.push(child.expect("the agent starts"));
             Http::new(0).await_list("/v1/catalog/nodes", index + 1);
         }
@@ -65,35 +73,63 @@ impl Cluster {
     }
 
     fn command(&self, index: usize) -> Command {
-        let (gossip, http, dns) = (GOSSIP_PORT + index, HTTP_PORT + index, DNS_PORT + index);
-        let (mut command, mut arguments) = match self.program {
-            Program::Rumord => {
-                let [gossip, http, dns] = [gossip, http, dns].map(address);
-                let arguments = format!(
-                    "agent --name n{index} --bind {gossip} --http {http} --dns {dns} \
-                     --dns-zone consul --log-level error"
-                );
-                (Command::new(PROGRAM), arguments)
+        let mut command = match &self.setup {
+            Setup::Plain => {
+                let mut command = self.program.command(0);
+                command.stdout(Stdio::null());
+                command
             }
-            Program::Consul => {
-                let arguments = format!(
-                    "agent -node n{index} -bind 127.0.0.1 -serf-lan-port {gossip} -http-port \
-                     {http} -dns-port {dns} -log-level err -hcl disable_update_check=true"
-                );
-                (consul(), arguments)
+            Setup::Production(log) => {
+                let log = || log.try_clone().expect("a free file descriptor");
+                let mut command = self.program.command(10);
+                command.stdout(log()).stderr(log());
+                command
             }
         };
-        match (self.program, index) {
-            (Program::Rumord, 0) => {}
-            // `-dev` would shorten the gossip intervals and indent the JSON.
-            (Program::Consul, 0) => arguments += " -server -bootstrap",
-            _ => arguments += &format!(" --join {}", address(GOSSIP_PORT)),
+        command
+            .current_dir(&self.dir)
+            .args(self.arguments(index).split(' '));
+        command
+    }
+
+    fn host(&self, index: usize) -> String {
+        match self.setup {
+            Setup::Plain => "127.0.0.1".into(),
+            Setup::Production(_) => format!("127.1.{}.{}", index / 250, index % 250 + 1),
         }
-        command.args(arguments.split(' '));
-        command
-            .arg("--data-dir")
-            .arg(self.dir.join(index.to_string()));
-        command
+    }
+
+    fn arguments(&self, index: usize) -> String {
+        let (gossip, http, dns) = (GOSSIP_PORT + index, HTTP_PORT + index, DNS_PORT + index);
+        let host = self.host(index);
+        let identity = match self.program {
+            Program::Rumord(_) => {
+                let [http, dns] = [http, dns].map(address);
+                format!(
+                    "--name n{index} --bind {host}:{gossip} --http {http} --dns {dns} \
+                     --dns-zone consul"
+                )
+            }
+            Program::Consul => format!(
+                "-node n{index} -bind {host} -serf-lan-port {gossip} -http-port {http} \
+                 -dns-port {dns} -hcl disable_update_check=true"
+            ),
+        };
+        let setup = match (&self.program, &self.setup) {
+            (Program::Rumord(_), Setup::Plain) => "--log-level error",
+            (Program::Rumord(_), Setup::Production(_)) => {
+                "--log-level warn --log-format json --key-file key"
+            }
+            (Program::Consul, Setup::Plain) => "-log-level err",
+            (Program::Consul, Setup::Production(_)) => &format!("-log-level info -encrypt {KEY}"),
+        };
+        let role = match (&self.program, index) {
+            (Program::Rumord(_), 0) => "",
+            // `-dev` would shorten the gossip intervals and indent the JSON.
+            (Program::Consul, 0) => " -server -bootstrap",
+            _ => &format!(" --join {}:{GOSSIP_PORT}", self.host(0)),
+        };
+        format!("agent --data-dir n{index} {identity} {setup}{role}")
     }
 }
 

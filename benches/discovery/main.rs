@@ -10,20 +10,29 @@
 //! | `--seconds` | 2 | Duration of each request rate |
 //! | `--large` | 50 | Cluster size for idle traffic and memory, with 100 instances per agent |
 //! | `--members` | 100 | Cluster size for rumord's request rates with as many members as instances |
+//! | `--busy` | | Measures only the busy cluster, which otherwise comes last |
+//! | `--busy-agents` | 100 | Size of the busy cluster |
+//! | `--busy-instances` | 50 | Its instances per agent |
+//! | `--busy-rate` | 10 | Its failed checks per second |
+//! | `--busy-seconds` | 15 | How long checks keep failing |
+//! | `--programs` | `rumord,consul` | What to measure; any other entry is the path of a rumord binary |
 
 #[path = "../../tests/support/agent.rs"]
 #[allow(dead_code, reason = "shared with the tests, which use more of it")]
 mod agent;
+mod busy;
 mod clients;
 mod cluster;
 #[path = "../../tests/support/flags.rs"]
 #[allow(dead_code, reason = "each benchmark uses some of it")]
 mod flags;
+#[path = "../agents/namespace.rs"]
+mod namespace;
+mod program;
 #[path = "../agents/usage.rs"]
 mod usage;
+mod verdicts;
 
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -31,11 +40,11 @@ use serde_json::json;
 
 use agent::{BOUND, poll};
 use clients::{Dns, Http};
-use cluster::{Cluster, Program};
+use cluster::Cluster;
 use flags::Flags;
+use program::Program;
 use usage::Usage;
 
-const IN_NAMESPACE: &str = "--in-namespace";
 /// The instances of the queried service, and the instances per agent in the large cluster.
 const INSTANCES: usize = 100;
 const CLIENTS: usize = 8;
@@ -43,34 +52,37 @@ const CLIENTS: usize = 8;
 const SETTLING: Duration = Duration::from_secs(8);
 const IDLE: Duration = Duration::from_secs(8);
 
-fn main() -> ExitCode {
+fn main() {
     let flags = Flags::given();
-    if !flags.has(IN_NAMESPACE) {
-        let error = Command::new("unshare")
-            .args(["--map-root-user", "--net", "sh", "-c"])
-            .args([r#"ip link set lo up && exec "$@""#, "sh"])
-            .args(std::env::args_os())
-            .arg(IN_NAMESPACE)
-            .exec();
-        eprintln!("cannot run unshare (from util-linux): {error}");
-        return ExitCode::FAILURE;
+    namespace::enter(&flags);
+    let programs = Program::selected(&flags);
+    if !flags.has("--busy") {
+        quiet_clusters(&programs, &flags);
     }
+    busy::compare(&programs, &flags);
+}
+
+fn quiet_clusters(programs: &[Program], flags: &Flags) {
     let length = Duration::from_secs(flags.number("--seconds", 2));
-    for program in Program::installed() {
+    for program in programs {
         let mut cluster = Cluster::new(program);
         cluster.grow(flags.number("--agents", 20).max(2));
-        println!("\n{program:?}, {} agents", cluster.agents.len());
+        println!("\n{program}, {} agents", cluster.agents.len());
         propagation(&cluster, flags.number("--trials", 20).max(1));
         request_rates(&cluster, length);
         cluster.grow(flags.number("--large", 50));
-        println!("{program:?}, {} agents", cluster.agents.len());
+        println!("{program}, {} agents", cluster.agents.len());
         idle_cost(&cluster);
     }
-    let mut cluster = Cluster::new(Program::Rumord);
-    cluster.grow(flags.number("--members", INSTANCES).max(1));
-    println!("\nRumord, {} agents", cluster.agents.len());
-    request_rates(&cluster, length);
-    ExitCode::SUCCESS
+    for program in programs
+        .iter()
+        .filter(|it| matches!(it, Program::Rumord(_)))
+    {
+        let mut cluster = Cluster::new(program);
+        cluster.grow(flags.number("--members", INSTANCES).max(1));
+        println!("\n{program}, {} agents", cluster.agents.len());
+        request_rates(&cluster, length);
+    }
 }
 
 /// Registers instances of `name` with the given numbers, each with its own address and TTL check.
@@ -131,7 +143,7 @@ fn request_rates(cluster: &Cluster, length: Duration) {
     }
     Http::new(0).await_list(HEALTH, INSTANCES);
     let other = match cluster.program {
-        Program::Rumord => "/v1/members",
+        Program::Rumord(_) => "/v1/members",
         Program::Consul => "/v1/health/service/web?passing&cached",
     };
     for path in [HEALTH, other] {

@@ -1,0 +1,81 @@
+//! The Markdown table of results.
+
+use std::time::Duration;
+
+use super::CHANGE_LIMIT;
+use super::plan::Plan;
+use crate::usage::Usage;
+
+/// What the whole cluster spent on one phase.
+pub struct Cost {
+    pub seconds: f64,
+    pub cpu_seconds: f64,
+    /// Includes the clients' requests and responses.
+    pub network_mb: f64,
+    pub disk_mb: f64,
+    /// The mean per agent at the end.
+    pub private_mib: f64,
+}
+
+/// The measurements of one program: a column of the table.
+pub struct Results {
+    pub title: String,
+    pub registration: Cost,
+    pub idle: Usage,
+    pub changes: Cost,
+    /// Sorted, and never empty.
+    pub delays: Vec<Duration>,
+    pub wakes: usize,
+    pub suspected: usize,
+    pub dead: usize,
+}
+
+pub fn print(plan: &Plan, columns: &[Results]) {
+    let row = |label: &str, cell: &dyn Fn(&Results) -> String| {
+        let cells: Vec<_> = columns.iter().map(cell).collect();
+        println!("| {label} | {} |", cells.join(" | "));
+    };
+    let figure = |label: &str, value: fn(&Results) -> f64| {
+        row(label, &|it| format!("{:.1}", value(it)));
+    };
+    let changes = plan.failures.len();
+    println!(
+        "\n{} agents, {} instances, {changes} failed checks {:.0?} apart\n",
+        plan.agents,
+        plan.instances.len(),
+        plan.interval
+    );
+    row("Whole cluster", &|it| it.title.clone());
+    println!("|---|{}", "--:|".repeat(columns.len()));
+    row(
+        "Failed check seen on another agent, median (worst), ms",
+        &|it| {
+            let [median, worst] =
+                [changes / 2, changes - 1].map(|rank| milliseconds(it.delays[rank]));
+            format!("{median} ({worst})")
+        },
+    );
+    figure("Changes: CPU, s", |it| it.changes.cpu_seconds);
+    figure("Changes: network, MB", |it| it.changes.network_mb);
+    figure("Changes: disk writes, MB", |it| it.changes.disk_mb);
+    let label = format!(
+        "Watchers woken, for {} changed results",
+        plan.watched_changes()
+    );
+    row(&label, &|it| it.wakes.to_string());
+    figure("Registering: time, s", |it| it.registration.seconds);
+    figure("Registering: CPU, s", |it| it.registration.cpu_seconds);
+    figure("Registering: network, MB", |it| it.registration.network_mb);
+    figure("Registering: disk writes, MB", |it| it.registration.disk_mb);
+    figure("Idle CPU per agent, ms/s", |it| it.idle.cpu_ms_per_second);
+    figure("Idle traffic per agent, B/s", |it| it.idle.bytes_per_second);
+    figure("Private memory per agent, MiB", |it| it.changes.private_mib);
+    row("Healthy members declared dead (suspected)", &|it| {
+        format!("{} ({})", it.dead, it.suspected)
+    });
+}
+
+fn milliseconds(delay: Duration) -> String {
+    let bound = if delay >= CHANGE_LIMIT { ">" } else { "" };
+    format!("{bound}{:.1}", delay.as_secs_f64() * 1e3)
+}
