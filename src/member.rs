@@ -40,6 +40,8 @@ pub use name::{NAME_BYTES_MAX, NameError, NameHash, NodeName};
 pub use query::{QUERY_BYTES_MAX, QUERY_TIMEOUT_MAX, QueryError, QueryOutcome, QueryReply};
 pub use record::{HeartbeatState, Record};
 pub use remembered::Remembered;
+#[cfg(feature = "runtime")]
+pub(crate) use services::encoding::packed::{PackedInstance, PackedServices};
 pub(crate) use services::encoding::{
     compress as compress_definitions, expand as expand_definitions,
 };

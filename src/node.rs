@@ -70,9 +70,11 @@ pub use queries::replies::QueryReplies;
 pub use queries::responder::{IncomingQuery, Responder};
 pub use snapshot::instances::DiscoveredInstance;
 #[cfg(feature = "follower")]
-pub(crate) use snapshot::instances::Provider;
+pub(crate) use snapshot::instances::{Provider, serving};
 pub use snapshot::quality::{Mistake, Quality};
 pub use snapshot::selection::Selection;
+#[cfg(feature = "status")]
+pub(crate) use snapshot::service_cache::ServiceCache;
 pub use snapshot::{
     Explained, MemberView, NodeView, Readiness, Remembered, Snapshot, StoreCondition, UnreachedView,
 };

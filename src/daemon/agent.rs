@@ -16,6 +16,7 @@ use super::dns;
 use super::handlers::Callers;
 use super::http::{self, Membership, State, Writes};
 use super::keyring::{self, KeyringError, RingFile};
+use super::process::descriptors;
 use super::process::reload::{Reloader, Reread};
 use super::process::shutdown::Serving;
 use super::process::signals::{Hangups, Requests, StdinRole};
@@ -27,6 +28,9 @@ use super::store::{SqliteStore, StoreError};
 use super::telemetry::{self, LoggingError, Metrics, Telemetry};
 use crate::member::{Generation, Keyring, Metadata, NodeId};
 use crate::node::{self, Fault, Node, Options, StartError, Store};
+
+/// The length of the accept queue. All watchers may connect at once after a restart.
+const HTTP_BACKLOG: i32 = 4096;
 
 /// The reason why an agent failed to start or to shut down gracefully.
 #[derive(Debug, Error)]
@@ -167,7 +171,7 @@ pub(crate) async fn run_configured(
         dns: names.as_ref().map(|sockets| sockets.address),
     };
     let registry = registry(restored, node.clone());
-    let views = Arc::new(Views::new(settings.keep_suspects));
+    let views = Arc::new(Views::new(settings.keep_suspects, node.services.clone()));
     #[cfg(feature = "locks")]
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
     let subsystems = http::Subsystems {
@@ -177,7 +181,7 @@ pub(crate) async fn run_configured(
         locks: Some(Arc::clone(&locks.gateway)),
     };
     let dns = state.dns;
-    let names = names.map(|sockets| serve_dns(sockets, &state, views, &settings.dns_zone));
+    let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings.dns_zone));
     let server =
         listener.map(|(listener, address)| Server::start(listener, address, state, subsystems));
     announce(&node, server.as_ref().map(|server| server.address), dns);
@@ -185,6 +189,7 @@ pub(crate) async fn run_configured(
     let _background = Background {
         node: &node,
         registry: registry.clone(),
+        views,
         metrics,
         supervisor: &supervisor,
     }
@@ -214,10 +219,11 @@ pub(crate) async fn run_configured(
     outcome
 }
 
-/// Background tasks for health checks, metrics and the service manager.
+/// Background tasks for health checks, the catalog, metrics and the service manager.
 struct Background<'a> {
     node: &'a Node,
     registry: Registry,
+    views: Arc<Views>,
     metrics: Arc<Metrics>,
     supervisor: &'a Arc<Supervisor>,
 }
@@ -228,6 +234,7 @@ impl Background<'_> {
         let mut tasks = JoinSet::new();
         let (node, supervisor) = (self.node, self.supervisor);
         tasks.spawn(self.registry.run_checks());
+        tasks.spawn(http::follow_catalog(self.views, Arc::new(node.clone())));
         tasks.spawn(telemetry::upkeep(Arc::clone(&self.metrics)));
         tasks.spawn(telemetry::measure_convergence(
             node.converged(),
@@ -301,6 +308,7 @@ async fn bind_http(
     let Some(address) = address else {
         return Ok(None);
     };
+    descriptors::raise_limit();
     let refuse = |source| RunError::HttpBind { address, source };
     let listener = match TcpListener::bind(address).await {
         // `[::]` means every address, also on a kernel without IPv6.
@@ -313,6 +321,9 @@ async fn bind_http(
         result => result,
     };
     let listener = listener.map_err(refuse)?;
+    socket2::SockRef::from(&listener)
+        .listen(HTTP_BACKLOG)
+        .map_err(refuse)?;
     let bound = listener.local_addr().map_err(refuse)?;
     Ok(Some((listener, bound)))
 }
@@ -336,7 +347,7 @@ fn serve_dns(
 ) -> JoinSet<()> {
     let node = Arc::clone(&state.node);
     let served = dns::Served {
-        table: Arc::new(move || views.of(node.snapshot())),
+        table: Arc::new(move || views.latest(|| node.snapshot())),
         zone: zone.clone(),
         metrics: Arc::clone(&state.metrics),
     };

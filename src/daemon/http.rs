@@ -1,7 +1,7 @@
 //! The HTTP API and the web page.
 //!
-//! Reads are served from the node's latest snapshot, so they never wait for the protocol task.
-//! Writes go through the node's handle.
+//! Reads are served from the node's latest snapshot. Only those that show sampled values wait for
+//! the protocol task. Writes go through the node's handle.
 //!
 //! A request passes through `server` (connections and TLS), `router` and `middleware` to a handler
 //! in `routes`, `compat` or `page`. Handlers parse it with `extract`, reach the node through
@@ -41,7 +41,7 @@ pub use self::fuzz::read_untrusted;
 #[cfg(feature = "daemon")]
 pub use self::serve::serve;
 #[cfg(feature = "daemon")]
-pub(crate) use self::serve::{Subsystems, serve_agent};
+pub(crate) use self::serve::{Subsystems, follow_catalog, serve_agent};
 #[cfg(feature = "daemon")]
 pub use self::state::State;
 pub use self::state::{Membership, Pending};

@@ -28,8 +28,10 @@ mod scheduler;
 mod state;
 #[cfg(all(test, feature = "daemon"))]
 mod tests;
+mod views;
 
-pub(crate) use self::directory::{Directory, View, Views};
+pub(crate) use self::directory::{Directory, Scope};
+pub(crate) use self::views::{View, Views};
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     definition::{Definition, Definitions, ServiceSpec, TagsSpec},

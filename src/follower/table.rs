@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, ServiceSet, Status, Tags};
-use crate::node::{DiscoveredInstance, Provider, Selection};
+use crate::node::{DiscoveredInstance, Provider, Selection, serving};
 
 /// A snapshot of one agent's member table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -104,7 +104,7 @@ impl View {
                 status: member.status,
                 in_maintenance: member.in_maintenance,
                 tags: &member.tags,
-                services: &member.services,
+                serving: move |name: &str| serving(&member.service_set(), name),
             })
         }))
     }

@@ -3,6 +3,7 @@
 pub(super) mod instances;
 pub(super) mod quality;
 pub(super) mod selection;
+pub(super) mod service_cache;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -182,9 +182,14 @@ fn srv_record(zone: &Zone, one: &Instance<'_>) -> Option<Data> {
 
 /// The instance's IP address, or `None` if it has a host name instead.
 fn ip_of(one: &Instance<'_>) -> Option<IpAddr> {
-    match &one.service.address {
+    ip_on(one.host, one.service.address.as_deref())
+}
+
+/// The IP address of an instance on `host` that was registered with `address`.
+fn ip_on(host: Host<'_>, address: Option<&str>) -> Option<IpAddr> {
+    match address {
         Some(address) => address.parse().ok().map(|ip: IpAddr| ip.to_canonical()),
-        None => Some(one.host.ip),
+        None => Some(host.ip),
     }
 }
 
@@ -203,7 +208,10 @@ fn name_of(zone: &Zone, catalog: Catalog<'_>, ip: IpAddr) -> Option<DnsName> {
 }
 
 fn instance_at(catalog: Catalog<'_>, ip: IpAddr) -> Option<Instance<'_>> {
-    catalog.all_instances().find(|one| ip_of(one) == Some(ip))
+    catalog.hosts().find_map(|host| {
+        host.instances_where(|one| ip_on(host, one.address()) == Some(ip))
+            .next()
+    })
 }
 
 fn resolve<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
@@ -294,7 +302,7 @@ fn of_service<'a>(catalog: Catalog<'a>, labels: &[&str]) -> Target<'a> {
         }
     }
     let text = labels.join(".");
-    match catalog.all_instances().any(|one| is_above(&text, &one)) {
+    match catalog.names().any(|name| is_above(catalog, &text, name)) {
         true => Target::Empty,
         false => Target::Unknown,
     }
@@ -327,15 +335,16 @@ fn has_tag(one: &Instance<'_>, fits: impl Fn(&str) -> bool) -> bool {
     })
 }
 
-/// Whether `text` is an ancestor of one of this instance's names.
-fn is_above(text: &str, one: &Instance<'_>) -> bool {
-    let name = one.service.name.as_str();
+/// Whether `text` is an ancestor of one of the DNS names of the service `name`.
+fn is_above(catalog: Catalog<'_>, text: &str, name: &str) -> bool {
     if is_below(name, text) {
-        return true;
+        return catalog.instances(name).next().is_some();
     }
     // `TAG.NAME`, with a dot in the tag.
     if let Some(end) = strip_domain(text, name)
-        && has_tag(one, |tag| is_below(tag, end))
+        && catalog
+            .instances(name)
+            .any(|one| has_tag(&one, |tag| is_below(tag, end)))
     {
         return true;
     }
@@ -343,7 +352,9 @@ fn is_above(text: &str, one: &Instance<'_>) -> bool {
     let (begin, last) = text.rsplit_once('.').unwrap_or(("", text));
     let is_part = begin.is_empty() || is_below(name, begin);
     match last.strip_prefix('_') {
-        Some(wanted) if is_part => wanted == TCP || has_tag(one, |tag| tag == wanted),
+        Some(wanted) if is_part => catalog
+            .instances(name)
+            .any(|one| wanted == TCP || has_tag(&one, |tag| tag == wanted)),
         _ => false,
     }
 }

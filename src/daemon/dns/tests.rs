@@ -102,7 +102,7 @@ fn ask_raw(
     seed: u64,
 ) -> (Response, DnsOutcome) {
     let zone: Zone = "rumord".parse().expect("a zone");
-    let view = Views::default().of(Arc::new(snapshot.clone()));
+    let view = Views::default().latest(|| Arc::new(snapshot.clone()));
     let answer = answer(bytes, transport, &zone, Catalog::of(&view), seed);
     let bytes = answer.bytes.expect("it answers");
     let message = Message::from_octets(bytes).expect("a message");
@@ -424,7 +424,7 @@ fn invalid_messages_are_rejected_or_ignored() {
         bytes
     };
     let zone: Zone = "rumord".parse().expect("a zone");
-    let view = Views::default().of(Arc::new(snapshot.clone()));
+    let view = Views::default().latest(|| Arc::new(snapshot.clone()));
     let answer = |bytes: &[u8]| answer(bytes, Transport::Udp, &zone, Catalog::of(&view), 1);
     for silent in [
         Vec::new(),

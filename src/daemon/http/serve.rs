@@ -11,12 +11,16 @@ use super::access::Hosts;
 use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
-use super::server::connection::{CONNECTIONS_MAX, Listener};
-use super::state::{App, State, empty_registry};
+use super::server::connection::{Listener, connections_max};
+use super::state::{App, Membership, State, empty_registry};
 use crate::daemon::services::{Registry, Views};
 
 /// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum blocking reads of locks. Unlike other blocking queries, they put load on the voters.
+#[cfg(feature = "locks")]
+const LOCK_READS_MAX: usize = 512;
 
 /// The parts of an agent that [`State`] has no field for.
 pub(crate) struct Subsystems {
@@ -33,7 +37,13 @@ pub async fn serve(
     state: State,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    serve_on(Listener::new(listener, CONNECTIONS_MAX), state, shutdown).await;
+    serve_on(
+        Listener::new(listener, connections_max()),
+        state,
+        Arc::default(),
+        shutdown,
+    )
+    .await;
 }
 
 /// Like [`serve`], with the agent's subsystems.
@@ -44,7 +54,7 @@ pub(crate) async fn serve_agent(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     run(
-        Listener::new(listener, CONNECTIONS_MAX),
+        Listener::new(listener, connections_max()),
         state,
         subsystems,
         shutdown,
@@ -52,17 +62,24 @@ pub(crate) async fn serve_agent(
     .await;
 }
 
+/// Keeps `views` current until `node` stops. Blocking queries of the catalog depend on it.
+pub(crate) async fn follow_catalog(views: Arc<Views>, node: Arc<dyn Membership>) {
+    views.follow(|| node.snapshot(), || node.changes()).await;
+}
+
 pub(super) async fn serve_on(
     listener: Listener,
     state: State,
+    views: Arc<Views>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     let registry = empty_registry(Arc::clone(&state.node));
-    let mut checks = JoinSet::new();
-    checks.spawn(registry.clone().run_checks());
+    let mut tasks = JoinSet::new();
+    tasks.spawn(follow_catalog(Arc::clone(&views), Arc::clone(&state.node)));
+    tasks.spawn(registry.clone().run_checks());
     let subsystems = Subsystems {
         registry,
-        views: Arc::default(),
+        views,
         #[cfg(feature = "locks")]
         locks: None,
     };
@@ -94,6 +111,8 @@ async fn run(
         tables: Arc::default(),
         responses: Arc::default(),
         blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),
+        #[cfg(feature = "locks")]
+        lock_reads: Arc::new(Semaphore::new(LOCK_READS_MAX)),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         working: Arc::default(),
         stop,

@@ -113,12 +113,26 @@ impl Server {
     /// Serves one connection to its end.
     async fn serve_connection(self: Arc<Self>, stream: TcpStream, slot: Slot) {
         let state = Arc::clone(slot.state());
-        let connection = Connection::new(stream, slot, self.idle_timeout);
-        let Some(config) = self.app.credentials.tls() else {
-            return self.serve(connection, state).await;
-        };
-        let handshake = TlsAcceptor::from(config).accept(connection);
-        match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        let connection = Connection::new(
+            stream,
+            slot,
+            self.idle_timeout,
+            Arc::clone(&self.app.metrics),
+        );
+        match self.app.credentials.tls() {
+            // The box keeps the large TLS state out of the tasks of plain connections.
+            Some(config) => Box::pin(self.serve_tls(config.into(), connection, state)).await,
+            None => self.serve(connection, state).await,
+        }
+    }
+
+    async fn serve_tls(
+        &self,
+        acceptor: TlsAcceptor,
+        connection: Connection,
+        state: Arc<ConnectionState>,
+    ) {
+        match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
             Ok(Ok(stream)) => {
                 let chain = stream.get_ref().1.peer_certificates();
                 if let Some(certificate) = chain.and_then(<[_]>::first) {

@@ -262,6 +262,9 @@ pub(crate) struct App {
     pub(crate) responses: Arc<ResponseCache>,
     /// Permits for blocking queries.
     pub(crate) blocked: Arc<Semaphore>,
+    /// Permits for those blocking queries that read a lock.
+    #[cfg(feature = "locks")]
+    pub(crate) lock_reads: Arc<Semaphore>,
     /// Permits for event streams.
     pub(crate) streams: Arc<Semaphore>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
@@ -273,7 +276,14 @@ pub(crate) struct App {
 impl App {
     /// The latest snapshot with its decoded services.
     pub(crate) fn view(&self) -> View {
-        self.views.of(self.node.snapshot())
+        self.views.latest(|| self.node.snapshot())
+    }
+
+    /// A snapshot with current samples and counters. It costs time for every member, so only the
+    /// routes that show them ask for it.
+    pub(crate) async fn sampled(&self) -> Arc<Snapshot> {
+        let _guard = self.node.samples().await;
+        self.node.snapshot()
     }
 
     /// Waits until the server stops.

@@ -17,12 +17,13 @@ use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
 };
 use super::state::App;
+use crate::daemon::services::Views;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
 use crate::node::Node;
 
 /// Maximum number of concurrent blocking queries.
-const BLOCKED_READS_MAX: usize = 256;
+const BLOCKED_READS_MAX: usize = 4096;
 
 /// The routes that only read local state. The agent serves them too.
 pub(super) fn routes() -> Vec<Route> {
@@ -81,11 +82,13 @@ pub(in crate::daemon) fn router<S>(
         hosts: Hosts::Any,
         #[cfg(feature = "daemon")]
         registry: super::state::empty_registry(Arc::new(node.clone())),
-        views: Arc::default(),
+        views: Arc::new(Views::new(false, node.services.clone())),
         tables: Arc::default(),
         #[cfg(feature = "daemon")]
         responses: Arc::default(),
         blocked: Arc::new(Semaphore::new(BLOCKED_READS_MAX)),
+        #[cfg(feature = "locks")]
+        lock_reads: Arc::new(Semaphore::new(0)),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         working: Arc::default(),
         stop: closed_when_stopped(node),

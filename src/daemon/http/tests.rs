@@ -9,6 +9,7 @@ mod control;
 mod events;
 mod fake;
 mod idempotency;
+mod incremental;
 mod input;
 mod keys;
 mod limits;

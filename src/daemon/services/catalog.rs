@@ -6,9 +6,13 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::directory::{Decoded, Directory};
-use crate::member::{Availability, Check, Health, NodeName, ServiceInstance, Status, Tags};
-use crate::node::{MemberView, Readiness};
+pub(crate) use super::directory::Versions;
+use super::directory::{Directory, Row};
+use super::views::is_complete;
+use crate::member::{
+    Availability, Check, Health, NodeName, PackedInstance, ServiceInstance, Status, Tags,
+};
+use crate::node::MemberView;
 
 /// A view of the members in a snapshot that have not left.
 #[derive(Clone, Copy)]
@@ -29,7 +33,7 @@ pub(crate) struct Host<'a> {
     pub(crate) ip: IpAddr,
     /// The status for discovery: alive instead of suspect if suspects are kept.
     pub(crate) status: Status,
-    decoded: &'a Decoded,
+    row: &'a Row,
 }
 
 /// One service instance on one member.
@@ -37,14 +41,14 @@ pub(crate) struct Host<'a> {
 pub(crate) struct Instance<'a> {
     pub(crate) host: Host<'a>,
     pub(crate) service: &'a ServiceInstance,
+    packed: PackedInstance<'a>,
 }
 
 impl<'a> Catalog<'a> {
     /// Returns `None` while the node's view may be incomplete: it has not joined, is reconnecting
     /// after a restart, has a name conflict, is leaving or was forgotten.
     pub(crate) fn of(view: &'a super::View) -> Option<Self> {
-        let node = &view.snapshot.node;
-        (node.readiness == Readiness::Ready && !node.returning).then(|| Self::partial(view))
+        is_complete(&view.snapshot).then(|| Self::partial(view))
     }
 
     /// The catalog as far as this node knows it, whether or not the node is ready.
@@ -71,16 +75,12 @@ impl<'a> Catalog<'a> {
     }
 
     fn host_at(self, position: usize) -> Option<Host<'a>> {
-        let member = &self.members[position];
+        let (member, row) = (&self.members[position], &self.directory.rows[position]);
         Some(Host {
             member,
             ip: member.address?.ip().to_canonical(),
-            status: match member.status {
-                Status::Left => return None,
-                Status::Suspect if self.directory.keep_suspects => Status::Alive,
-                status => status,
-            },
-            decoded: &self.directory.members[position],
+            status: Some(row.status).filter(|&status| status != Status::Left)?,
+            row,
         })
     }
 
@@ -96,18 +96,17 @@ impl<'a> Catalog<'a> {
             .find(|host| host.member.name.hash() == name.hash())
     }
 
-    /// All service instances, in table order.
-    pub(crate) fn all_instances(self) -> impl Iterator<Item = Instance<'a>> {
-        self.hosts().flat_map(Host::instances)
-    }
-
     /// The instances of the service `name`, ignoring case, in table order.
     pub(crate) fn instances(self, name: &str) -> impl Iterator<Item = Instance<'a>> + use<'a> {
-        let positions = self.directory.positions(name).iter();
-        positions.filter_map(move |&(member, instance)| {
-            let host = self.host_at(member)?;
-            let service = &host.decoded.services.instances()[instance];
-            Some(Instance { host, service })
+        let (name, positions) = self.directory.providers(name);
+        let hosts = positions
+            .iter()
+            .filter_map(move |&position| self.host_at(position));
+        hosts.flat_map(move |host| {
+            host.row
+                .services
+                .named(name)
+                .map(move |packed| host.instance(packed))
         })
     }
 
@@ -157,21 +156,38 @@ impl<'a> Host<'a> {
 
     /// The member's tags, without attributes.
     pub(crate) fn tags(self) -> &'a Tags {
-        &self.decoded.tags
+        &self.row.tags
     }
 
     /// The node checks, which apply to all of its instances.
     pub(crate) fn checks(self) -> &'a [Check] {
-        self.decoded.services.node_checks()
+        self.row.services.node_checks()
     }
 
     /// Its instances, sorted by ID.
     pub(crate) fn instances(self) -> impl Iterator<Item = Instance<'a>> {
-        let services = self.decoded.services.instances().iter();
-        services.map(move |service| Instance {
+        self.instances_where(|_| true)
+    }
+
+    /// The instances that `keeps` selects. The others are not decoded.
+    pub(crate) fn instances_where(
+        self,
+        keeps: impl Fn(&PackedInstance<'a>) -> bool,
+    ) -> impl Iterator<Item = Instance<'a>> {
+        let kept = self.row.services.instances().filter(keeps);
+        kept.map(move |packed| self.instance(packed))
+    }
+
+    fn instance(self, packed: PackedInstance<'a>) -> Instance<'a> {
+        Instance {
             host: self,
-            service,
-        })
+            service: packed.get(),
+            packed,
+        }
+    }
+
+    pub(crate) fn versions(self) -> &'a Versions {
+        &self.row.versions
     }
 
     /// Orders this node first, then by round-trip time, then unmeasured hosts.
@@ -184,10 +200,20 @@ impl<'a> Host<'a> {
     }
 }
 
-impl Instance<'_> {
+impl<'a> Instance<'a> {
+    /// The version of its definition.
+    pub(crate) fn version(self) -> u64 {
+        self.host.versions().of_instance(self.packed)
+    }
+
+    /// The versions of its own checks.
+    pub(crate) fn check_versions(self) -> &'a [u64] {
+        self.host.versions().of_checks(self.packed)
+    }
+
     /// The worst state of the instance's checks and its node's checks.
     pub(crate) fn check_health(&self) -> Health {
-        self.host.decoded.services.health(self.service)
+        self.packed.health()
     }
 
     /// The worst of [`check_health`](Self::check_health) and the member's health.
@@ -197,7 +223,7 @@ impl Instance<'_> {
 
     /// The cause of a state other than passing.
     pub(crate) fn reason(&self) -> String {
-        match self.host.decoded.services.worst_check(self.service) {
+        match self.host.row.services.worst_check(self.service) {
             Some(check) if check.status > self.host.health() => check.reason(),
             _ if self.host.is_in_maintenance() => "the member is in maintenance".into(),
             _ if self.host.status == Status::Alive => String::new(),

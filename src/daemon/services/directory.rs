@@ -1,134 +1,172 @@
-//! Decodes and indexes the members' services once per change, rather than once per request.
+//! Indexes the members' services by name, and records when each scope last changed.
+//!
+//! An update compares a few fields of every member, and the instances of only those that differ.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+mod row;
+mod scope;
+#[cfg(test)]
+mod tests;
+mod versions;
 
-use crate::member::{Metadata, ServiceSet, Tags};
-use crate::node::{MemberView, Snapshot};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
-/// The decoded metadata of one member.
-#[derive(Default)]
-pub(super) struct Decoded {
-    /// Held so that its address stays unique and can serve as the cache key.
-    source: Option<Arc<Metadata>>,
-    pub(super) tags: Tags,
-    pub(super) services: ServiceSet,
-}
+pub(super) use self::row::Row;
+pub(crate) use self::scope::Scope;
+pub(crate) use self::versions::Versions;
+use crate::member::Status;
+use crate::node::{MemberView, ServiceCache};
 
-/// The decoded metadata of a member table.
-#[derive(Default)]
+/// The number of removed services and members whose index is remembered.
+const REMOVED_SCOPES_MAX: usize = 1024;
+
+/// The services of a member table.
+#[derive(Clone, Default)]
 pub(crate) struct Directory {
-    pub(super) keep_suspects: bool,
-    /// In table order.
-    pub(super) members: Vec<Arc<Decoded>>,
-    /// The positions of member and instance, by lower-case service name.
-    by_name: BTreeMap<String, Vec<(usize, usize)>>,
-}
-
-/// A snapshot with its directory. Read it through a [`Catalog`](super::catalog::Catalog).
-#[derive(Clone)]
-pub(crate) struct View {
-    pub(crate) snapshot: Arc<Snapshot>,
-    pub(super) directory: Arc<Directory>,
-}
-
-/// Caches the view of the latest snapshot.
-#[derive(Default)]
-pub(crate) struct Views {
     keep_suspects: bool,
-    latest: Mutex<Option<View>>,
-}
-
-impl Views {
-    /// With `keep_suspects`, discovery treats suspect members as alive.
-    pub(crate) fn new(keep_suspects: bool) -> Self {
-        Views {
-            keep_suspects,
-            latest: Mutex::default(),
-        }
-    }
-
-    /// Returns the view of `snapshot`, decoding only the members that have changed.
-    pub(crate) fn of(&self, snapshot: Arc<Snapshot>) -> View {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        let members = &snapshot.members;
-        let directory = match &*latest {
-            Some(view) if Arc::ptr_eq(&view.snapshot, &snapshot) => return view.clone(),
-            Some(view) if view.directory.describes(members) => Arc::clone(&view.directory),
-            Some(view) => Arc::new(view.directory.updated(members)),
-            None => Arc::new(Directory {
-                keep_suspects: self.keep_suspects,
-                ..Directory::new(members)
-            }),
-        };
-        latest
-            .insert(View {
-                snapshot,
-                directory,
-            })
-            .clone()
-    }
-}
-
-impl View {
-    /// Every member with its tags and services.
-    pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &ServiceSet)> {
-        let members = self.snapshot.members.iter().zip(&self.directory.members);
-        members.map(|(member, decoded)| (member, &decoded.tags, &decoded.services))
-    }
+    cache: ServiceCache,
+    /// In table order.
+    pub(super) rows: Vec<Arc<Row>>,
+    /// The sorted positions of the members that run each service, by lower-case name.
+    providers: BTreeMap<String, Vec<usize>>,
+    /// The index of each scope's last change.
+    indexes: HashMap<Scope, u64>,
+    /// The scopes that are not in `indexes` have not changed since this index.
+    floor: u64,
 }
 
 impl Directory {
+    pub(super) fn empty(keep_suspects: bool, cache: ServiceCache) -> Self {
+        Directory {
+            keep_suspects,
+            cache,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn new(members: &[MemberView]) -> Self {
-        Self::default().updated(members)
+        let mut directory = Self::default();
+        directory.update(members, 0);
+        directory
     }
 
-    fn describes(&self, members: &[MemberView]) -> bool {
-        let known = self.members.iter().map(|decoded| key(&decoded.source));
-        known.eq(members.iter().map(|member| key(&member.metadata)))
-    }
-
-    fn updated(&self, members: &[MemberView]) -> Self {
-        let known = self.members.iter();
-        let known: HashMap<_, _> = known
-            .map(|decoded| (key(&decoded.source), decoded))
-            .collect();
-        let decode =
-            |member: &MemberView| match (known.get(&key(&member.metadata)), &member.metadata) {
-                (Some(&decoded), _) => Arc::clone(decoded),
-                (None, None) => Arc::default(),
-                (None, Some(metadata)) => Arc::new(Decoded {
-                    source: Some(Arc::clone(metadata)),
-                    tags: metadata.user_tags(),
-                    services: metadata.service_set(),
-                }),
-            };
-        let members: Vec<_> = members.iter().map(decode).collect();
-        let mut by_name = BTreeMap::<_, Vec<_>>::new();
-        for (member, decoded) in members.iter().enumerate() {
-            for (position, instance) in decoded.services.instances().iter().enumerate() {
-                let name = instance.name.to_ascii_lowercase();
-                by_name.entry(name).or_default().push((member, position));
+    /// Catches up with `members`, whose table has `index`. Returns the scopes that changed.
+    pub(super) fn update(&mut self, members: &[MemberView], index: u64) -> BTreeSet<Scope> {
+        let mut changed = BTreeSet::new();
+        let names = self.rows.iter().map(|row| &row.name);
+        if !names.eq(members.iter().map(|member| &member.name)) {
+            self.realign(members, &mut changed);
+        }
+        for (position, member) in members.iter().enumerate() {
+            let (old, status) = (&self.rows[position], self.status(member));
+            if !old.describes(member, status) {
+                let new = Arc::new(Row::new(member, status, Some(old), &self.cache));
+                let old = std::mem::replace(&mut self.rows[position], Arc::clone(&new));
+                self.withdraw(position, &old, Some(&new), &mut changed);
+                self.offer(position, &new, Some(&old), &mut changed);
             }
         }
-        Directory {
-            keep_suspects: self.keep_suspects,
-            members,
-            by_name,
+        self.record(&changed, index);
+        changed
+    }
+
+    fn status(&self, member: &MemberView) -> Status {
+        match member.status {
+            Status::Suspect if self.keep_suspects => Status::Alive,
+            status => status,
         }
     }
 
-    pub(super) fn positions(&self, name: &str) -> &[(usize, usize)] {
-        self.by_name
-            .get(&name.to_ascii_lowercase())
-            .map_or(&[], Vec::as_slice)
+    /// Adds and removes rows so that they have the names of `members`. Both are sorted by name.
+    fn realign(&mut self, members: &[MemberView], changed: &mut BTreeSet<Scope>) {
+        let mut kept = vec![None; members.len()];
+        let (mut moved, mut next) = (vec![0; self.rows.len()], 0);
+        for (from, row) in std::mem::take(&mut self.rows).into_iter().enumerate() {
+            match (next..members.len()).find(|&to| members[to].name >= row.name) {
+                Some(to) if members[to].name == row.name => {
+                    (moved[from], kept[to], next) = (to, Some(row), to + 1);
+                }
+                _ => self.withdraw(from, &row, None, changed),
+            }
+        }
+        for position in self.providers.values_mut().flatten() {
+            *position = moved[*position];
+        }
+        for (position, (member, row)) in members.iter().zip(kept).enumerate() {
+            let row = row.unwrap_or_else(|| {
+                let row = Row::new(member, self.status(member), None, &self.cache);
+                self.offer(position, &row, None, changed);
+                Arc::new(row)
+            });
+            self.rows.push(row);
+        }
+    }
+
+    /// Lists the member at `position` under the services that it has gained.
+    fn offer(
+        &mut self,
+        position: usize,
+        new: &Row,
+        old: Option<&Row>,
+        changed: &mut BTreeSet<Scope>,
+    ) {
+        for instance in new.compare(old, changed) {
+            let providers = self
+                .providers
+                .entry(instance.name().to_ascii_lowercase())
+                .or_default();
+            if let Err(at) = providers.binary_search(&position) {
+                providers.insert(at, position);
+            }
+        }
+    }
+
+    /// Removes the member at `position` from the services that it has lost.
+    fn withdraw(
+        &mut self,
+        position: usize,
+        old: &Row,
+        new: Option<&Row>,
+        changed: &mut BTreeSet<Scope>,
+    ) {
+        for instance in old.compare(new, changed) {
+            let name = instance.name().to_ascii_lowercase();
+            if new.is_none_or(|new| new.services.named(&name).next().is_none())
+                && let Some(providers) = self.providers.get_mut(&name)
+            {
+                providers.retain(|&other| other != position);
+                if providers.is_empty() {
+                    self.providers.remove(&name);
+                }
+            }
+        }
+    }
+
+    fn record(&mut self, changed: &BTreeSet<Scope>, index: u64) {
+        // A maintenance window can end just before the table's index advances.
+        let index = index.max(self.index(Scope::All).saturating_add(1));
+        let limit = self.rows.len() + self.providers.len() + REMOVED_SCOPES_MAX;
+        if self.floor == 0 || self.indexes.len() > limit {
+            self.indexes.clear();
+            self.floor = index;
+        } else {
+            self.indexes
+                .extend(changed.iter().map(|&scope| (scope, index)));
+        }
+    }
+
+    /// An index since which `scope` has not changed. It increases with every change of the scope.
+    pub(super) fn index(&self, scope: Scope) -> u64 {
+        self.indexes.get(&scope).copied().unwrap_or(self.floor)
+    }
+
+    /// The lower-case name of a service, and the positions of the members that run it.
+    pub(super) fn providers(&self, name: &str) -> (&str, &[usize]) {
+        let found = self.providers.get_key_value(&name.to_ascii_lowercase());
+        found.map_or(("", &[]), |(name, positions)| (name, positions))
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        self.by_name.keys().map(String::as_str)
+        self.providers.keys().map(String::as_str)
     }
-}
-
-fn key(metadata: &Option<Arc<Metadata>>) -> Option<*const Metadata> {
-    metadata.as_ref().map(Arc::as_ptr)
 }

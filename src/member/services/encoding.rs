@@ -3,13 +3,18 @@
 //! Definitions repeat much of their text, so they are compressed. Check states are kept apart from
 //! them, so that their size does not depend on health.
 
+#[cfg(feature = "runtime")]
+pub(in crate::member) mod packed;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use miniz_oxide::{deflate, inflate};
 
 use super::ServiceSet;
 use crate::member::instance::within;
-use crate::member::{Check, Health, ServiceError, ServiceInstance};
+use crate::member::{
+    CHECKS_MAX, Check, Health, INSTANCES_MAX, METADATA_ENTRIES_MAX, ServiceError, ServiceInstance,
+};
 
 /// Maximum size of the definitions before compression. It bounds the memory used per member.
 const EXPANDED_BYTES_MAX: usize = 512 * 1024;
@@ -18,15 +23,20 @@ const OUTPUT_BYTES_MAX: usize = 200;
 const COMPRESSION_LEVEL: u8 = 4;
 
 pub(super) fn definitions(set: &ServiceSet) -> Result<String, ServiceError> {
+    let bytes = expanded(set);
+    within(
+        "bytes of service definitions",
+        bytes.len(),
+        EXPANDED_BYTES_MAX,
+    )?;
+    Ok(compress(&bytes))
+}
+
+fn expanded(set: &ServiceSet) -> Vec<u8> {
     let mut writer = Writer(Vec::new());
     writer.list(set.instances.iter(), Writer::instance);
     writer.list(set.node_checks.iter(), Writer::check);
-    within(
-        "bytes of service definitions",
-        writer.0.len(),
-        EXPANDED_BYTES_MAX,
-    )?;
-    Ok(compress(&writer.0))
+    writer.0
 }
 
 /// The attribute value that carries `definitions`.
@@ -66,16 +76,22 @@ fn letter(health: Health) -> &'static str {
     &health.as_str()[..1]
 }
 
+/// Splits one item of the states into the status and the output.
+fn state(item: &str) -> Option<(Health, &str)> {
+    let (first, output) = item.split_at_checked(1)?;
+    let status = Health::ALL
+        .into_iter()
+        .find(|&health| letter(health) == first)?;
+    Some((status, output))
+}
+
 /// Returns `None` for malformed input. Trailing data is ignored, so that later versions can add to it.
 pub(super) fn decode(definitions: &str, states: &str) -> Option<ServiceSet> {
     let bytes = expand(definitions)?;
-    let mut reader = Reader {
-        bytes: &bytes,
-        states: states.split('|'),
-    };
+    let mut reader = Reader::new(&bytes, states);
     Some(ServiceSet::new(
-        reader.list(Reader::instance)?,
-        reader.list(Reader::check)?,
+        reader.list(INSTANCES_MAX, Reader::instance)?,
+        reader.checks()?,
     ))
 }
 
@@ -128,9 +144,19 @@ impl Writer {
 struct Reader<'a> {
     bytes: &'a [u8],
     states: std::str::Split<'a, char>,
+    /// The number of checks that the member may still have.
+    checks_left: usize,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(bytes: &'a [u8], states: &'a str) -> Self {
+        Reader {
+            bytes,
+            states: states.split('|'),
+            checks_left: CHECKS_MAX,
+        }
+    }
+
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.bytes.split_off(..N)?.try_into().ok()
     }
@@ -143,18 +169,29 @@ impl Reader<'_> {
         u32::from_be_bytes(self.array()?).try_into().ok()
     }
 
-    fn text(&mut self) -> Option<String> {
+    fn field(&mut self) -> Option<&'a [u8]> {
         let length = self.length()?;
-        String::from_utf8(self.bytes.split_off(..length)?.to_vec()).ok()
+        self.bytes.split_off(..length)
     }
 
-    /// Allocates as items are read, because the stated length is not trusted.
-    fn list<T>(&mut self, read: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
-        let mut items: Vec<T> = (0..self.length()?)
-            .map(|_| read(self))
-            .collect::<Option<_>>()?;
-        items.shrink_to_fit();
+    fn text(&mut self) -> Option<String> {
+        str::from_utf8(self.field()?).ok().map(str::to_owned)
+    }
+
+    /// Refuses a list of more than `limit` items before it reads or allocates any.
+    fn list<T>(&mut self, limit: usize, read: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let length = self.length().filter(|&length| length <= limit)?;
+        let mut items = Vec::with_capacity(length);
+        for _ in 0..length {
+            items.push(read(self)?);
+        }
         Some(items)
+    }
+
+    fn checks(&mut self) -> Option<Vec<Check>> {
+        let checks = self.list(self.checks_left, Self::check)?;
+        self.checks_left -= checks.len();
+        Some(checks)
     }
 
     fn instance(&mut self) -> Option<ServiceInstance> {
@@ -166,25 +203,25 @@ impl Reader<'_> {
             weight: self.number()?,
             warning_weight: self.number()?,
             enable_tag_override: self.number()? & 1 != 0,
-            tags: self.list(Self::text)?,
+            tags: self.list(METADATA_ENTRIES_MAX, Self::text)?,
             meta: self
-                .list(|reader| reader.text().zip(reader.text()))?
+                .list(METADATA_ENTRIES_MAX, |reader| {
+                    reader.text().zip(reader.text())
+                })?
                 .into_iter()
                 .collect(),
-            checks: self.list(Self::check)?,
+            checks: self.checks()?,
         })
     }
 
     fn check(&mut self) -> Option<Check> {
-        let (state, output) = self.states.next()?.split_at_checked(1)?;
+        let (status, output) = state(self.states.next()?)?;
         Some(Check {
             id: self.text()?,
             name: self.text()?,
             kind: self.text()?,
             notes: self.text()?,
-            status: Health::ALL
-                .into_iter()
-                .find(|&health| letter(health) == state)?,
+            status,
             output: output.to_owned(),
         })
     }

@@ -16,6 +16,7 @@ use crate::member::{Generation, NodeName, keyed_hash};
 use crate::node::snapshot::Snapshot;
 use crate::node::snapshot::instances::DiscoveredInstance;
 use crate::node::snapshot::selection::Selection;
+use crate::node::snapshot::service_cache::ServiceCache;
 
 /// One instance of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,14 +77,18 @@ impl Node {
         selection: Selection,
         make: M,
     ) -> Endpoints<M> {
-        let snapshot = Arc::clone(&self.snapshot);
-        let shown = move || shown(&snapshot.load(), &selection);
+        let (snapshot, cache) = (Arc::clone(&self.snapshot), self.services.clone());
+        let shown = move || shown(&snapshot.load(), &selection, &cache);
         Endpoints::new(Box::new(shown), self.changes(), make)
     }
 }
 
-fn shown(snapshot: &Snapshot, selection: &Selection) -> BTreeMap<NodeName, Endpoint> {
-    Endpoint::keyed(&snapshot.instances(selection))
+fn shown(
+    snapshot: &Snapshot,
+    selection: &Selection,
+    cache: &ServiceCache,
+) -> BTreeMap<NodeName, Endpoint> {
+    Endpoint::keyed(&snapshot.cached_instances(selection, cache))
 }
 
 impl Endpoint {
@@ -235,7 +240,7 @@ mod tests {
             let slot = Arc::new(ArcSwap::from_pointee(empty()));
             let (sender, changes) = watch::channel(0);
             let (web, kept) = (Selection::all().with_service("web"), Arc::clone(&slot));
-            let shown = move || shown(&kept.load(), &web);
+            let shown = move || shown(&kept.load(), &web, &ServiceCache::default());
             let make: fn(&Endpoint) -> SocketAddr = |endpoint| endpoint.address;
             let stage = Stage {
                 endpoints: Endpoints::new(Box::new(shown), changes, make),
@@ -327,7 +332,11 @@ mod tests {
             metadata: Some(metadata.into()),
             ..member("n1", Status::Alive)
         });
-        let endpoints = shown(&snapshot, &Selection::all().with_service("web"));
+        let endpoints = shown(
+            &snapshot,
+            &Selection::all().with_service("web"),
+            &ServiceCache::default(),
+        );
         let ports: Vec<_> = endpoints
             .values()
             .map(|endpoint| endpoint.address.port())

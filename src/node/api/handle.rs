@@ -18,6 +18,7 @@ use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
 use crate::node::queries::responder::Responders;
+use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{Readiness, Snapshot};
 use crate::protocol::{
     Coordinates, Decision, DeliveryState, Forgetting, MetadataChange, PathsReport,
@@ -61,6 +62,7 @@ pub enum PublishError {
 #[derive(Clone)]
 pub struct Node {
     pub(super) snapshot: Arc<ArcSwap<Snapshot>>,
+    pub(crate) services: ServiceCache,
     pub(super) sampling: Sampling,
     pub(super) changes: watch::Receiver<u64>,
     pub(super) converged: watch::Receiver<bool>,

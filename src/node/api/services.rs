@@ -86,9 +86,10 @@ impl Node {
     }
 
     /// The instances of the selected service that should receive traffic; see
-    /// [`Snapshot::instances`](crate::node::Snapshot::instances).
+    /// [`Snapshot::instances`](crate::node::Snapshot::instances). This method is cheaper, because it
+    /// decodes only the selected instances.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
-        self.snapshot().instances(selection)
+        self.snapshot().cached_instances(selection, &self.services)
     }
 }

@@ -22,6 +22,7 @@ use crate::node::net::address::{AddressSpec, Host};
 use crate::node::net::advertise::Advertised;
 use crate::node::net::sockets::Sockets;
 use crate::node::options::Options;
+use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{self, Bootstrap, Command, Effects, Identity, Input, NodeError, Outbox};
 
 /// Whether nodes watch each other for process exits unless configured otherwise.
@@ -104,6 +105,7 @@ pub(crate) async fn start_at(
     let coordinates = watch::Sender::new(core.coordinates().clone());
     let responders = Arc::default();
     let node = Node {
+        services: ServiceCache::default(),
         snapshot: Arc::clone(publisher.slot()),
         sampling: publisher.sampling().clone(),
         changes,
@@ -135,7 +137,7 @@ pub(crate) async fn start_at(
         encryption,
         traffic,
     };
-    let driver = Driver::new(parts, options);
+    let driver = Driver::new(parts, options).with_service_cache(node.services.clone());
     tokio::spawn(driver.run(requests));
     Ok(node)
 }

@@ -7,13 +7,21 @@ use tokio::sync::oneshot;
 use super::Driver;
 use super::command::{DescribeError, Described, Expected, MetadataVersion, RegisterError};
 use crate::member::{NodeName, Service, ServiceChange};
+use crate::node::events::health::HealthTracker;
 use crate::node::events::log::Logged;
+use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{Command, Event, Input, MetadataChange, MetadataOutcome, Notification};
 
 /// Sends a result to its caller.
 pub(super) type Waiting = Box<dyn FnOnce() + Send + Sync>;
 
 impl Driver {
+    /// Makes the driver keep `cache` current.
+    pub(in crate::node) fn with_service_cache(mut self, cache: ServiceCache) -> Self {
+        self.health = HealthTracker(cache);
+        self
+    }
+
     /// Delays a reply until the change is in the snapshot.
     pub(super) fn reply_after_flush<T: Send + Sync + 'static>(
         &mut self,

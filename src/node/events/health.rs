@@ -1,9 +1,9 @@
 //! Derives service health events from changes of member metadata.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::member::{Attribute, Check, Health, Metadata, NameHash, NodeName};
+use crate::member::{Check, Health, Metadata, NodeName};
+use crate::node::snapshot::service_cache::ServiceCache;
 
 /// A change in the combined state of a service instance's checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,13 +23,13 @@ pub struct HealthEvent {
     pub reason: String,
 }
 
-/// The last metadata seen of each member.
+/// Keeps the service cache current and compares each entry with the one that it replaces.
 #[derive(Default)]
-pub(in crate::node) struct HealthTracker(BTreeMap<NameHash, Arc<Metadata>>);
+pub(in crate::node) struct HealthTracker(pub(in crate::node) ServiceCache);
 
 impl HealthTracker {
     pub(in crate::node) fn remove(&mut self, member: &NodeName) {
-        self.0.remove(&member.hash());
+        self.0.remove(member);
     }
 
     /// Returns an event for each instance that was already known and whose health has changed.
@@ -38,34 +38,23 @@ impl HealthTracker {
         member: &NodeName,
         metadata: &Arc<Metadata>,
     ) -> Vec<HealthEvent> {
-        let differs = |old: &Arc<Metadata>| {
-            [Attribute::Health, Attribute::Services]
-                .into_iter()
-                .any(|key| old.attribute(key) != metadata.attribute(key))
-        };
-        let Some(old) = self
-            .0
-            .insert(member.hash(), Arc::clone(metadata))
-            .filter(differs)
-        else {
+        let new = self.0.read(member, metadata, None);
+        let Some(old) = self.0.replace(member, Arc::clone(&new)) else {
             return Vec::new();
         };
-        let (old, new) = (old.service_set(), metadata.service_set());
-        let events = new.instances().iter().filter_map(|instance| {
-            let (previous, health) = (
-                old.health(old.instance(&instance.id)?),
-                new.health(instance),
-            );
-            (previous != health).then(|| HealthEvent {
+        let events = new.instances().filter_map(|packed| {
+            let (previous, health) = (packed.counterpart(&old)?.health(), packed.health());
+            let instance = (previous != health).then(|| packed.decode())?;
+            Some(HealthEvent {
                 member: member.clone(),
-                service: instance.name.clone(),
-                instance: instance.id.clone(),
-                previous,
-                health,
                 reason: new
-                    .worst_check(instance)
+                    .worst_check(&instance)
                     .map(Check::reason)
                     .unwrap_or_default(),
+                service: instance.name,
+                instance: instance.id,
+                previous,
+                health,
             })
         });
         events.collect()

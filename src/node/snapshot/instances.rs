@@ -1,11 +1,14 @@
 //! Finds the service instances that should receive traffic.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use super::Snapshot;
 use super::selection::Selection;
+use super::service_cache::ServiceCache;
 use crate::member::{
-    Availability, Generation, Health, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags,
+    Availability, Generation, Health, Metadata, NodeName, PackedInstance, ServiceInstance,
+    ServiceSet, Status, Tags,
 };
 
 /// A service instance and the member that runs it.
@@ -33,20 +36,31 @@ impl DiscoveredInstance {
 }
 
 /// The fields of a member that discovery reads, from a snapshot or a follower's view.
-pub(crate) struct Provider<'a> {
+pub(crate) struct Provider<'a, F> {
     pub(crate) name: &'a NodeName,
     pub(crate) ip: IpAddr,
     pub(crate) generation: Generation,
     pub(crate) status: Status,
     pub(crate) in_maintenance: bool,
     pub(crate) tags: &'a Tags,
-    pub(crate) services: &'a [Service],
+    /// Returns the member's instances of a service that have no critical check.
+    pub(crate) serving: F,
+}
+
+/// Instances with their health.
+type Serving = Vec<(ServiceInstance, Health)>;
+
+/// The instances of the service `name` in `set` that have no critical check.
+pub(crate) fn serving(set: &ServiceSet, name: &str) -> Serving {
+    set.serving(name)
+        .map(|one| (one.clone(), set.health(one)))
+        .collect()
 }
 
 impl Selection {
-    pub(crate) fn discover<'a>(
+    pub(crate) fn discover<'a, F: FnOnce(&str) -> Serving>(
         &self,
-        providers: impl Iterator<Item = Provider<'a>>,
+        providers: impl Iterator<Item = Provider<'a, F>>,
     ) -> Vec<DiscoveredInstance> {
         let Some(name) = self.service() else {
             return Vec::new();
@@ -57,14 +71,13 @@ impl Selection {
                 Status::Suspect if self.keep_suspects => Status::Alive,
                 status => status,
             };
-            let set = ServiceSet::decode(provider.tags, provider.services);
-            for instance in set.serving(name) {
+            for (instance, health) in (provider.serving)(name) {
                 let found = DiscoveredInstance {
                     member: provider.name.clone(),
                     member_ip: provider.ip,
                     generation: provider.generation,
-                    instance: instance.clone(),
-                    health: set.health(instance),
+                    instance,
+                    health,
                 };
                 candidates.push((
                     Availability::of(status, provider.in_maintenance, found.health),
@@ -82,8 +95,34 @@ impl Snapshot {
     /// snapshot's index changes.
     #[must_use]
     pub fn instances(&self, selection: &Selection) -> Vec<DiscoveredInstance> {
+        self.discover(selection, &|_, metadata, name| {
+            serving(&metadata.service_set(), name)
+        })
+    }
+
+    /// Like [`instances`](Self::instances), but decodes only the selected instances.
+    pub(in crate::node) fn cached_instances(
+        &self,
+        selection: &Selection,
+        cache: &ServiceCache,
+    ) -> Vec<DiscoveredInstance> {
+        self.discover(selection, &|member, metadata, name| {
+            let decode = |one: PackedInstance<'_>| (one.decode(), one.health());
+            cache
+                .read(member, metadata, None)
+                .serving(name)
+                .map(decode)
+                .collect()
+        })
+    }
+
+    fn discover(
+        &self,
+        selection: &Selection,
+        serving: &impl Fn(&NodeName, &Arc<Metadata>, &str) -> Serving,
+    ) -> Vec<DiscoveredInstance> {
         selection.discover(self.members.iter().filter_map(|member| {
-            let metadata = member.metadata.as_deref()?;
+            let metadata = member.metadata.as_ref()?;
             Some(Provider {
                 name: &member.name,
                 ip: member.address?.ip(),
@@ -91,7 +130,7 @@ impl Snapshot {
                 status: member.status,
                 in_maintenance: member.maintenance_until.is_some(),
                 tags: &metadata.tags,
-                services: &metadata.services,
+                serving: move |name: &str| serving(&member.name, metadata, name),
             })
         }))
     }

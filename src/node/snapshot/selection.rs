@@ -2,7 +2,9 @@
 
 use super::{MemberView, Snapshot};
 use crate::member::ring::{Ring, RingMember, WEIGHT_TAG, ZONE_TAG, weight_of};
-use crate::member::{Attribute, NodeName, Service, ServiceSet, Status, Tags, tags};
+use crate::member::{
+    Attribute, NodeName, Service, ServiceInstance, ServiceSet, Status, Tags, tags,
+};
 
 /// A member filter. All its conditions must hold; an empty filter matches every member.
 ///
@@ -83,16 +85,18 @@ impl Selection {
     #[must_use]
     pub fn place(&self, name: &NodeName, tags: &Tags, services: &[Service]) -> RingMember {
         let set = self.service().map(|_| ServiceSet::decode(tags, services));
-        self.place_decoded(name, tags, &set.unwrap_or_default())
+        let instance = self
+            .service()
+            .and_then(|name| set.as_ref()?.serving(name).next());
+        Self::place_instance(name, tags, instance)
     }
 
-    pub(crate) fn place_decoded(
-        &self,
+    /// The ring entry of a member whose first usable instance is `instance`.
+    pub(crate) fn place_instance(
         name: &NodeName,
         tags: &Tags,
-        set: &ServiceSet,
+        instance: Option<&ServiceInstance>,
     ) -> RingMember {
-        let instance = self.service().and_then(|name| set.serving(name).next());
         let tag = instance.and_then(|instance| instance.tag(WEIGHT_TAG));
         RingMember {
             name: name.clone(),

@@ -40,7 +40,7 @@ async fn start_at(address: SocketAddr, snapshot: Snapshot) -> Server {
     let metrics = Arc::new(Metrics::new());
     let views = Views::default();
     let served = Served {
-        table: Arc::new(move || views.of(table.lock().expect("unpoisoned").clone())),
+        table: Arc::new(move || views.latest(|| table.lock().expect("unpoisoned").clone())),
         zone: "rumord".parse().expect("a zone"),
         metrics: Arc::clone(&metrics),
     };

@@ -99,7 +99,7 @@ fn groups(view: &View, filter: &Filter) -> Result<Vec<Group>, Problem> {
 
 impl Group {
     fn new(catalog: &Catalog<'_>, instance: Instance<'_>) -> Self {
-        let Instance { host, service } = instance;
+        let Instance { host, service, .. } = instance;
         let member = host.member;
         let port = service.port;
         let plain = [

@@ -70,7 +70,6 @@ pub(crate) async fn admit(
             _unread: unread,
         }),
     });
-    let _samples = app.node.samples().await;
     next.run(request).await
 }
 

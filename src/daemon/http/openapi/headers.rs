@@ -16,8 +16,8 @@ pub(crate) const INDEX: Header = Header {
 
 pub(crate) const CONSUL_INDEX: Header = Header {
     name: "X-Consul-Index",
-    description: "The table's index, which never decreases on one node. X-Consul-KnownLeader is \
-                  always true and X-Consul-LastContact is always 0.",
+    description: "The index of the result's last change, which never decreases on one node. \
+                  X-Consul-KnownLeader is always true and X-Consul-LastContact is always 0.",
     schema: || json!({"type": "integer", "minimum": 1}),
 };
 

@@ -69,7 +69,7 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
     }
     let snapshot = match query.duration("wait")? {
         Some(wait) => converged(&app, wait.min(WAIT_MAX), pause).await?,
-        None => app.node.snapshot(),
+        None => app.sampled().await,
     };
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     Ok((head, Json(AgreementJson::new(&snapshot))).into_response())
@@ -95,7 +95,7 @@ pub(crate) fn show_doc() -> Operation {
 /// Returns a snapshot once the cluster converges, `wait` elapses, or the node or server stops.
 async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Snapshot>, Problem> {
     if app.node.snapshot().agreement.converged || wait.is_zero() {
-        return Ok(app.node.snapshot());
+        return Ok(app.sampled().await);
     }
     let _permit = app
         .blocked
@@ -112,7 +112,7 @@ async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Sna
         () = tokio::time::sleep(wait) => {}
         () = app.stopping() => {}
     }
-    Ok(app.node.snapshot())
+    Ok(app.sampled().await)
 }
 
 impl<'a> AgreementJson<'a> {

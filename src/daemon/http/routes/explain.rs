@@ -197,7 +197,7 @@ pub(crate) async fn show(
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let snapshot = app.node.snapshot();
+    let snapshot = app.sampled().await;
     let member = listed(&snapshot, path)?;
     let explained = snapshot.explanation(&member.name).map(AsRef::as_ref);
     let decision = decision(&app, member).await;

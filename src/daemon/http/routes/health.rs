@@ -60,7 +60,7 @@ pub(crate) fn live_doc() -> Operation {
 /// Succeeds while the node is part of a cluster.
 pub(crate) async fn ready(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["verbose"])?;
-    let snapshot = app.node.snapshot();
+    let snapshot = app.sampled().await;
     let cause = cause(&snapshot);
     let status = match cause {
         Some(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -268,7 +268,7 @@ struct CountersJson {
 /// This node.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let snapshot = app.node.snapshot();
+    let snapshot = app.sampled().await;
     // The ETag covers only the metadata, for use in If-Match.
     let etag = entity_tag(&snapshot).map(etag_header);
     Ok((etag, Json(SelfJson::new(&snapshot, app.dns))).into_response())

@@ -120,6 +120,7 @@ async fn read(State(app): State<App>, path: Name, query: Parameters) -> Result<R
             let permit = app
                 .blocked
                 .try_acquire()
+                .and_then(|permit| Ok((permit, app.lock_reads.try_acquire()?)))
                 .map_err(|_| too_many_blocked("token"))?;
             (
                 token,

@@ -44,6 +44,11 @@ pub(crate) async fn list(
         .unwrap_or(WAIT_DEFAULT)
         .min(WAIT_MAX);
     let snapshot = newer(&app, after, wait).await?;
+    // Only a service filter needs the directory.
+    let view = filter.service().map(|_| app.view());
+    let snapshot = view
+        .as_ref()
+        .map_or(snapshot, |view| Arc::clone(&view.snapshot));
     let tag = entity_tag(&snapshot, &filter);
     let head = [
         (header::ETAG, text(&tag)),
@@ -53,7 +58,7 @@ pub(crate) async fn list(
     if is_not_modified(&headers, &tag) {
         return Ok((StatusCode::NOT_MODIFIED, head).into_response());
     }
-    let body = app.tables.body(&snapshot, filter)?;
+    let body = app.tables.body(&snapshot, view.as_ref(), filter)?;
     Ok((head, [(header::CONTENT_TYPE, JSON)], body).into_response())
 }
 
@@ -107,7 +112,7 @@ pub(crate) async fn one(
     query: Parameters,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let snapshot = app.node.snapshot();
+    let snapshot = app.sampled().await;
     let member = listed(&snapshot, path)?;
     let index = [(INDEX_HEADER, HeaderValue::from(snapshot.index))];
     Ok((index, Json(MemberJson::new(member))).into_response())
@@ -164,7 +169,7 @@ async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, P
             () = app.stopping() => {}
         }
     }
-    Ok(app.node.snapshot())
+    Ok(app.sampled().await)
 }
 
 /// A weak ETag, because phi and round-trip times change without changing it.

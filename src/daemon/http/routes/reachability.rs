@@ -54,7 +54,7 @@ pub(crate) struct PairCountsJson {
 
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let snapshot = app.node.snapshot();
+    let snapshot = app.sampled().await;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
     let body = ReachabilityJson {
         pairs: snapshot.unreached.iter().map(PairJson::new).collect(),

@@ -103,7 +103,7 @@ pub(crate) async fn show(
     let own = view.members().find(|(member, ..)| member.local);
     let instance = own.and_then(|(_, _, services)| services.instance(&id));
     let json = Json(LocalServiceJson::new(
-        instance.ok_or_else(|| no_service(&id))?,
+        instance.ok_or_else(|| no_service(&id))?.get(),
     ));
     Ok((entity_tag(&view.snapshot).map(etag_header), json).into_response())
 }

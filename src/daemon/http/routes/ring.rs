@@ -146,21 +146,12 @@ pub(crate) fn show_doc() -> Operation {
 
 /// Like [`Snapshot::ring`], but a [`Filter`] can also require a tag with any value.
 fn ring(view: &View, filter: &Filter) -> Ring {
-    let selection = match filter.service() {
-        Some(service) => Selection::all().with_service(service),
-        None => Selection::all(),
-    };
-    let eligible = view.members().filter(|(member, _, services)| {
-        member.is_present()
-            && filter.matches_member(member)
-            && filter
-                .service()
-                .is_none_or(|name| services.serving(name).next().is_some())
-    });
-    Ring::new(
-        eligible
-            .map(|(member, tags, services)| selection.place_decoded(&member.name, tags, services)),
-    )
+    let eligible = filter
+        .select(view)
+        .filter(|(member, ..)| member.is_present());
+    Ring::new(eligible.map(|(member, tags, instance)| {
+        Selection::place_instance(&member.name, tags, instance.map(|one| one.get()))
+    }))
 }
 
 /// Fails while the node does not know its peers, because it would claim every key.

@@ -11,7 +11,7 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub(crate) async fn metrics(State(app): State<App>) -> Response {
     let kind = HeaderValue::from_static(METRICS_TYPE);
-    let body = app.metrics.render(&app.node.snapshot());
+    let body = app.metrics.render(&*app.sampled().await);
     ([(header::CONTENT_TYPE, kind)], body).into_response()
 }
 

@@ -121,7 +121,7 @@ pub(crate) fn list_doc() -> Operation {
 
 impl<'a> InstanceJson<'a> {
     fn new(instance: Instance<'a>, routable: bool) -> Self {
-        let Instance { host, service } = instance;
+        let Instance { host, service, .. } = instance;
         let own = service
             .checks
             .iter()

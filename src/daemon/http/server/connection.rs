@@ -2,17 +2,24 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 
 use super::slots::{ConnectionState, Slot};
+use crate::daemon::telemetry::{Metrics, Refusal};
 
 /// Maximum open connections. A further one evicts an idle connection or waits.
-pub(crate) const CONNECTIONS_MAX: usize = 576;
+const CONNECTIONS_MAX: usize = 9216;
+/// The connection limit of a process that may open only the customary 1,024 files.
+const CONNECTIONS_MIN: usize = 576;
+/// The least number of descriptors left for gossip, DNS, checks and the store.
+const SPARE_DESCRIPTORS: usize = 1024 - CONNECTIONS_MIN;
 /// One connection in this many is reserved for non-blocking requests.
 const RESERVED_SHARE: usize = 9;
 /// The time allowed for sending a request's headers, counted from the connection's start or the
@@ -21,6 +28,18 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The minimum wait before a connection may be evicted.
 const GRACE: Duration = Duration::from_millis(100);
+
+/// The number of connections that the process's limit on open files allows.
+pub(crate) fn connections_max() -> usize {
+    let limit = getrlimit(Resource::Nofile).current;
+    let limit = limit
+        .and_then(|limit| usize::try_from(limit).ok())
+        .unwrap_or(usize::MAX);
+    let spare = SPARE_DESCRIPTORS.max(limit / 8);
+    limit
+        .saturating_sub(spare)
+        .clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
+}
 
 /// A TCP listener with connection limits.
 pub(crate) struct Listener {
@@ -41,6 +60,9 @@ pub(crate) struct Connection {
     phase: u64,
     /// Whether the last write would have blocked.
     is_stuck: bool,
+    /// Whether the last transfer was a successful read.
+    has_read: bool,
+    metrics: Arc<Metrics>,
 }
 
 impl Listener {
@@ -70,7 +92,12 @@ impl Listener {
 }
 
 impl Connection {
-    pub(crate) fn new(stream: TcpStream, slot: Slot, length: Duration) -> Self {
+    pub(crate) fn new(
+        stream: TcpStream,
+        slot: Slot,
+        length: Duration,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         // Responses are written whole, so Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
         Connection {
@@ -80,6 +107,8 @@ impl Connection {
             length,
             phase: 0,
             is_stuck: false,
+            has_read: false,
+            metrics,
         }
     }
 
@@ -113,6 +142,7 @@ impl Connection {
     /// Records a successful write.
     fn record_write(&mut self) {
         self.restart();
+        self.has_read = false;
         if std::mem::take(&mut self.is_stuck) {
             self.slot.state().note_progress();
         }
@@ -126,9 +156,17 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.stream).poll_read(context, buffer) {
-            Poll::Ready(result) => Poll::Ready(result),
-            // Bytes that trickle in do not restart the clock.
-            Poll::Pending => self.poll_timeout(context),
+            Poll::Ready(result) => {
+                self.has_read = true;
+                Poll::Ready(result)
+            }
+            Poll::Pending => {
+                if std::mem::take(&mut self.has_read) && self.slot.state().note_incomplete() {
+                    self.metrics.refused(Refusal::Slow);
+                }
+                // Bytes that trickle in do not restart the clock.
+                self.poll_timeout(context)
+            }
         }
     }
 }

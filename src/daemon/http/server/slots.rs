@@ -4,9 +4,12 @@
 //! waited longest for a complete request is evicted, after a short grace period. It is taken from
 //! the source with the most waiting connections, so a flood from one address evicts its own first.
 //! A remote source may hold at most half of the slots.
+//!
+//! Most slots are meant for blocking queries, which are cheap. A partly received request can hold
+//! a large buffer, so those have a lower limit of their own.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -18,6 +21,8 @@ use tokio::time::{Instant, timeout};
 
 /// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
+/// Maximum connections that have sent only a part of a request.
+const INCOMPLETE_MAX: usize = 576;
 /// Ample time for an evicted connection to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The ticket of a connection that is not waiting.
@@ -36,6 +41,8 @@ struct Registry {
     /// The last ticket issued.
     ticket: u64,
     sources: BTreeMap<IpAddr, Source>,
+    /// The number of incomplete requests of all sources.
+    incomplete: usize,
 }
 
 /// One source's connections, excluding evicted ones.
@@ -44,6 +51,8 @@ struct Source {
     count: usize,
     /// Connections waiting for a request, by ticket, with the start of the wait.
     waiting: BTreeMap<u64, (Instant, Arc<ConnectionState>)>,
+    /// The tickets of the waiting connections that have sent a part of a request.
+    incomplete: BTreeSet<u64>,
 }
 
 /// A connection slot, released on drop.
@@ -209,6 +218,7 @@ impl Registry {
         let ticket = state.ticket.swap(NONE, Ordering::Relaxed);
         if let Some(source) = self.sources.get_mut(&state.source) {
             source.waiting.remove(&ticket);
+            self.incomplete -= usize::from(source.incomplete.remove(&ticket));
         }
     }
 
@@ -243,12 +253,27 @@ impl Registry {
         let Some((_, (_, state))) = waiting.and_then(BTreeMap::first_key_value) else {
             return false;
         };
-        let state = Arc::clone(state);
-        self.unregister(&state);
+        self.close(&Arc::clone(state));
+        true
+    }
+
+    /// The oldest incomplete request of the source with the most, if there is no room for another.
+    fn excess_incomplete(&self) -> Option<Arc<ConnectionState>> {
+        if self.incomplete < INCOMPLETE_MAX {
+            return None;
+        }
+        let sources = self.sources.values();
+        let source =
+            sources.max_by_key(|it| (it.incomplete.len(), Reverse(it.incomplete.first())))?;
+        let (_, state) = source.waiting.get(source.incomplete.first()?)?;
+        Some(Arc::clone(state))
+    }
+
+    fn close(&mut self, state: &ConnectionState) {
+        self.unregister(state);
         if let Some(waker) = state.waker().take() {
             waker.wake();
         }
-        true
     }
 }
 
@@ -295,6 +320,26 @@ impl ConnectionState {
         if self.ticket.load(Ordering::Relaxed) != NONE {
             held.wait(self);
         }
+    }
+
+    /// Records that the client has paused after sending some bytes, which matters only before its
+    /// request is complete. Returns whether a connection was evicted to make room.
+    pub(crate) fn note_incomplete(&self) -> bool {
+        let held = &mut *self.slots.lock();
+        let ticket = self.ticket.load(Ordering::Relaxed);
+        let source = held.sources.get(&self.source);
+        if ticket == NONE || source.is_some_and(|source| source.incomplete.contains(&ticket)) {
+            return false;
+        }
+        // The victim is chosen first, because this request may be complete but not yet dispatched.
+        let victim = held.excess_incomplete();
+        held.sources
+            .entry(self.source)
+            .or_default()
+            .incomplete
+            .insert(ticket);
+        held.incomplete += 1;
+        victim.inspect(|state| held.close(state)).is_some()
     }
 
     /// Completes when the connection is evicted.

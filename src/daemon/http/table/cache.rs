@@ -1,11 +1,12 @@
 //! Caches encoded member tables, so that each is serialized once per snapshot and filter.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use axum::body::Bytes;
 
 use super::filter::Filter;
 use super::json::TableJson;
+use crate::daemon::services::View;
 use crate::node::Snapshot;
 
 /// Maximum cached filters. Further ones are encoded on every request.
@@ -19,28 +20,35 @@ pub(crate) struct TableCache(Mutex<Held>);
 
 #[derive(Default)]
 struct Held {
-    snapshot: Option<Arc<Snapshot>>,
+    snapshot: Weak<Snapshot>,
     bodies: Vec<(Filter, Bytes)>,
 }
 
 impl TableCache {
-    /// Returns the filtered table as JSON.
+    /// Returns the filtered table as JSON. The snapshot's `view` speeds up a service filter.
     pub(crate) fn body(
         &self,
         snapshot: &Arc<Snapshot>,
+        view: Option<&View>,
         filter: Filter,
     ) -> Result<Bytes, serde_json::Error> {
         // Hold the lock while encoding, so that concurrent readers reuse the result.
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let same = held.snapshot.as_ref();
-        if !same.is_some_and(|same| Arc::ptr_eq(same, snapshot)) {
-            held.snapshot = Some(Arc::clone(snapshot));
+        if !std::ptr::eq(held.snapshot.as_ptr(), Arc::as_ptr(snapshot)) {
+            held.snapshot = Arc::downgrade(snapshot);
             held.bodies.clear();
         }
         if let Some((_, body)) = held.bodies.iter().find(|(known, _)| *known == filter) {
             return Ok(body.clone());
         }
-        let body = Bytes::from(serde_json::to_vec(&TableJson::new(snapshot, &filter))?);
+        let table = match view {
+            Some(view) => TableJson::new(snapshot, filter.select(view).map(|(member, ..)| member)),
+            None => TableJson::new(
+                snapshot,
+                snapshot.members.iter().filter(|it| filter.matches(it)),
+            ),
+        };
+        let body = Bytes::from(serde_json::to_vec(&table)?);
         if held.bodies.len() < FILTERS_MAX && body.len() <= BODY_BYTES_MAX {
             held.bodies.push((filter, body.clone()));
         }
@@ -65,7 +73,9 @@ mod tests {
         let tables = TableCache::default();
         let first = Arc::new(snapshot());
         let get = |snapshot: &Arc<Snapshot>, query: &str| {
-            tables.body(snapshot, filter(query)).expect("it is JSON")
+            tables
+                .body(snapshot, None, filter(query))
+                .expect("it is JSON")
         };
         let all = get(&first, "");
         assert_eq!(all.as_ptr(), get(&first, "").as_ptr(), "shared");

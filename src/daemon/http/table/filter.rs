@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values::split_tag;
 use crate::daemon::http::problem::Problem;
+use crate::daemon::services::View;
 use crate::member::tags::is_tag_key;
-use crate::member::{NameHash, NodeName, Status, keyed_hash};
+use crate::member::{NameHash, NodeName, PackedInstance, Status, Tags, keyed_hash};
 use crate::node::MemberView;
 
 /// Domain separator for the keyed hash.
@@ -50,6 +51,21 @@ impl Filter {
 
     pub(crate) fn matches(&self, member: &MemberView) -> bool {
         self.matches_member(member) && self.service().is_none_or(|name| member.serves(name))
+    }
+
+    /// The matching members with their tags and their first usable instance of the service.
+    pub(crate) fn select<'a>(
+        &self,
+        view: &'a View,
+    ) -> impl Iterator<Item = (&'a MemberView, &'a Tags, Option<PackedInstance<'a>>)> {
+        view.members().filter_map(|(member, tags, services)| {
+            let instance = match self.service() {
+                Some(name) => Some(services.serving(name).next()?),
+                None => None,
+            };
+            self.matches_member(member)
+                .then_some((member, tags, instance))
+        })
     }
 
     pub(crate) fn matches_service(&self, name: &str) -> bool {

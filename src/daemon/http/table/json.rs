@@ -3,10 +3,9 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::filter::Filter;
 use crate::daemon::json::MemberJson;
 use crate::member::Status;
-use crate::node::Snapshot;
+use crate::node::{MemberView, Snapshot};
 
 /// The member table, with any filter applied.
 #[derive(Serialize, ToSchema)]
@@ -37,12 +36,8 @@ pub(crate) struct CountsJson {
 }
 
 impl<'a> TableJson<'a> {
-    /// The members that match `filter`, with the counts of the whole table.
-    pub(crate) fn new(snapshot: &'a Snapshot, filter: &Filter) -> Self {
-        let kept = snapshot
-            .members
-            .iter()
-            .filter(|member| filter.matches(member));
+    /// The members in `kept`, with the counts of the whole table.
+    pub(crate) fn new(snapshot: &'a Snapshot, kept: impl Iterator<Item = &'a MemberView>) -> Self {
         TableJson {
             cluster: &snapshot.cluster,
             local: snapshot.local.as_str(),

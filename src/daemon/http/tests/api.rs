@@ -16,6 +16,7 @@ use crate::daemon::credentials::Credentials;
 use crate::daemon::http::serve::serve_on;
 use crate::daemon::http::server::connection::Listener;
 use crate::daemon::http::{Membership, State, Writes};
+use crate::daemon::services::Views;
 use crate::daemon::settings::HttpSecurity;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -30,6 +31,7 @@ pub(super) struct Api {
     pub(super) node: Arc<FakeNode>,
     /// The store's durability notifications. The fake node does not gossip them.
     pub(super) durable: mpsc::UnboundedReceiver<Durable>,
+    pub(super) views: Arc<Views>,
     pub(super) address: SocketAddr,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -84,10 +86,12 @@ impl Api {
             let _ = stopped.await;
         };
         let bounded = adjust(Listener::new(listener, 8));
-        let task = tokio::spawn(serve_on(bounded, state, shutdown));
+        let views = Arc::default();
+        let task = tokio::spawn(serve_on(bounded, state, Arc::clone(&views), shutdown));
         Api {
             node,
             durable,
+            views,
             address,
             stop,
             task,

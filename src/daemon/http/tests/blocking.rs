@@ -1,5 +1,6 @@
 //! Blocking queries.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::api::{Answer, Api, SOON};
@@ -129,4 +130,31 @@ async fn the_blocking_query_limit_leaves_room_for_health_checks() {
     assert_eq!(refused.status, 503, "{}", refused.body);
     assert_eq!(api.get("/livez").await.status, 200);
     assert_eq!(api.get("/v1/members").await.status, 200);
+}
+
+#[tokio::test]
+async fn samples_are_taken_only_when_a_response_shows_them() {
+    let api = Api::serve(snapshot()).await;
+    let taken = || api.node.sampled.swap(0, Ordering::Relaxed);
+    while_blocked(&api, || {
+        assert_eq!(taken(), 0);
+        api.node.change(|snapshot| snapshot.index = 43);
+    })
+    .await;
+    assert_eq!(taken(), 1);
+    for (path, expected) in [
+        ("/livez", 0),
+        ("/v1/services", 0),
+        ("/v1/sd/prometheus", 0),
+        ("/v1/health/service/web", 0),
+        ("/v1/health/service/web?near=_agent", 1),
+        ("/v1/members/n2", 1),
+        ("/v1/members/n2/explain", 1),
+        ("/v1/agreement", 1),
+        ("/v1/self", 1),
+        ("/metrics", 1),
+    ] {
+        assert_eq!(api.get(path).await.status, 200, "{path}");
+        assert_eq!(taken(), expected, "{path}");
+    }
 }

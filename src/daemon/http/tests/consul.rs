@@ -238,7 +238,7 @@ async fn an_unready_node_serves_no_catalog() {
 /// Waits until a reader is blocked.
 async fn blocked(api: &Api) {
     let poll = async {
-        while api.node.followers() == 0 {
+        while api.views.watchers() == 0 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
@@ -307,12 +307,12 @@ async fn unrelated_changes_do_not_wake_a_blocking_query() {
             });
             tokio::task::yield_now().await;
         }
-        api.node.followers()
+        api.views.watchers()
     };
     let (answer, followers) = tokio::join!(read, acted);
     assert_eq!(followers, 1, "it waits still");
-    // On timeout, the response has the current index.
-    assert_eq!(answer.header("x-consul-index"), Some("59"));
+    // On timeout, the response has the index of its last change.
+    assert_eq!(answer.header("x-consul-index"), Some("42"));
     assert_eq!(each(&answer.json(), "/Node"), ["n1"]);
 }
 
@@ -342,7 +342,7 @@ async fn one_blocking_query_too_many_is_refused() {
     let first = api.get("/v1/catalog/services?index=42&wait=10m");
     let second = api.get("/v1/catalog/nodes?index=42&wait=10m");
     let refused = async {
-        while api.node.followers() < 2 {
+        while api.views.watchers() < 2 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
         let third = api.get("/v1/health/state/any?index=42&wait=10m").await;

@@ -14,8 +14,8 @@ use crate::member::{
 };
 use crate::node::{
     Backlog, DescribeError, Described, EventLog, Expected, JoinResult, KeysError, LeaveReport,
-    MemberView, MetadataVersion, NodeView, Quality, Readiness, ResolveError, SealingView, Snapshot,
-    Stopped, StoreCondition,
+    MemberView, MetadataVersion, NodeView, Quality, Readiness, ResolveError, SampleGuard,
+    SealingView, Snapshot, Stopped, StoreCondition,
 };
 use crate::protocol::{
     AgreementState, DeliveryState, EventBacklog, Forgetting, JoinOutcome, KeyringReport, KeysHeld,
@@ -44,6 +44,8 @@ pub(super) struct FakeNode {
     gate: Arc<Semaphore>,
     /// Forget calls started so far.
     pub(super) begun: AtomicUsize,
+    /// Requests for samples so far.
+    pub(super) sampled: AtomicUsize,
 }
 
 impl FakeNode {
@@ -60,6 +62,7 @@ impl FakeNode {
             delivery: Mutex::default(),
             changes_made: AtomicUsize::new(0),
             gate: Arc::new(Semaphore::new(HELD)),
+            sampled: AtomicUsize::new(0),
             begun: AtomicUsize::new(0),
         })
     }
@@ -189,6 +192,11 @@ impl FakeNode {
 impl Membership for FakeNode {
     fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.lock().expect("unpoisoned").clone()
+    }
+
+    fn samples(&self) -> Pending<Option<SampleGuard>> {
+        self.sampled.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async { None })
     }
 
     fn changes(&self) -> watch::Receiver<u64> {

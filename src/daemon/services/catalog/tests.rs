@@ -7,7 +7,7 @@ use super::*;
 use crate::daemon::http::tests::snapshot;
 use crate::daemon::services::{View, Views};
 use crate::member::{Attribute, Lease, Metadata, Service};
-use crate::node::Snapshot;
+use crate::node::{Readiness, Snapshot};
 
 /// A service for tests.
 pub(in crate::daemon) fn service(name: &str, port: u16, tags: &[(&str, &str)]) -> Service {
@@ -99,7 +99,7 @@ fn metadata_mut(member: &mut MemberView) -> &mut Metadata {
 }
 
 fn view(snapshot: &Snapshot) -> View {
-    Views::default().of(Arc::new(snapshot.clone()))
+    Views::default().latest(|| Arc::new(snapshot.clone()))
 }
 
 fn names<'a>(instances: impl Iterator<Item = Instance<'a>>) -> Vec<&'a str> {
@@ -143,7 +143,7 @@ fn a_member_without_an_address_or_metadata_offers_nothing() {
     let catalog = Catalog::of(&view).expect("ready");
     let hosts: Vec<_> = catalog.hosts().collect();
     assert_eq!(hosts.len(), 2, "n3 has no address");
-    assert_eq!(catalog.all_instances().count(), 0);
+    assert_eq!(catalog.hosts().flat_map(Host::instances).count(), 0);
     assert!(hosts[0].tags().is_empty());
 }
 

@@ -5,6 +5,7 @@ mod clients;
 mod comparison;
 mod proxies;
 mod registration;
+mod watches;
 
 use std::path::PathBuf;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::agent::{Agent, BOUND};
+use crate::agent::{Agent, BOUND, Starting};
 
 /// Incomplete headers.
 const HEAD: &[u8] = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Padding: ";
@@ -110,7 +110,9 @@ fn incomplete_requests_do_not_hold_slots() {
 /// Idle connections can be evicted, but blocking queries cannot.
 #[test]
 fn a_blocking_query_survives_a_connection_flood() {
-    let agent = Agent::start("n1", &[]);
+    // With this limit on open files the agent has 576 slots, so the flood fills them.
+    let limited = ["sh", "-c", r#"ulimit -n 1024 && exec "$@""#, "sh"];
+    let agent = Starting::spawn_by(&limited, "n1", &[]).ready();
     let index = agent.members(0).expect("it serves")["index"].clone();
     let mut reader = connect(&agent);
     let request = format!(

@@ -14,6 +14,7 @@ use crate::daemon::http::openapi::{Operation, strings};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
+use crate::daemon::services::Scope;
 use crate::daemon::services::catalog::{Catalog, Host};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -51,7 +52,7 @@ async fn nodes(lookup: Lookup) -> Answer {
                 .select(hosts.map(|host| NodeJson::new(catalog, host)))?,
         )
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::Hosts, render).await
 }
 
 fn nodes_doc() -> Operation {
@@ -75,7 +76,7 @@ async fn services(lookup: Lookup) -> Answer {
         });
         error.into_inner().map_or_else(|| encode(&services), Err)
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::Definitions, render).await
 }
 
 fn services_doc() -> Operation {
@@ -95,7 +96,7 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
         let entries = instances.map(|one| CatalogServiceJson::new(catalog, one));
         encode(&lookup.query.select(entries)?)
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::service(&name), render).await
 }
 
 fn service_doc() -> Operation {
@@ -107,7 +108,7 @@ async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let render =
         |catalog: Catalog<'_>| encode(&NodeEntryJson::new(find_node(&lookup, catalog, &name)?));
-    lookup.answer(render).await
+    lookup.answer(Scope::host(&name), render).await
 }
 
 fn node_doc() -> Operation {
@@ -118,7 +119,9 @@ fn node_doc() -> Operation {
 async fn node_services(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     lookup
-        .answer(|catalog| encode(&find_node(&lookup, catalog, &name)?))
+        .answer(Scope::host(&name), |catalog| {
+            encode(&find_node(&lookup, catalog, &name)?)
+        })
         .await
 }
 

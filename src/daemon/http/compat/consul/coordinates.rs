@@ -12,6 +12,7 @@ use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::json::schema;
+use crate::daemon::services::Scope;
 use crate::daemon::services::catalog::{Catalog, Host};
 
 /// The number of dimensions that Consul's clients expect. Zero padding changes no distance.
@@ -46,13 +47,19 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn nodes(mut lookup: Lookup) -> Answer {
-    lookup.load_coordinates().await;
+async fn nodes(lookup: Lookup) -> Answer {
     let render = |catalog: Catalog<'_>| {
         let entries = catalog.hosts().filter_map(|host| entry(&lookup, host));
         encode(&lookup.query.select(entries)?)
     };
-    lookup.answer(render).await
+    let names = |catalog: Catalog<'_>| {
+        encode(&Vec::from_iter(
+            catalog.hosts().map(|host| host.member.name.as_str()),
+        ))
+    };
+    lookup
+        .answer_with_coordinates(Scope::Hosts, names, render)
+        .await
 }
 
 fn nodes_doc() -> Operation {
@@ -60,9 +67,8 @@ fn nodes_doc() -> Operation {
         .json_list::<EntryJson<'_>>(200, "The members whose coordinates are known.")
 }
 
-async fn node(name: Named, mut lookup: Lookup) -> Answer {
+async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    lookup.load_coordinates().await;
     let render = |catalog: Catalog<'_>| {
         let host = catalog.host(&name).ok_or_else(|| {
             let detail = format!("unknown node {name:?}; GET /v1/catalog/nodes lists the nodes");
@@ -70,7 +76,9 @@ async fn node(name: Named, mut lookup: Lookup) -> Answer {
         })?;
         encode(&lookup.query.select(entry(&lookup, host))?)
     };
-    lookup.answer(render).await
+    lookup
+        .answer_with_coordinates(Scope::Hosts, render, render)
+        .await
 }
 
 fn node_doc() -> Operation {
@@ -80,7 +88,7 @@ fn node_doc() -> Operation {
 }
 
 fn entry<'a>(lookup: &Lookup, host: Host<'a>) -> Option<EntryJson<'a>> {
-    let coordinate = lookup.coordinates.get(&host.member.name)?;
+    let coordinate = lookup.coordinates.get()?.get(&host.member.name)?;
     let mut vec = coordinate.vector().to_vec();
     vec.resize(DIMENSIONS, 0.0);
     Some(EntryJson {

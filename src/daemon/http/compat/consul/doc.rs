@@ -25,7 +25,7 @@ pub(super) fn blocking_doc(id: &'static str, summary: &str) -> Operation {
         .query(
             "index",
             integer(0),
-            "If this is the current X-Consul-Index, block until the response changes.",
+            "The X-Consul-Index of the previous response. Blocks until the result differs.",
         )
         .query(
             "wait",

@@ -11,6 +11,7 @@ use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::route::Route;
+use crate::daemon::services::Scope;
 use crate::daemon::services::catalog::{Catalog, Instance, routable};
 use crate::member::Health;
 
@@ -47,7 +48,7 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
         }
         encode(&instances.into_iter().map(entry).collect::<Vec<_>>())
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::service(&name), render).await
 }
 
 fn service_doc() -> Operation {
@@ -64,10 +65,13 @@ fn service_doc() -> Operation {
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
     let render = |catalog: Catalog<'_>| {
-        let checks = catalog.host(&name).into_iter().flat_map(CheckJson::all);
+        let checks = catalog
+            .host(&name)
+            .into_iter()
+            .flat_map(|host| CheckJson::all(host, Health::Passing));
         encode(&lookup.query.select(checks)?)
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::host(&name), render).await
 }
 
 fn node_doc() -> Operation {
@@ -85,7 +89,7 @@ async fn checks(name: Named, lookup: Lookup) -> Answer {
                 .select(instances.flat_map(CheckJson::own_or_inherited))?,
         )
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::service(&name), render).await
 }
 
 fn checks_doc() -> Operation {
@@ -104,7 +108,10 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
     let render = |catalog: Catalog<'_>| {
         let hosts = lookup.hosts(catalog);
         let hidden = hosts.iter().any(|host| host.member.isolated_verdict);
-        let checks = hosts.into_iter().flat_map(CheckJson::all);
+        let least = state.parse().unwrap_or(Health::Passing);
+        let checks = hosts
+            .into_iter()
+            .flat_map(|host| CheckJson::all(host, least));
         let checks = checks.filter(|check| state == "any" || state == check.status.as_str());
         let checks = lookup.query.select(checks)?;
         if checks.is_empty() && hidden && state == "passing" {
@@ -112,7 +119,7 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         }
         encode(&checks)
     };
-    lookup.answer(render).await
+    lookup.answer(Scope::All, render).await
 }
 
 fn state_doc() -> Operation {

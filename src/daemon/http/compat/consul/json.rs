@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::daemon::json::schema;
-use crate::daemon::services::catalog::{Catalog, Host, Instance};
+use crate::daemon::services::catalog::{Catalog, Host, Instance, Versions};
 use crate::member::{Check, Health, NodeId, ServiceInstance, Status, Tags};
 use crate::node::{MemberView, Snapshot};
 
@@ -45,7 +45,8 @@ pub(super) struct NodeJson<'a> {
 struct IndexesJson {
     /// The member's generation.
     create_index: u64,
-    /// Increases when the member's metadata or incarnation changes.
+    /// The member's version when this agent last saw the entry change. That version increases with
+    /// the member's metadata and incarnation.
     modify_index: u64,
 }
 
@@ -190,24 +191,16 @@ impl<'a> NodeJson<'a> {
             datacenter: catalog.cluster,
             tagged_addresses: tagged(host.ip),
             meta: host.tags(),
-            indexes: IndexesJson::new(host.member),
+            indexes: IndexesJson::new(host.member, host.versions().host),
         }
     }
 }
 
 impl IndexesJson {
-    fn new(member: &MemberView) -> Self {
-        let generation = member.generation.0;
-        let version = member
-            .metadata
-            .as_ref()
-            .map_or(0, |metadata| metadata.version);
-        let refuted = member.incarnation.0;
+    fn new(member: &MemberView, modify_index: u64) -> Self {
         IndexesJson {
-            create_index: generation,
-            modify_index: generation
-                .saturating_add(u64::from(version))
-                .saturating_add(u64::from(refuted)),
+            create_index: member.generation.0,
+            modify_index,
         }
     }
 }
@@ -245,14 +238,14 @@ impl<'a> ServiceJson<'a> {
                 address: instance.address(),
                 ..LocalServiceJson::new(instance.service)
             },
-            indexes: IndexesJson::new(instance.host.member),
+            indexes: IndexesJson::new(instance.host.member, instance.version()),
         }
     }
 }
 
 impl<'a> CatalogServiceJson<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
-        let Instance { host, service } = instance;
+        let Instance { host, service, .. } = instance;
         CatalogServiceJson {
             id: uuid(host.member.node_id),
             node: host.member.name.as_str(),
@@ -270,7 +263,7 @@ impl<'a> CatalogServiceJson<'a> {
             service_meta: &service.meta,
             service_port: service.port,
             service_enable_tag_override: service.enable_tag_override,
-            indexes: IndexesJson::new(host.member),
+            indexes: IndexesJson::new(host.member, instance.version().max(host.versions().host)),
         }
     }
 }
@@ -287,7 +280,7 @@ impl<'a> NodeEntryJson<'a> {
 
 impl<'a> HealthEntry<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
-        let own = CheckJson::of_service(instance.host.member, instance.service);
+        let own = CheckJson::of_instance(instance);
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
             service: ServiceJson::new(instance),
@@ -297,20 +290,21 @@ impl<'a> HealthEntry<'a> {
 }
 
 impl<'a> CheckJson<'a> {
-    /// The checks of a member and of all its instances.
-    pub(super) fn all(host: Host<'a>) -> impl Iterator<Item = Self> {
-        let own = |one: Instance<'a>| Self::of_service(one.host.member, one.service);
-        Self::of_host(host).chain(host.instances().flat_map(own))
+    /// The checks of a member, and of its instances whose health is `least` or worse.
+    pub(super) fn all(host: Host<'a>, least: Health) -> impl Iterator<Item = Self> {
+        let instances = host.instances_where(move |one| one.health() >= least);
+        Self::of_host(host).chain(instances.flat_map(Self::of_instance))
     }
 
     /// An instance's checks. If it has none, its member's checks are attributed to it.
-    pub(super) fn own_or_inherited(Instance { host, service }: Instance<'a>) -> Vec<Self> {
+    pub(super) fn own_or_inherited(instance: Instance<'a>) -> Vec<Self> {
+        let Instance { host, service, .. } = instance;
         if service.checks.is_empty() {
             return Self::of_host(host)
                 .map(|check| check.for_service(service))
                 .collect();
         }
-        Self::of_service(host.member, service).collect()
+        Self::of_instance(instance).collect()
     }
 
     /// This node's checks and those of `services`, without `serfHealth`.
@@ -325,7 +319,14 @@ impl<'a> CheckJson<'a> {
         let own = services
             .iter()
             .flat_map(|one| Self::of_service(member, one));
-        Self::of_node(member, node_checks).chain(own).collect()
+        let of_node = node_checks
+            .iter()
+            .map(|check| Self::registered(member, check));
+        Self::window(member, node_checks)
+            .into_iter()
+            .chain(of_node)
+            .chain(own)
+            .collect()
     }
 
     /// `serfHealth`, followed by the node checks.
@@ -343,17 +344,24 @@ impl<'a> CheckJson<'a> {
             output,
             ..Self::new(host.member, "serfHealth", "Serf Health Status", status)
         };
-        std::iter::once(membership).chain(Self::of_node(host.member, host.checks()))
+        let versions = host.versions();
+        let window = Self::window(host.member, host.checks());
+        let registered = host.checks().iter().zip(&versions.node_checks);
+        std::iter::once(membership.with_version(versions.status))
+            .chain(window.map(|check| check.with_version(versions.maintenance)))
+            .chain(registered.map(move |(check, &version)| {
+                Self::registered(host.member, check).with_version(version)
+            }))
     }
 
-    /// The node checks. A maintenance window appears as Consul's maintenance check.
-    fn of_node(member: &'a MemberView, checks: &'a [Check]) -> impl Iterator<Item = Self> {
+    /// A maintenance window appears as Consul's maintenance check.
+    fn window(member: &'a MemberView, checks: &[Check]) -> Option<Self> {
         let lease = member
             .metadata
             .as_ref()
             .and_then(|it| it.maintenance.as_ref());
         let listed = checks.iter().any(|check| check.id == NODE_MAINTENANCE_ID);
-        let window = (member.maintenance_until.is_some() && !listed).then(|| CheckJson {
+        (member.maintenance_until.is_some() && !listed).then(|| CheckJson {
             notes: lease.map_or("", |lease| &lease.reason),
             output: "in maintenance",
             r#type: MAINTENANCE,
@@ -363,11 +371,18 @@ impl<'a> CheckJson<'a> {
                 "Node Maintenance Mode",
                 Health::Critical,
             )
-        });
-        let checks = checks
-            .iter()
-            .map(move |check| Self::registered(member, check));
-        window.into_iter().chain(checks)
+        })
+    }
+
+    fn of_instance(instance: Instance<'a>) -> impl Iterator<Item = Self> {
+        Self::of_service(instance.host.member, instance.service)
+            .zip(instance.check_versions())
+            .map(|(check, &version)| check.with_version(version))
+    }
+
+    fn with_version(mut self, version: u64) -> Self {
+        self.indexes.modify_index = version;
+        self
     }
 
     fn of_service(
@@ -412,7 +427,7 @@ impl<'a> CheckJson<'a> {
             service_tags: &[],
             r#type: "",
             definition: EmptyObject::new(),
-            indexes: IndexesJson::new(member),
+            indexes: IndexesJson::new(member, Versions::latest(member)),
         }
     }
 }

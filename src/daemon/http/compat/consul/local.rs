@@ -10,12 +10,13 @@ use utoipa::ToSchema;
 
 use super::doc::{consul_doc, filterable_doc};
 use super::json::{CheckJson, LocalServiceJson, MAINTENANCE};
-use super::lookup::{answer_now, encode, hash};
+use super::lookup::{answer_now, encode};
 use super::{Answer, ConsulQuery, Named};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
+use crate::daemon::http::response_cache::hash;
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
 use crate::daemon::services::RegistryError;

@@ -1,5 +1,7 @@
 //! Answers reads of the catalog, with caching and blocking.
 
+use std::sync::OnceLock;
+
 use axum::body::Bytes;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -10,14 +12,13 @@ use serde::Serialize;
 use super::{Answer, ConsulQuery};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::response_cache::Entry;
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::services::catalog::{Catalog, Host, Instance};
-use crate::member::keyed_hash;
+use crate::daemon::services::{Scope, View};
 use crate::node::Coordinates;
 
-/// Domain separator for the keyed hash.
-const BODY_HASH_DOMAIN: u64 = 0x636f_6e73;
 /// Means this node in `near`.
 const NEAR_AGENT: &str = "_agent";
 
@@ -27,10 +28,16 @@ pub(super) type Encoded = Result<Bytes, Problem>;
 pub(super) struct Lookup {
     app: App,
     pub(super) query: ConsulQuery,
-    /// Empty unless they were loaded. They stay fixed while the request blocks.
-    pub(super) coordinates: Coordinates,
-    /// `None` if the response depends on more than the snapshot.
-    cache_key: Option<String>,
+    /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
+    pub(super) coordinates: OnceLock<Coordinates>,
+    entry: Entry,
+}
+
+/// The result of a query, and the view that it describes.
+struct Current {
+    view: View,
+    index: u64,
+    body: Bytes,
 }
 
 impl FromRequestParts<App> for Lookup {
@@ -45,25 +52,16 @@ impl FromRequestParts<App> for Lookup {
             .fold(format!("{}?", parts.uri.path()), |key, pair| {
                 key + pair + "&"
             });
-        let mut lookup = Lookup {
+        Ok(Lookup {
             app: app.clone(),
             query,
-            coordinates: Coordinates::default(),
-            cache_key: Some(key),
-        };
-        if lookup.query.near.is_some() {
-            lookup.load_coordinates().await;
-        }
-        Ok(lookup)
+            coordinates: OnceLock::new(),
+            entry: app.responses.entry(&key),
+        })
     }
 }
 
 impl Lookup {
-    pub(super) async fn load_coordinates(&mut self) {
-        self.coordinates = self.app.node.coordinates().await;
-        self.cache_key = None;
-    }
-
     /// The hosts that match `node-meta`, sorted by `near`.
     pub(super) fn hosts<'a>(&self, catalog: Catalog<'a>) -> Vec<Host<'a>> {
         let hosts = catalog.hosts().filter(|host| self.query.keeps(*host));
@@ -93,76 +91,97 @@ impl Lookup {
             NEAR_AGENT => catalog.host(catalog.local.as_str()),
             name => catalog.host(name),
         });
-        if let Some(Host { member, .. }) = origin {
+        if let Some((Host { member, .. }, coordinates)) = origin.zip(self.coordinates.get()) {
             if member.local {
                 // The measured round-trip times order the members that have no coordinate.
                 items.sort_by(|a, b| host(a).compare_distance(host(b)));
             }
-            self.coordinates
-                .sort_nearest(&member.name, &mut items, |item| &host(item).member.name);
+            coordinates.sort_nearest(&member.name, &mut items, |item| &host(item).member.name);
         }
         items
     }
 
-    /// Responds with the output of `render`. If the client has the current index, first blocks until
-    /// that output changes or the wait elapses.
-    ///
-    /// Any other index, including a higher one from another node, returns immediately.
-    pub(super) async fn answer(&self, render: impl Fn(Catalog<'_>) -> Encoded) -> Answer {
-        let (index, body) = self.current(&render)?;
-        if self.query.after == 0 || self.query.after != index {
-            return Ok(respond(index, body));
+    /// Responds with the output of `render`, which must read nothing outside `scope`. If the client
+    /// already has that output, first blocks until it changes or the wait elapses.
+    pub(super) async fn answer(
+        &self,
+        scope: Scope,
+        render: impl Fn(Catalog<'_>) -> Encoded,
+    ) -> Answer {
+        if self.query.near.is_some() {
+            // The order also depends on the sampled round-trip times.
+            self.app.sampled().await;
+            return self.answer_with_coordinates(scope, &render, &render).await;
         }
+        let current = self.wait(scope, &render).await?;
+        Ok(respond(current.index, current.body))
+    }
+
+    /// Blocks on the output of `watched`, and responds with that of `render`, which can also read
+    /// the coordinates. They are fetched first, so that they do not delay the news of a change.
+    pub(super) async fn answer_with_coordinates(
+        &self,
+        scope: Scope,
+        watched: impl Fn(Catalog<'_>) -> Encoded,
+        render: impl Fn(Catalog<'_>) -> Encoded,
+    ) -> Answer {
+        let coordinates = self.app.node.coordinates().await;
+        let current = self.wait(scope, &watched).await?;
+        self.coordinates.get_or_init(|| coordinates);
+        Ok(respond(
+            current.index,
+            render(Catalog::partial(&current.view))?,
+        ))
+    }
+
+    /// Blocks if the client's index is that of the result or that of the whole table. Any other
+    /// index, including one from another node or from before a restart, returns immediately.
+    async fn wait(
+        &self,
+        scope: Scope,
+        render: &impl Fn(Catalog<'_>) -> Encoded,
+    ) -> Result<Current, Problem> {
+        let current = self.current(scope, render).await?;
+        let known = current.index;
+        if ![known, known.max(current.view.snapshot.index)].contains(&self.query.after) {
+            return Ok(current);
+        }
+        drop(current);
         let _permit = self
             .app
             .blocked
             .try_acquire()
             .map_err(|_| too_many_blocked("index"))?;
-        let known = hash(&body);
-        // Free the body before a long wait.
-        drop(body);
+        let changed = async {
+            // The result is read again after subscribing, so no change can fall between the two.
+            let mut watcher = self.app.views.watch(scope);
+            let is_known = |current: Current| current.index == known;
+            while is_known(self.current(scope, render).await?) && watcher.changed().await {}
+            Ok::<_, Problem>(())
+        };
         tokio::select! {
-            () = self.changed(index, known, &render) => {}
+            result = changed => result?,
             () = tokio::time::sleep(self.query.timeout()) => {}
             () = self.app.stopping() => {}
         }
-        let (index, body) = self.current(&render)?;
-        Ok(respond(index, body))
+        self.current(scope, render).await
     }
 
-    /// Completes when the output no longer has the hash `known`, or becomes an error.
-    async fn changed(&self, mut index: u64, known: u64, render: &impl Fn(Catalog<'_>) -> Encoded) {
-        let mut changes = self.app.node.changes();
-        loop {
-            if self.app.node.snapshot().index != index {
-                match self.current(render) {
-                    Ok((latest, body)) if hash(&body) == known => index = latest,
-                    _ => return,
-                }
-            }
-            if changes.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// The index and body for the latest snapshot.
-    fn current(&self, render: &impl Fn(Catalog<'_>) -> Encoded) -> Result<(u64, Bytes), Problem> {
+    async fn current(
+        &self,
+        scope: Scope,
+        render: &impl Fn(Catalog<'_>) -> Encoded,
+    ) -> Result<Current, Problem> {
+        // The view is taken under the lock, so the entry never goes back to an older one.
+        let mut rendered = self.entry.lock().await;
         let view = self.app.view();
         let catalog = Catalog::of(&view).ok_or_else(|| not_ready(&view.snapshot))?;
-        let body = match &self.cache_key {
-            Some(key) => self
-                .app
-                .responses
-                .get_or_encode(&view.snapshot, key, || render(catalog)),
-            None => render(catalog),
-        };
-        Ok((catalog.index, body?))
+        let (index, body) = self
+            .app
+            .responses
+            .refresh(&mut rendered, view.index(scope), || render(catalog))?;
+        Ok(Current { view, index, body })
     }
-}
-
-pub(super) fn hash(body: &[u8]) -> u64 {
-    keyed_hash(BODY_HASH_DOMAIN, body)
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Encoded {

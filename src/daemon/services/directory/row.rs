@@ -1,0 +1,141 @@
+//! The directory's copy of one member, and the scopes that a change of it affects.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::Scope;
+use super::versions::Versions;
+use crate::member::{
+    Generation, Metadata, NodeId, NodeName, PackedInstance, PackedServices, Status, Tags,
+};
+use crate::node::{MemberView, ServiceCache};
+
+/// Everything that the catalog shows of a member, apart from samples.
+pub(in crate::daemon::services) struct Row {
+    pub(super) name: NodeName,
+    identity: Identity,
+    pub(in crate::daemon::services) status: Status,
+    isolated_verdict: bool,
+    /// The reason for the current maintenance window.
+    maintenance: Option<String>,
+    pub(in crate::daemon::services) tags: Tags,
+    pub(in crate::daemon::services) services: Arc<PackedServices>,
+    pub(in crate::daemon::services) versions: Versions,
+}
+
+/// The fields that decide whether and where the catalog lists a member.
+#[derive(PartialEq, Eq)]
+struct Identity {
+    node_id: NodeId,
+    generation: Generation,
+    ip: Option<IpAddr>,
+    has_left: bool,
+}
+
+impl Identity {
+    fn of(member: &MemberView) -> Self {
+        Identity {
+            node_id: member.node_id,
+            generation: member.generation,
+            ip: member.address.map(|address| address.ip()),
+            has_left: member.status == Status::Left,
+        }
+    }
+}
+
+impl Row {
+    /// `status` is the member's status for discovery, and `old` is its previous row.
+    pub(super) fn new(
+        member: &MemberView,
+        status: Status,
+        old: Option<&Row>,
+        cache: &ServiceCache,
+    ) -> Self {
+        let metadata = member.metadata.as_deref();
+        let lease = metadata.and_then(|metadata| metadata.maintenance.as_ref());
+        let reason = lease.map_or("", |lease| &lease.reason);
+        let read = |metadata| cache.read(&member.name, metadata, old.map(|old| &*old.services));
+        let mut row = Row {
+            name: member.name.clone(),
+            identity: Identity::of(member),
+            status,
+            isolated_verdict: member.isolated_verdict,
+            maintenance: member.maintenance_until.map(|_| reason.to_owned()),
+            tags: metadata.map(Metadata::user_tags).unwrap_or_default(),
+            services: member.metadata.as_ref().map(read).unwrap_or_default(),
+            versions: Versions::default(),
+        };
+        let old = old.filter(|old| old.identity.generation == member.generation);
+        row.versions = row.versions_after(old, Versions::latest(member));
+        row
+    }
+
+    /// Whether the row is up to date with `member`, which has the same name.
+    pub(super) fn describes(&self, member: &MemberView, status: Status) -> bool {
+        self.services.is_from(member.metadata.as_ref())
+            && self.identity == Identity::of(member)
+            && (self.status, self.isolated_verdict) == (status, member.isolated_verdict)
+            && self.maintenance.is_some() == member.maintenance_until.is_some()
+    }
+
+    fn has_host_of(&self, other: &Row) -> bool {
+        self.identity == other.identity && self.tags == other.tags
+    }
+
+    fn has_status_of(&self, other: &Row) -> bool {
+        (self.status, self.isolated_verdict) == (other.status, other.isolated_verdict)
+    }
+
+    /// Keeps the versions of the parts that equal those of `old`. The others get `latest`.
+    fn versions_after(&self, old: Option<&Row>, latest: u64) -> Versions {
+        let previous = old.map(|old| (&*old.services, &old.versions));
+        let mut versions = Versions::new(&self.services, previous, latest);
+        if let Some(old) = old {
+            let keep = |same, version| if same { version } else { latest };
+            versions.host = keep(self.has_host_of(old), old.versions.host);
+            versions.status = keep(self.has_status_of(old), old.versions.status);
+            versions.maintenance = keep(
+                self.maintenance == old.maintenance,
+                old.versions.maintenance,
+            );
+        }
+        versions
+    }
+
+    /// Adds the scopes in which this row shows something that `other` does not. Returns the
+    /// instances that `other` lacks or defines differently.
+    pub(super) fn compare(
+        &self,
+        other: Option<&Row>,
+        changed: &mut BTreeSet<Scope>,
+    ) -> Vec<PackedInstance<'_>> {
+        let same_host = other.filter(|it| it.has_host_of(self));
+        let same_health = same_host.is_some_and(|other| {
+            self.has_status_of(other)
+                && self.maintenance == other.maintenance
+                && self.services.node_checks() == other.services.node_checks()
+        });
+        let (mut redefined, mut differs) = (Vec::new(), !same_health);
+        for instance in self.services.instances() {
+            let twin = other.and_then(|other| instance.counterpart(&other.services));
+            match twin.filter(|twin| twin.has_definition_of(instance)) {
+                Some(twin) if same_health && twin.has_states_of(instance) => continue,
+                Some(_) => {}
+                None => redefined.push(instance),
+            }
+            changed.insert(Scope::service(instance.name()));
+            differs = true;
+        }
+        if same_host.is_none() {
+            changed.insert(Scope::Hosts);
+        }
+        if same_host.is_none() || !redefined.is_empty() {
+            changed.insert(Scope::Definitions);
+        }
+        if differs {
+            changed.extend([Scope::All, Scope::Host(self.name.hash())]);
+        }
+        redefined
+    }
+}

@@ -1,0 +1,55 @@
+//! A change must affect only its own scopes.
+
+use super::*;
+use crate::daemon::services::catalog::tests::{offering, service};
+use crate::member::{Health, ServiceInstance, ServiceSet};
+
+#[test]
+fn a_health_change_affects_one_service_and_one_row() {
+    let mut members = offering().members;
+    let mut directory = Directory::new(&members);
+    let others = directory.rows[1..].to_vec();
+    let host = Scope::host("n1");
+    let mut report = |health, index| {
+        let instances = vec![
+            ServiceInstance::new("db", 1).with_health(health, ""),
+            ServiceInstance::new("web", 2),
+        ];
+        let metadata = Arc::make_mut(members[0].metadata.as_mut().unwrap());
+        metadata
+            .set_services(&ServiceSet::new(instances, Vec::new()))
+            .unwrap();
+        directory.update(&members, index)
+    };
+    report(Health::Passing, 10);
+    assert_eq!(
+        report(Health::Critical, 20),
+        [Scope::All, host, Scope::service("db")].into()
+    );
+    assert_eq!(report(Health::Critical, 30), [].into());
+    assert_eq!(
+        ["web", "DB"].map(|name| directory.index(Scope::service(name))),
+        [10, 20]
+    );
+    assert!(
+        others
+            .iter()
+            .zip(&directory.rows[1..])
+            .all(|(a, b)| Arc::ptr_eq(a, b))
+    );
+}
+
+#[test]
+fn removed_services_advance_their_index_and_use_bounded_memory() {
+    let mut members = offering().members;
+    let mut directory = Directory::new(&members);
+    for index in 10..3 * REMOVED_SCOPES_MAX as u64 {
+        let metadata = Arc::make_mut(members[0].metadata.as_mut().unwrap());
+        let removed = Scope::service(metadata.services[0].name.as_str());
+        metadata.services = vec![service(&format!("job{index}"), 1, &[])];
+        directory.update(&members, index);
+        assert_eq!(directory.index(removed), index);
+        assert_eq!(directory.names().count(), 2);
+        assert!(directory.indexes.len() < 2 * REMOVED_SCOPES_MAX);
+    }
+}

@@ -1,0 +1,44 @@
+//! Shares the members' packed services between the driver and the readers of its snapshots.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::member::{Metadata, NameHash, NodeName, PackedServices};
+
+/// The latest services of each member. Only the driver changes the entries.
+#[derive(Clone, Default)]
+pub(crate) struct ServiceCache(Arc<Mutex<BTreeMap<NameHash, Arc<PackedServices>>>>);
+
+impl ServiceCache {
+    /// The services in `metadata`. If the cache holds another version, they are derived from that
+    /// one, and if it holds none, from `fallback`.
+    pub(crate) fn read(
+        &self,
+        member: &NodeName,
+        metadata: &Arc<Metadata>,
+        fallback: Option<&PackedServices>,
+    ) -> Arc<PackedServices> {
+        let cached = self.lock().get(&member.hash()).cloned();
+        match cached {
+            Some(cached) if cached.is_from(Some(metadata)) => cached,
+            other => Arc::new(PackedServices::new(metadata, other.as_deref().or(fallback))),
+        }
+    }
+
+    /// Stores `services` and returns the previous entry.
+    pub(in crate::node) fn replace(
+        &self,
+        member: &NodeName,
+        services: Arc<PackedServices>,
+    ) -> Option<Arc<PackedServices>> {
+        self.lock().insert(member.hash(), services)
+    }
+
+    pub(in crate::node) fn remove(&self, member: &NodeName) {
+        self.lock().remove(&member.hash());
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NameHash, Arc<PackedServices>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,189 @@
+//! Blocking queries against real agents.
+
+use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+use serde_json::{Value, json};
+
+use super::{find, get, pair, put};
+use crate::agent::{Agent, BOUND, Starting, poll};
+use crate::http::discovery::programs::{Dir, Program};
+
+/// A query for the passing instances of a service, on a connection of its own.
+struct Query(TcpStream);
+
+impl Query {
+    fn send(agent: &Agent, service: &str, index: u64) -> Self {
+        let mut stream = TcpStream::connect(&agent.http).expect("the agent accepts");
+        let request =
+            format!("GET /v1/health/service/{service}?passing&index={index} HTTP/1.0\r\n\r\n");
+        stream
+            .write_all(request.as_bytes())
+            .expect("the agent reads");
+        Query(stream)
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.0.set_nonblocking(true).expect("an open socket");
+        let peeked = self.0.peek(&mut [0]);
+        self.0.set_nonblocking(false).expect("an open socket");
+        peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    }
+
+    /// Waits for a response with `instances` entries and returns its index.
+    fn returns(mut self, instances: usize) -> u64 {
+        let mut text = String::new();
+        self.0
+            .set_read_timeout(Some(BOUND))
+            .expect("an open socket");
+        self.0
+            .read_to_string(&mut text)
+            .expect("the agent responds");
+        let (head, body) = text.split_once("\r\n\r\n").expect(&text);
+        let entries: Vec<Value> = serde_json::from_str(body).expect(&text);
+        assert_eq!(entries.len(), instances, "{text}");
+        let index = head
+            .lines()
+            .find_map(|line| line.strip_prefix("x-consul-index: "));
+        index.and_then(|index| index.parse().ok()).expect(head)
+    }
+}
+
+fn register(agent: &Agent, name: &str) {
+    let check = json!({"TTL": "1h", "Status": "passing"});
+    put(
+        agent,
+        "service/register",
+        &json!({"Name": name, "Port": 80, "Check": check}),
+    );
+}
+
+fn fail(agent: &Agent, name: &str) {
+    put(agent, &format!("check/fail/service:{name}"), &Value::Null);
+}
+
+fn await_passing(agent: &Agent, name: &str, count: usize) {
+    poll("the passing instances", || {
+        let entries = get(agent, &format!("health/service/{name}?passing"));
+        (entries.as_array()?.len() == count).then_some(())
+    });
+}
+
+#[test]
+fn a_watcher_follows_a_service_from_its_registration_to_its_members_death() {
+    let [mut owner, reader] = pair();
+    let _witness = Agent::start("n3", &["--join", &reader.gossip]);
+    reader.wait_for("the third member", |table| table["counts"]["alive"] == 3);
+    let mut index = Query::send(&reader, "web", 0).returns(0);
+    let mut after = |change: &dyn Fn(), instances| {
+        let query = Query::send(&reader, "web", index);
+        change();
+        let previous = std::mem::replace(&mut index, query.returns(instances));
+        assert!(index > previous);
+    };
+    after(&|| register(&owner, "web"), 1);
+    after(&|| put(&owner, "service/deregister/web", &Value::Null), 0);
+    after(&|| register(&owner, "web"), 1);
+    let maintain = |length: &str| {
+        let answer = owner.post("/v1/maintenance", &json!({"for": length}).to_string());
+        assert_eq!(answer.expect("the agent responds").status, 200);
+    };
+    after(&|| maintain("10m"), 0);
+    // The shortened window expires without another request.
+    after(&|| maintain("1s"), 1);
+
+    // With an instance on an alive member, the suspicion does not show as a step of its own.
+    register(&reader, "web");
+    let query = Query::send(
+        &reader,
+        "web",
+        Query::send(&reader, "web", index).returns(2),
+    );
+    owner.kill();
+    query.returns(1);
+}
+
+#[test]
+fn an_index_from_another_agent_or_an_earlier_run_does_not_block() {
+    let dir = Dir::new("watches");
+    let start = || Agent::start("n1", &["--data-dir", &dir.at("data")]);
+    let (mut first, other) = (start(), Agent::start("n2", &[]));
+    let [own, foreign] = [&first, &other].map(|agent| Query::send(agent, "web", 0).returns(0));
+    assert_eq!(Query::send(&first, "web", foreign).returns(0), own);
+    assert_eq!(Query::send(&other, "web", own).returns(0), foreign);
+    first.kill();
+    assert!(Query::send(&start(), "web", own).returns(0) > own);
+}
+
+#[test]
+fn consul_watch_runs_its_handler_only_for_its_own_service() {
+    let Some(program) = find("consul") else {
+        return;
+    };
+    let ([owner, reader], dir) = (pair(), Dir::new("watches"));
+    register(&owner, "web");
+    await_passing(&reader, "web", 1);
+    let arguments = [
+        "-i",
+        "CHECKPOINT_DISABLE=1",
+        &program.to_string_lossy(),
+        "watch",
+        &format!("-http-addr={}", reader.http),
+        "-type=service",
+        "-service=web",
+        "-shell=false",
+        "/bin/cat",
+    ]
+    .map(str::to_owned);
+    let _watch = Program::start("env".as_ref(), &arguments, &dir);
+    let runs_until = |status: &str| {
+        poll("the handler", || {
+            let log = fs::read_to_string(dir.at("log")).ok()?;
+            log.contains(status).then(|| log.lines().count())
+        })
+    };
+    assert_eq!(runs_until("passing"), 1);
+    for name in ["db", "cache", "queue"] {
+        register(&owner, name);
+        await_passing(&reader, name, 1);
+        fail(&owner, name);
+        await_passing(&reader, name, 0);
+    }
+    fail(&owner, "web");
+    assert_eq!(runs_until("critical"), 2);
+}
+
+#[test]
+fn thousands_of_queries_block_cheaply_while_other_clients_are_served() {
+    const WATCHERS: usize = 4200;
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).expect("the soft limit can be raised");
+    // The agent must raise the customary soft limit itself.
+    let limited = ["sh", "-c", r#"ulimit -Sn 1024 && exec "$@""#, "sh"];
+    let agent = Starting::spawn_by(&limited, "n1", &[]).ready();
+    let services = ["web", "db"].map(|name| {
+        register(&agent, name);
+        (name, Query::send(&agent, name, 0).returns(1))
+    });
+    let before = agent.resident_kib();
+    let [web, db] = services.map(|(name, index)| {
+        Vec::from_iter((0..WATCHERS / 2).map(|_| Query::send(&agent, name, index)))
+    });
+    register(&agent, "cache");
+    await_passing(&agent, "cache", 1);
+    assert!(web.iter().chain(&db).all(Query::is_blocked));
+    let each = agent.resident_kib().saturating_sub(before) / WATCHERS as u64;
+    println!("a blocking query takes {each} KiB");
+    assert!(each < 48, "{each} KiB");
+
+    for (name, queries) in [("web", web), ("db", db)] {
+        assert!(queries.iter().all(Query::is_blocked));
+        fail(&agent, name);
+        for query in queries {
+            query.returns(0);
+        }
+    }
+}
