@@ -196,7 +196,7 @@ pub(crate) async fn run_configured(
     .start();
     let reloader = Reloader {
         reread,
-        registry,
+        registry: registry.clone(),
         node: node.clone(),
         log: log.level(),
         store: Arc::clone(&store),
@@ -207,6 +207,7 @@ pub(crate) async fn run_configured(
     let serving = Serving {
         server,
         names,
+        registry,
         store,
         supervisor,
         leave_timeout: settings.leave_timeout,
@@ -424,6 +425,7 @@ fn open_store(settings: &AgentConfig) -> Result<Arc<SqliteStore>, RunError> {
         settings.protocol.event_retention,
         settings.event_retention_size,
     );
+    store.evict_stored_entries();
     Ok(Arc::new(store))
 }
 

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use super::signals::{Request, Requests};
 use super::supervisor::Supervisor;
 use crate::daemon::agent::{RunError, Server};
+use crate::daemon::services::Registry;
 use crate::daemon::store::SqliteStore;
 use crate::node::{Node, Readiness};
 
@@ -21,6 +22,7 @@ pub(in crate::daemon) struct Serving {
     pub(in crate::daemon) server: Option<Server>,
     /// The DNS server.
     pub(in crate::daemon) names: Option<JoinSet<()>>,
+    pub(in crate::daemon) registry: Registry,
     pub(in crate::daemon) store: Arc<SqliteStore>,
     pub(in crate::daemon) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
@@ -52,7 +54,7 @@ impl Serving {
         }
     }
 
-    /// Leaves the cluster, stops the servers and flushes the store.
+    /// Leaves the cluster, stops the servers and flushes the registry and the store.
     async fn end(self, node: &Node, asked: Option<Request>) -> Result<(), RunError> {
         let outcome = match asked {
             Some(request) => {
@@ -66,6 +68,7 @@ impl Serving {
             server.stop().await;
         }
         drop(self.names);
+        self.registry.flush().await;
         let store = self.store;
         // Closing blocks on the disk. A panic has already been printed by its thread.
         let _ = tokio::task::spawn_blocking(move || store.close()).await;

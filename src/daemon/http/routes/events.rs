@@ -240,7 +240,9 @@ impl From<Unreadable> for Problem {
 fn gone(id: u64, oldest: u64) -> Problem {
     let detail = match id < oldest {
         true => format!("event {id} has expired or is from another node; the oldest is {oldest}"),
-        false => format!("event {id} was never assigned, or was lost when the agent crashed"),
+        false => format!(
+            "event {id} has expired, was never assigned, or was lost when the agent crashed"
+        ),
     };
     Problem::new(StatusCode::GONE, detail)
 }

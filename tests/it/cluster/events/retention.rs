@@ -274,3 +274,29 @@ fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
     let (_sender, receiver) = (n1.start(), n2.start());
     assert_eq!(wait_for_payloads(&receiver, 3), ["first", "missed", "last"]);
 }
+
+#[test]
+fn health_changes_do_not_reset_a_reader_of_user_events() {
+    let dir = Dir::new();
+    let (config, data) = (busy_config(&dir), dir.data("n1"));
+    for storage in [
+        &[][..],
+        &["--data-dir", &data, "--event-retention-size", "1MiB"],
+    ] {
+        let agent = Agent::start("n1", &[&["--config", &config], storage].concat());
+        let start = head(&agent);
+        publish(&agent, "first");
+        let middle = head(&agent);
+        flood_with_health_changes(&agent);
+        publish(&agent, "last");
+        for (cursor, payload) in [(start, "first"), (middle, "last")] {
+            let page = get(&agent, &format!("/v1/events?kind=user,gap&after={cursor}"));
+            assert_eq!(page["events"][0]["payload"], payload);
+            assert_eq!(page["reset"], Value::Null);
+        }
+        assert_eq!(
+            first_sse_event(&agent, "kind=service-health", middle),
+            "reset"
+        );
+    }
+}

@@ -47,6 +47,12 @@ impl EventFilter {
             && self.name.as_ref().is_none_or(named)
     }
 
+    fn may_match_routine(&self) -> bool {
+        let updates =
+            self.kinds.is_empty() || self.kinds.contains(&EventKind::MemberUpdated.as_str());
+        (updates && self.name.is_none()) || self.kinds.contains(&HEALTH_KIND)
+    }
+
     fn is_empty(&self) -> bool {
         self.kinds.is_empty() && self.name.is_none()
     }
@@ -64,7 +70,11 @@ impl EventFilter {
         } else {
             CHUNK
         };
-        let mut page = app.store.read_log(&app.node.events(), after, chunk).await?;
+        let (store, log) = (&app.store, app.node.events());
+        let mut page = match self.may_match_routine() {
+            true => store.read_log(&log, after, chunk).await?,
+            false => store.read_log_ignoring_trimmed(&log, after, chunk).await?,
+        };
         page.entries.retain(|entry| self.matches(entry));
         if page.entries.len() >= limit {
             page.entries.truncate(limit);
