@@ -4,6 +4,8 @@
 //! every invariant after every event. In the liveness phase, faults stop for a core of nodes, the
 //! rest stay down, and the core must converge within a time limit.
 
+mod application;
+mod catalog;
 mod coverage;
 mod crash_loop;
 mod events;
@@ -16,7 +18,9 @@ mod inject;
 mod key_changes;
 mod liveness;
 mod metadata;
+mod operations;
 mod plan;
+mod queries;
 mod reports;
 mod run;
 mod shrink;
@@ -37,10 +41,21 @@ pub use shrink::shrink;
 /// A swarm with this many seeds must cover every kind of fault and event.
 pub const COVERING_SEEDS: usize = 60;
 
-/// Carries out a plan; a panic of the core is a failure like any other.
+/// Runs a plan and the commands drawn from its seed. A panic of the core counts as a failure.
 #[must_use]
 pub fn attempt(plan: &Plan, manner: Manner) -> Outcome {
-    let outcome = catch_unwind(AssertUnwindSafe(|| run::run(plan, manner)));
+    attempt_with(plan, plan.operations(), manner)
+}
+
+/// Like [`attempt`], but runs only what the plan's fields describe: no service changes, tag edits,
+/// address changes or forced removals, and no queries during the faults.
+#[must_use]
+pub fn attempt_without_commands(plan: &Plan, manner: Manner) -> Outcome {
+    attempt_with(plan, Vec::new(), manner)
+}
+
+fn attempt_with(plan: &Plan, operations: Vec<operations::Operation>, manner: Manner) -> Outcome {
+    let outcome = catch_unwind(AssertUnwindSafe(|| run::run(plan, operations, manner)));
     outcome.unwrap_or_else(|payload| Outcome {
         failure: Some(Failure {
             invariant: "no-panic".to_owned(),
@@ -58,7 +73,7 @@ fn panic_text(payload: &(dyn std::any::Any + Send)) -> String {
         .downcast_ref::<&str>()
         .map(|text| (*text).to_owned());
     let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
-    text.unwrap_or_else(|| "a panic without words".to_owned())
+    text.unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
 /// The result for one seed.

@@ -12,7 +12,7 @@
 //! | verb | then |
 //! |---|---|
 //! | `start` | address, generation, node id |
-//! | `stop` `pause` `outage` `block` `resume` `leave` `join` | nothing, or the addresses |
+//! | `stop` `pause` `outage` `block` `resume` `leave` `join` `move` | nothing, or the addresses |
 //! | `starve` `timers` `clock` | for how long; how late they are from now on; the step in seconds |
 //! | `lay` `lift` | a rule of the network |
 //! | `send` `hear` | kind of message, bytes, the other's address |

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use rumord::protocol::{
-    Direction, Event, EventKind, JoinOutcome, ProbeKind, ProbeOutcome, RefusalReason,
-    SuspicionOutcome,
+    Direction, Event, EventKind, JoinOutcome, Notification, ProbeKind, ProbeOutcome, RefusalReason,
+    SuspicionOutcome, WatchAction,
 };
 use rumord::wire::MessageKind;
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,7 @@ use super::events::Sending;
 use super::fault::Fault;
 use super::key_changes::Step;
 use super::metadata::What;
+use super::operations::Kind;
 use super::reports::Reporting;
 use crate::engine::world::World;
 use crate::net::network::Dropped;
@@ -103,6 +104,15 @@ impl Coverage {
         }
     }
 
+    pub(super) fn take_notification(&mut self, notification: &Notification) {
+        match notification {
+            Notification::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
+            Notification::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
+            Notification::Watch(WatchAction::Accept { .. }) => self.count("event", "watched"),
+            _ => {}
+        }
+    }
+
     fn amount(&self, group: &str, word: &str) -> u64 {
         let words = self.counts.get(group);
         words
@@ -117,6 +127,10 @@ impl Coverage {
         let mut listed: Vec<Item> = Vec::new();
         listed.extend(Fault::WORDS.map(|word| ("fault", word)));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
+        listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
+        let outcomes = ["responded", "no-handler", "timed-out", "unreachable"];
+        listed.extend(outcomes.map(|word| ("query", word)));
+        listed.extend(["coordinate-moved", "watched"].map(|word| ("event", word)));
         listed.extend(Sending::WORDS.map(|word| ("sending", word)));
         listed.extend(Step::WORDS.map(|word| ("rekeying", word)));
         listed.extend(Reporting::WORDS.map(|word| ("reporting", word)));

@@ -44,6 +44,9 @@ impl Convergence {
             if !observer.node.state().ready {
                 return Err(format!("{} has not joined", observer.name));
             }
+            if observer.node.own_metadata().map(|it| it.address) != Some(observer.address) {
+                return Err(format!("{} advertises an old address", observer.name));
+            }
             for &subject in &self.core {
                 self.shows_alive(world, id, subject)?;
             }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use rand::RngExt;
+use rand::distr::Alphanumeric;
 use rumord::member::{Lease, METADATA_BYTES_MAX, Tags};
 use rumord::protocol::MetadataChange;
 
@@ -61,7 +62,10 @@ impl Saying {
         match self.what {
             What::Tags(bytes) => {
                 let key = format!("k{number}");
-                let value = "v".repeat(bytes.saturating_sub(key.len()));
+                // Random text cannot be compressed or patched, so large tags must be fetched.
+                let rng = fork(number as u64, Consumer::Sayings);
+                let text = rng.sample_iter(Alphanumeric).map(char::from);
+                let value = text.take(bytes.saturating_sub(key.len())).collect();
                 MetadataChange::Tags(Tags::from([(key, value)]))
             }
             What::Absence(length) => MetadataChange::BeginMaintenance(Lease {

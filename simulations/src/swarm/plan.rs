@@ -15,6 +15,7 @@ use super::fault::{Planned, Slot, name};
 use super::generate::draw_faults;
 use super::key_changes::{Rekeying, draw_rekeyings};
 use super::metadata::{Saying, draw_metadata_changes};
+use super::operations::{Operation, draw_operations};
 use super::reports::{Reporting, draw_reports};
 use crate::net::link::{Bursts, Latency, Link, Loss};
 use crate::rng::{Consumer, fork};
@@ -122,6 +123,11 @@ impl Plan {
         }
     }
 
+    /// The commands of the run, in time order. They are not a field because `Plan` is exhaustive.
+    pub(super) fn operations(&self) -> Vec<Operation> {
+        draw_operations(self.seed, self.starts.len(), self.ends)
+    }
+
     /// A copy with only the faults at these indices.
     #[must_use]
     pub fn keeping(&self, kept: &BTreeSet<usize>) -> Self {
@@ -175,6 +181,9 @@ impl fmt::Display for Plan {
         }
         for reporting in &self.reportings {
             writeln!(f, "  at {:?}: {reporting}", reporting.at)?;
+        }
+        for operation in self.operations() {
+            writeln!(f, "  at {:?}: {operation}", operation.at)?;
         }
         let core: Vec<_> = self.core.iter().map(|&slot| name(slot)).collect();
         write!(f, "  heals at {:?} around {}", self.ends, core.join(" "))

@@ -7,6 +7,7 @@ use rumord::member::Delivery;
 use rumord::time::Instant;
 use rumord::wire::SealingMode;
 
+use super::application::{Application, CATALOG_INVARIANT};
 use super::coverage::Coverage;
 use super::events::{self, Sent};
 use super::failure::Failure;
@@ -14,6 +15,7 @@ use super::fault::{Fault, Slot, name};
 use super::history::FaultHistory;
 use super::key_changes;
 use super::liveness::{self, Convergence};
+use super::operations::Operation;
 use super::plan::Plan;
 use super::verdicts::{self, Judge};
 use crate::engine::digest::Digest;
@@ -27,7 +29,7 @@ use crate::net::rules::RuleId;
 /// The mean time between forged signs of an exit.
 const FORGED_EXIT_INTERVAL: Duration = Duration::from_secs(3);
 /// The interval between checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The result of a run.
 #[derive(Clone, PartialEq, Debug)]
@@ -67,6 +69,7 @@ pub(super) enum Action {
     Send(usize),
     Rekey(usize),
     Report(usize),
+    Operate(Operation),
     Lift(Vec<RuleId>),
     Stop(ProcessId),
     DeafSlots(Slot, u32),
@@ -85,6 +88,7 @@ pub(super) struct Run<'a> {
     pub(super) twins: Vec<(Slot, ProcessId)>,
     pub(super) history: FaultHistory,
     pub(super) coverage: Coverage,
+    pub(super) application: Application,
     agenda: BTreeMap<(Instant, u64), Action>,
     planned: u64,
     judge: Judge,
@@ -94,8 +98,8 @@ pub(super) struct Run<'a> {
 
 /// Carries out `plan`.
 #[must_use]
-pub fn run(plan: &Plan, manner: Manner) -> Outcome {
-    let mut run = Run::new(plan, manner);
+pub fn run(plan: &Plan, operations: Vec<Operation>, manner: Manner) -> Outcome {
+    let mut run = Run::new(plan, operations, manner);
     let mut agreed = None;
     let end = run.run_faults().and_then(|()| run.heal_and_agree());
     let failure = match end {
@@ -119,7 +123,7 @@ pub fn run(plan: &Plan, manner: Manner) -> Outcome {
 /// # Errors
 /// The run broke an invariant.
 pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
-    let mut run = Run::new(plan, Manner::PLAIN);
+    let mut run = Run::new(plan, plan.operations(), Manner::PLAIN);
     run.world.digest = Some(Digest::default());
     run.run_faults()?;
     run.heal_and_agree()?;
@@ -127,7 +131,7 @@ pub fn digest(plan: &Plan) -> Result<Digest, Failure> {
 }
 
 impl<'a> Run<'a> {
-    fn new(plan: &'a Plan, manner: Manner) -> Self {
+    fn new(plan: &'a Plan, operations: Vec<Operation>, manner: Manner) -> Self {
         let mut world = World::new(Options {
             seed: plan.seed,
             config: plan.config.clone(),
@@ -139,6 +143,7 @@ impl<'a> Run<'a> {
             tampering: manner.tampering,
             sealing: SealingMode::Accept,
         });
+        world.keep_notifications();
         // Every other run detects exits, on a network that also forges them.
         if plan.seed.is_multiple_of(2) {
             world.enable_watches();
@@ -151,6 +156,7 @@ impl<'a> Run<'a> {
             twins: Vec::new(),
             history: FaultHistory::default(),
             coverage: Coverage::default(),
+            application: Application::default(),
             agenda: BTreeMap::new(),
             planned: 0,
             judge: Judge::default(),
@@ -174,6 +180,9 @@ impl<'a> Run<'a> {
         for (number, reporting) in plan.reportings.iter().enumerate() {
             run.plan_at(Instant::ORIGIN + reporting.at, Action::Report(number));
         }
+        for operation in operations {
+            run.plan_at(Instant::ORIGIN + operation.at, Action::Operate(operation));
+        }
         run
     }
 
@@ -191,20 +200,21 @@ impl<'a> Run<'a> {
             }
             self.advance(at)?;
             if let Some((_, action)) = self.agenda.pop_first() {
-                self.act(action);
+                self.act(action)?;
             }
         }
         self.advance(end)
     }
 
-    fn act(&mut self, action: Action) {
+    fn act(&mut self, action: Action) -> Result<(), Failure> {
         match action {
             Action::Start(slot) => self.start(slot),
             Action::Begin(number) => {
                 let fault: &Fault = &self.plan.faults[number].fault;
                 self.begin(fault);
             }
-            Action::Say(number) => self.say(number),
+            Action::Say(number) => self.say(number)?,
+            Action::Operate(operation) => self.operate(operation)?,
             Action::Send(number) => self.send(number),
             Action::Rekey(number) => self.rekey(number),
             Action::Report(number) => self.report(number),
@@ -215,6 +225,7 @@ impl<'a> Run<'a> {
             Action::Deploy(slot, gap, way) => self.deploy(slot, gap, way),
             Action::Return(slot, way) => self.come_back(slot, way),
         }
+        Ok(())
     }
 
     fn start(&mut self, slot: Slot) {
@@ -228,12 +239,15 @@ impl<'a> Run<'a> {
     }
 
     /// Applies a metadata change on a running node.
-    fn say(&mut self, number: usize) {
+    fn say(&mut self, number: usize) -> Result<(), Failure> {
         let saying = &self.plan.sayings[number];
         if let Some(id) = self.healthy(saying.slot) {
-            self.world.describe(id, &saying.change(number));
+            let catalog = &mut self.application.catalog;
+            let changed = catalog.describe(&mut self.world, id, saying.change(number));
+            self.require(CATALOG_INVARIANT, changed)?;
             self.coverage.count("saying", saying.what.word());
         }
+        Ok(())
     }
 
     /// A client sends events through a node that runs and takes part.
@@ -279,7 +293,7 @@ impl<'a> Run<'a> {
     }
 
     /// Runs until `end` or the first violation.
-    fn advance(&mut self, end: Instant) -> Result<(), Failure> {
+    pub(super) fn advance(&mut self, end: Instant) -> Result<(), Failure> {
         while self.world.now() < end {
             let step = end.since(self.world.now()).min(POLL_INTERVAL);
             self.world.run_for(step);
@@ -296,6 +310,7 @@ impl<'a> Run<'a> {
                 detail: violation.to_string(),
             });
         }
+        self.poll_applications()?;
         if self.plan.is_damaging() {
             return Ok(());
         }
@@ -351,6 +366,7 @@ impl<'a> Run<'a> {
             }
             self.advance(self.world.now() + POLL_INTERVAL)?;
         }
+        self.check_applications(&demand.core)?;
         Ok(Some(agreed.since(healed)))
     }
 
@@ -372,7 +388,16 @@ impl<'a> Run<'a> {
         Ok(self.world.now())
     }
 
-    fn failed(&self, invariant: &str, detail: String) -> Failure {
+    /// Turns the error of a check into a violation of `invariant`.
+    pub(super) fn require<T>(
+        &self,
+        invariant: &str,
+        check: Result<T, String>,
+    ) -> Result<T, Failure> {
+        check.map_err(|detail| self.failed(invariant, detail))
+    }
+
+    pub(super) fn failed(&self, invariant: &str, detail: String) -> Failure {
         Failure {
             invariant: invariant.to_owned(),
             at: self.world.now(),

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::engine::world::Tampering;
 use rumord_sim::parallel::in_order;
-use rumord_sim::swarm::{Failure, Manner, Plan, attempt, shrink};
+use rumord_sim::swarm::{Failure, Manner, Plan, attempt, attempt_without_commands, shrink};
 
 use crate::support::printed;
 
@@ -18,7 +18,13 @@ fn a_swarm_passes_on_any_number_of_threads() {
     assert!(one == two, "another number of threads, another output");
 }
 
-/// Regression schedules.
+/// Commands change the course of a run, so a regression schedule also runs without them.
+fn assert_passes(plan: &Plan) {
+    for run in [attempt_without_commands, attempt] {
+        assert_eq!(run(plan, Manner::PLAIN).failure, None, "{plan}");
+    }
+}
+
 #[test]
 fn schedules_that_once_failed_pass() {
     let found: [(u64, &[usize]); 4] = [
@@ -33,8 +39,7 @@ fn schedules_that_once_failed_pass() {
     for (seed, faults) in found {
         let kept = faults.iter().copied().collect();
         for plan in [Plan::draw_base(seed).keeping(&kept), Plan::draw(seed)] {
-            let outcome = attempt(&plan, Manner::PLAIN);
-            assert_eq!(outcome.failure, None, "{plan}");
+            assert_passes(&plan);
         }
     }
 }
@@ -43,7 +48,7 @@ fn schedules_that_once_failed_pass() {
 #[test]
 fn a_gap_covers_events_that_no_alive_member_has() {
     let plan = Plan::draw(700_955).keeping(&[0, 10, 14, 16, 17].into());
-    assert_eq!(attempt(&plan, Manner::PLAIN).failure, None, "{plan}");
+    assert_passes(&plan);
 }
 
 /// Peers refuse an evicted member's fetches for a minute. On its return, it must still search for
@@ -51,7 +56,7 @@ fn a_gap_covers_events_that_no_alive_member_has() {
 #[test]
 fn refused_fetches_do_not_shorten_the_search_for_an_event() {
     let plan = Plan::draw(810_199).keeping(&[5, 10, 15].into());
-    assert_eq!(attempt(&plan, Manner::PLAIN).failure, None, "{plan}");
+    assert_passes(&plan);
 }
 
 #[test]

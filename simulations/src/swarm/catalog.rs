@@ -1,0 +1,220 @@
+//! A model of each member's tags and services, built from the changes that it accepted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rand::seq::IteratorRandom;
+use rand::{Rng, RngExt};
+use rumord::member::{
+    Generation, Metadata, MetadataError, NodeId, ServiceChange, ServiceError, ServiceInstance, Tags,
+};
+use rumord::protocol::{Command, Event, MetadataChange, Notification};
+
+use super::operations::Edit;
+use crate::engine::instances::{hex, instance, toggle};
+use crate::engine::process::ProcessId;
+use crate::engine::world::World;
+
+/// The number of service names. It is small, so that members run several instances of one service.
+const SERVICES: usize = 12;
+/// The number of tags among which one is edited.
+const TAGS: usize = 30;
+
+/// The expected tags and services of all processes.
+#[derive(Default)]
+pub struct Catalog {
+    members: BTreeMap<ProcessId, Member>,
+    /// The metadata that resulted from each change.
+    published: BTreeMap<(NodeId, Generation, u32), Arc<Metadata>>,
+    /// The table revision at which each process was last checked.
+    checked: BTreeMap<ProcessId, u64>,
+}
+
+#[derive(Clone, Default)]
+struct Member {
+    tags: Tags,
+    instances: BTreeMap<String, ServiceInstance>,
+}
+
+impl Catalog {
+    /// Makes a random change of the kind `edit`. Returns whether the member had anything to change.
+    pub fn edit(
+        &mut self,
+        world: &mut World,
+        id: ProcessId,
+        edit: Edit,
+        rng: &mut impl Rng,
+    ) -> Result<bool, String> {
+        let member = self.members.entry(id).or_default();
+        let changes = match (edit, member.instances.values().choose(rng).cloned()) {
+            (Edit::Tag, _) => {
+                let change = MetadataChange::Tags(edit_tag(member.tags.clone(), rng));
+                return self.describe(world, id, change).map(|()| true);
+            }
+            (Edit::Register(count), _) => {
+                let put = |_| ServiceChange::Put(instance(rng.random_range(0..SERVICES), rng));
+                (0..count).map(put).collect()
+            }
+            (Edit::Health, Some(mut chosen)) => {
+                chosen.checks.iter_mut().for_each(toggle);
+                vec![ServiceChange::Put(chosen)]
+            }
+            (Edit::Deregister, Some(chosen)) => vec![ServiceChange::Remove(chosen.id)],
+            (Edit::Health | Edit::Deregister, None) => return Ok(false),
+        };
+        let result = world
+            .call(id, Command::ChangeServices(&changes))
+            .iter()
+            .find_map(|(_, it)| match it {
+                Notification::ServicesChanged(result) => Some(result),
+                _ => None,
+            });
+        match result {
+            Some(Ok(_)) => changes.into_iter().for_each(|change| member.apply(change)),
+            Some(Err(ServiceError::Metadata(MetadataError::TooLarge(_))))
+                if matches!(edit, Edit::Register(_)) => {}
+            other => return Err(format!("{id} answered {edit:?} with {other:?}")),
+        }
+        self.record(world, id).map(|()| true)
+    }
+
+    /// Changes the tags or the maintenance window of a process.
+    pub fn describe(
+        &mut self,
+        world: &mut World,
+        id: ProcessId,
+        change: MetadataChange,
+    ) -> Result<(), String> {
+        let earlier = world.process(id).events.len();
+        world.describe(id, &change);
+        let result =
+            world.process(id).events[earlier..]
+                .iter()
+                .find_map(|(_, event)| match event {
+                    Event::MetadataSet(result) => Some(result),
+                    _ => None,
+                });
+        match (result, change) {
+            (Some(Ok(_)), MetadataChange::Tags(tags)) => {
+                self.members.entry(id).or_default().tags = tags;
+            }
+            (Some(Ok(_) | Err(MetadataError::TooLarge(_))), _) => {}
+            (other, _) => return Err(format!("{id} answered a metadata change with {other:?}")),
+        }
+        self.record(world, id)
+    }
+
+    fn record(&mut self, world: &World, id: ProcessId) -> Result<(), String> {
+        // A forgotten member has no metadata.
+        let Some(metadata) = world.process(id).node.own_metadata() else {
+            return Ok(());
+        };
+        self.published.insert(key(metadata), Arc::clone(metadata));
+        self.check_model(world, &[id])
+    }
+
+    /// Checks that no node holds other contents under a version than its owner published.
+    pub fn check_copies(&mut self, world: &World) -> Result<(), String> {
+        for observer in world.up() {
+            let revision = observer.node.revision();
+            if self.checked.insert(observer.id, revision) == Some(revision) {
+                continue;
+            }
+            for record in observer.node.records() {
+                if let Some(held) = record.current_metadata()
+                    && self.published.get(&key(held)).is_some_and(|it| it != held)
+                {
+                    return Err(format!(
+                        "{} has a wrong copy of version {} of {}",
+                        observer.name, held.version, record.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each of `nodes` shows the modelled tags and services for all of them.
+    pub fn check_model(&self, world: &World, nodes: &[ProcessId]) -> Result<(), String> {
+        let processes = || nodes.iter().map(|&id| world.process(id));
+        for owner in processes() {
+            let model = self.members.get(&owner.id).cloned().unwrap_or_default();
+            for observer in processes() {
+                let record = observer.node.record_of(&owner.name);
+                let held = record.and_then(|record| record.current_metadata());
+                if !held.is_some_and(|held| model.matches(held)) {
+                    return Err(format!(
+                        "{} does not show the tags and services that {} accepted",
+                        observer.name, owner.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Member {
+    fn apply(&mut self, change: ServiceChange) {
+        match change {
+            ServiceChange::Put(instance) => self.instances.insert(instance.id.clone(), instance),
+            ServiceChange::Remove(id) => self.instances.remove(&id),
+            other => unreachable!("the workload has no {other:?}"),
+        };
+    }
+
+    fn matches(&self, metadata: &Metadata) -> bool {
+        // Check outputs are shortened when the metadata is nearly full.
+        let without_outputs = |instance: &ServiceInstance| {
+            let mut instance = instance.clone();
+            instance.checks.iter_mut().for_each(|it| it.output.clear());
+            instance
+        };
+        let services = metadata.service_set();
+        let shown = services.instances().iter().map(without_outputs);
+        metadata.user_tags() == self.tags && shown.eq(self.instances.values().map(without_outputs))
+    }
+}
+
+fn key(metadata: &Metadata) -> (NodeId, Generation, u32) {
+    (metadata.node_id, metadata.generation, metadata.version)
+}
+
+/// Changes or removes one tag, after adding many if there are few.
+fn edit_tag(mut tags: Tags, rng: &mut impl Rng) -> Tags {
+    if tags.len() < TAGS / 2 {
+        tags.extend((0..TAGS).map(|number| (format!("tag{number}"), hex(24, rng))));
+    }
+    let key = format!("tag{}", rng.random_range(0..TAGS));
+    if rng.random_bool(0.2) {
+        tags.remove(&key);
+    } else {
+        tags.insert(key, hex(rng.random_range(0..100), rng));
+    }
+    tags
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::engine::world::Options;
+    use crate::rng::{Consumer, fork};
+
+    #[test]
+    fn the_model_detects_a_change_that_has_not_arrived() {
+        let (mut world, mut catalog) = (World::new(Options::seeded(1)), Catalog::default());
+        let (nodes, mut rng) = (world.start_full(3), fork(1, Consumer::Scenario));
+        for edit in [Edit::Register(5), Edit::Health, Edit::Deregister, Edit::Tag] {
+            assert_eq!(catalog.edit(&mut world, nodes[0], edit, &mut rng), Ok(true));
+            assert!(catalog.check_model(&world, &nodes).is_err(), "{edit:?}");
+            world.run_for(Duration::from_secs(5));
+            assert_eq!(catalog.check_model(&world, &nodes), Ok(()), "{edit:?}");
+        }
+        for metadata in catalog.published.values_mut() {
+            Arc::make_mut(metadata).tags.clear();
+        }
+        assert!(catalog.check_copies(&world).is_err());
+    }
+}
