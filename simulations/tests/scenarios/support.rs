@@ -10,14 +10,14 @@ use rumord_sim::commands::{CommandLine, run};
 use rumord_sim::engine::world::{Checking, Keeping};
 use rumord_sim::{Options, ProcessId, World};
 
-/// A cluster of `count` nodes that all see all alive.
+/// A cluster of `count` nodes that list each other as alive.
 pub fn cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let mut world = World::new(Options::seeded(seed));
     let nodes = world.start_cluster(count);
     (world, nodes)
 }
 
-/// The same after it has run for a minute: every member has been probed many times.
+/// A cluster that has run for a minute, so every member has been probed many times.
 pub fn settled(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let (mut world, nodes) = cluster(seed, count);
     world.run_for(Duration::from_secs(60));
@@ -50,8 +50,8 @@ pub fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
 
-/// Members that lose four packets of five until all have evicted them. They are well again then,
-/// and still in quarantine.
+/// Makes members lose 80 % of their packets until all have evicted them. The loss then ends, but
+/// their quarantine continues.
 pub fn evict(world: &mut World, members: &[ProcessId]) {
     let rules: Vec<_> = members.iter().map(|&id| world.lose(id, 0.8)).collect();
     let evicted = world.run_until(seconds(60.0), |world| {
@@ -66,7 +66,7 @@ pub fn evict(world: &mut World, members: &[ProcessId]) {
     world.run_for(seconds(3.0));
 }
 
-/// Everyone who was reported dead since `since`, and by whom; empty when nobody was.
+/// The members reported dead after `since`, with their observers.
 pub fn deaths(world: &World, since: Instant) -> Vec<String> {
     let dead = world
         .news()
@@ -78,7 +78,7 @@ pub fn deaths(world: &World, since: Instant) -> Vec<String> {
     .collect()
 }
 
-/// The same without those about `except`.
+/// The deaths after `since`, except those of `except`.
 pub fn other_deaths(world: &World, since: Instant, except: &[ProcessId]) -> Vec<String> {
     let names: Vec<_> = except.iter().map(|&id| &world.process(id).name).collect();
     let dead = world.news().filter(|news| {
@@ -111,7 +111,7 @@ pub fn counts(
         .collect()
 }
 
-/// Asserts that every observer said `kind` about `subject` exactly `times`.
+/// Asserts that every observer emitted `kind` about `subject` exactly `times` times.
 #[track_caller]
 pub fn assert_each_said(
     world: &World,
@@ -161,7 +161,7 @@ pub fn sent(world: &World) -> (u64, u64) {
     (messages, bytes)
 }
 
-/// Runs for `length`, and returns how many datagrams each node sent per second in the mean.
+/// Runs for `length` and returns the mean datagrams sent per node and second.
 pub fn datagrams_per_second(world: &mut World, length: Duration) -> f64 {
     let before = sent(world).0;
     world.run_for(length);
@@ -172,14 +172,14 @@ pub fn datagrams_per_second(world: &mut World, length: Duration) -> f64 {
 /// Runs a simulator command and returns its output and its error message, if any.
 pub fn printed(arguments: &[&str]) -> (String, Option<String>) {
     let all = ["rumord-sim"].iter().chain(arguments);
-    let command_line = CommandLine::try_parse_from(all).expect("a command line");
+    let command_line = CommandLine::try_parse_from(all).expect("parse the arguments");
     let mut out = Vec::new();
     let trouble = run(&command_line, &mut out).err();
-    let text = String::from_utf8(out).expect("text");
+    let text = String::from_utf8(out).expect("the output is UTF-8");
     (text, trouble.map(|trouble| trouble.to_string()))
 }
 
-/// A directory of this test's own, empty.
+/// An empty directory for this test.
 pub fn directory(name: &str) -> std::path::PathBuf {
     let path = std::env::temp_dir().join(format!("rumord-sim-{}-{name}", std::process::id()));
     let _ = std::fs::remove_dir_all(&path);

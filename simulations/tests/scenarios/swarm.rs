@@ -1,4 +1,4 @@
-//! Random faults against random clusters: what must hold in all of them, and that it is checked.
+//! Runs the swarm, and checks that it catches injected bugs.
 
 use std::ops::ControlFlow;
 
@@ -15,7 +15,7 @@ fn a_swarm_passes_on_any_number_of_threads() {
     assert_eq!(two.1, None, "{}", two.0);
     assert!(two.0.contains("60 runs, 0 failed"), "{}", two.0);
     let one = printed(&["swarm", "--seeds", "1..60", "--threads", "1"]);
-    assert!(one == two, "another number of threads, another output");
+    assert!(one == two, "the output depends on the number of threads");
 }
 
 /// Commands change the course of a run, so a regression schedule also runs without them.
@@ -60,14 +60,14 @@ fn refused_fetches_do_not_shorten_the_search_for_an_event() {
 }
 
 #[test]
-fn a_replay_is_the_same_run() {
+fn a_replay_is_deterministic() {
     let once = printed(&["replay", "--seed", "3"]);
     assert_eq!(once.1, None);
     assert!(once.0.lines().count() > 1000, "a trace");
     assert!(once == printed(&["replay", "--seed", "3"]));
 }
 
-/// The failures of the first `seeds` seeds with nodes that are broken in this way.
+/// The failures of the first `seeds` seeds with this injected bug.
 fn failures(tampering: Tampering, seeds: u64) -> Vec<(u64, Failure)> {
     let manner = Manner {
         tracing: Tracing::Off,
@@ -84,7 +84,7 @@ fn failures(tampering: Tampering, seeds: u64) -> Vec<(u64, Failure)> {
 }
 
 #[test]
-fn a_broken_core_is_caught_by_name() {
+fn injected_bugs_violate_the_expected_invariants() {
     let mistakes = [
         (Tampering::HeartbeatsReviveTheDead, "only-the-owner-refutes"),
         (Tampering::RefutationsRaiseNothing, "the-core-agrees"),
@@ -120,11 +120,11 @@ fn a_failing_schedule_is_shrunk() {
     assert!(sizes.iter().any(|&size| size <= 2), "{sizes:?}");
 }
 
-/// What a swarm writes about a failing seed can be replayed, and fails again.
+/// The file that a swarm writes for a failing seed reproduces the failure.
 #[test]
 fn a_failing_seed_leaves_a_file_that_fails_again() {
     let path = std::env::temp_dir().join(format!("rumord-sim-{}-swarm", std::process::id()));
-    let out = path.to_str().expect("a plain path").to_owned();
+    let out = path.to_str().unwrap().to_owned();
     let broken = "heartbeats-revive-the-dead";
     let arguments = [
         "swarm", "--seeds", "1..10", "--broken", broken, "--out", &out,
@@ -132,16 +132,16 @@ fn a_failing_seed_leaves_a_file_that_fails_again() {
     let (told, trouble) = printed(&arguments);
     assert!(trouble.is_some_and(|trouble| trouble.contains("failed with the seeds")));
     assert!(told.contains("rumord-sim replay --seed"), "{told}");
-    let files = std::fs::read_dir(&path).expect("it was made");
-    let mut files = files.map(|file| file.expect("a file").path());
+    let files = std::fs::read_dir(&path).unwrap();
+    let mut files = files.map(|file| file.unwrap().path());
     let file = files
         .find(|file| {
             file.extension()
                 .is_some_and(|extension| extension == "json")
         })
-        .expect("one per failing seed");
-    let (trace, trouble) = printed(&["replay", file.to_str().expect("a plain path")]);
+        .unwrap();
+    let (trace, trouble) = printed(&["replay", file.to_str().unwrap()]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("only-the-owner-refutes")));
     assert!(trace.contains(" violation only-the-owner-refutes"));
-    std::fs::remove_dir_all(&path).expect("it was made");
+    std::fs::remove_dir_all(&path).unwrap();
 }

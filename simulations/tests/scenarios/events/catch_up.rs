@@ -81,7 +81,7 @@ fn order_holds_when_the_origin_has_no_data_directory() {
         let sender = restart(&mut world, nodes[1], NodeIdChoice::Fresh);
         world
             .run_until(seconds(30.0), |it| it.process(sender).node.state().ready)
-            .expect("joined");
+            .unwrap();
         let second = send(&mut world, sender, 1, 50);
         rules.into_iter().for_each(|rule| world.lift(rule));
         wait_for(&mut world, nodes[2], &second, 30.0);
@@ -135,10 +135,12 @@ fn expired_generations_become_gaps_together_and_reach_the_origin() {
     for _ in 0..2 {
         world
             .run_until(seconds(30.0), |it| it.sender_knows(sender, &last))
-            .expect("acknowledged");
+            .unwrap();
         let origin = &world.process(sender).node;
         assert_eq!(origin.reported_gaps().len(), 40);
-        let state = origin.delivery(&lost[0]).expect("its own event");
+        let state = origin
+            .delivery(&lost[0])
+            .expect("the origin tracks its event");
         assert!(!state.delivered.contains(&world.process(back).name));
         sender = restart(&mut world, sender, NodeIdChoice::Kept);
     }

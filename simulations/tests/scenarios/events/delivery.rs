@@ -1,4 +1,4 @@
-//! User events: they reach everybody, in order and once, and the sender learns of it.
+//! User events reach every member once and in order, and the sender gets their acks.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn total(world: &World, what: EventCount) -> u64 {
     world.total(|stats| stats.events.get(what))
 }
 
-/// Waits until all have `event` and its sender knows.
+/// Waits until all members have `event` and its sender has their acks.
 fn settle(world: &mut World, sender: ProcessId, event: &EventRef, bound: f64) -> Duration {
     let bound = seconds(bound);
     let settled = world.run_until(bound, |world| {
@@ -34,25 +34,25 @@ fn settle(world: &mut World, sender: ProcessId, event: &EventRef, bound: f64) ->
 }
 
 #[test]
-fn an_event_reaches_all_and_its_sender_learns_of_it() {
+fn an_event_reaches_all_members_and_is_acknowledged() {
     for count in [2, 3, 10, 50] {
         let (mut world, nodes) = cluster(count as u64, count);
         world.run_for(seconds(1.0));
         let event = send(&mut world, nodes[0], Delivery::AtLeastOnce);
         let length = settle(&mut world, nodes[0], &event, 0.1);
         println!("{count} members: {length:?}");
-        assert_eq!(
-            total(&world, EventCount::Asked),
-            0,
-            "nobody had to be asked"
-        );
+        assert_eq!(total(&world, EventCount::Asked), 0, "expected no retries");
         let fleeting = send(&mut world, nodes[1], Delivery::AtMostOnce);
         let known = world.run_until(seconds(0.1), |world| world.everyone_has(&fleeting));
         assert!(known.is_some(), "{count}");
         assert_eq!(world.process(nodes[1]).node.delivery(&fleeting), None);
         world.run_for(seconds(5.0));
         assert_eq!(total(&world, EventCount::Delivered), 2 * (count as u64 - 1));
-        assert_eq!(total(&world, EventCount::Compared), 0, "nothing is missing");
+        assert_eq!(
+            total(&world, EventCount::Compared),
+            0,
+            "expected no missing events"
+        );
     }
 }
 
@@ -65,12 +65,12 @@ fn a_lone_node_completes_delivery_immediately() {
     world.run_for(seconds(3.0));
     assert!(
         world.process(later).store.events().is_empty(),
-        "it was sent before"
+        "the event predates the join"
     );
     assert!(world.sender_knows(nodes[0], &event) || total(&world, EventCount::Asked) > 0);
 }
 
-/// At 30 % loss every event comes, in order, once; the checker sees to that.
+/// At 30 % loss every event arrives. The invariants check order and uniqueness.
 #[test]
 fn loss_delays_events_and_loses_none() {
     for (seed, loss) in [(1, 0.1), (2, 0.3), (3, 0.3)] {
@@ -85,7 +85,7 @@ fn loss_delays_events_and_loses_none() {
             let last = world.process(node).store.events().iter().rev();
             let name = &world.process(node).name;
             let last = last.clone().find(|event| event.origin == *name);
-            let last = last.map(|event| event.event_ref()).expect("sent");
+            let last = last.map(|event| event.event_ref()).unwrap();
             settle(&mut world, node, &last, 5.0);
         }
         for &node in &nodes {
@@ -97,7 +97,7 @@ fn loss_delays_events_and_loses_none() {
 /// A flood beyond the retention limit, while a member is paused, applies backpressure and loses no
 /// accepted event.
 #[test]
-fn a_flood_waits_for_the_members_that_are_alive() {
+fn a_flood_of_events_applies_backpressure() {
     for (bytes, at_once) in [(100, 500), (60_000, 10)] {
         let (mut world, nodes) = cluster(1, 3);
         world.run_for(seconds(1.0));
@@ -113,7 +113,7 @@ fn a_flood_waits_for_the_members_that_are_alive() {
             world.run_for(seconds(0.05));
         }
         assert!(turned_away > 0, "{} events of {bytes} bytes", sent.len());
-        settle(&mut world, nodes[0], sent.last().expect("sent"), 30.0);
+        settle(&mut world, nodes[0], sent.last().unwrap(), 30.0);
         for &node in &nodes {
             let store = &world.process(node).store;
             let missing = sent.iter().filter(|event| !store.has(event)).count();
@@ -129,7 +129,7 @@ fn a_burst_of_events_is_batched() {
     world.run_for(seconds(1.0));
     let before = world.tally().sent;
     let events = world.publish(nodes[0], Delivery::AtLeastOnce, bodies(1000, 50));
-    let last = *events.last().expect("sent");
+    let last = *events.last().unwrap();
     settle(&mut world, nodes[0], &last, 2.0);
     let sent = (world.tally().sent - before) as f64 / 1000.0;
     println!("{sent:.1} datagrams for one event and ten members");
@@ -139,7 +139,7 @@ fn a_burst_of_events_is_batched() {
 
 /// An event of 64 KiB is announced, and pulled once by each member.
 #[test]
-fn a_large_event_is_pulled_once_by_each() {
+fn each_member_fetches_a_large_event_once() {
     for delivery in Delivery::ALL {
         for loss in [0.0, 0.1] {
             let (mut world, nodes) = cluster(4, 30);
@@ -187,7 +187,7 @@ fn no_event_overhead_without_events() {
             of_events.map(|(_, count)| count).sum()
         })
     };
-    // What ten seconds of rest cost.
+    // The traffic of ten idle seconds.
     let rest = |world: &mut World| {
         let bytes =
             |world: &World| world.total(|stats| stats.bytes.iter().map(|(_, bytes)| bytes).sum());
@@ -202,12 +202,15 @@ fn no_event_overhead_without_events() {
     settle(&mut world, nodes[0], &event, 1.0);
     world.run_for(seconds(2.0));
     let (kept, spoken) = (rest(&mut world), said(&world));
-    assert!(kept > before, "a sum rides along: {kept}, {before}");
+    assert!(
+        kept > before,
+        "expected checksum overhead: {kept}, {before}"
+    );
     world.run_for(seconds(70.0));
     let after = rest(&mut world);
     println!("{before} bytes before, {kept} while an event is kept, {after} after");
     assert!(after.abs_diff(before) * 100 < before, "{after}, {before}");
-    assert_eq!(said(&world), spoken, "nothing had to be compared");
+    assert_eq!(said(&world), spoken, "expected no comparisons");
     assert_eq!(world.process(nodes[0]).node.state().kept_events, 0);
 }
 
@@ -240,8 +243,7 @@ fn expired_events_are_reported_as_missed() {
     assert_eq!(total(&world, EventCount::Missed), 5);
 }
 
-/// A member that was away for longer than it is remembered comes back with the events that it had
-/// sent, which the others have had: none of them comes twice.
+/// A member returns with its old events after its record has expired. None is delivered twice.
 #[test]
 fn a_member_returning_after_expiry_causes_no_duplicates() {
     let options = Options {

@@ -1,4 +1,4 @@
-//! The scenarios about user events hold, with other seeds than the command's.
+//! Runs the user event scenarios with further seeds.
 
 use crate::support::printed;
 
@@ -53,17 +53,17 @@ fn a_flood_of_events_does_not_delay_membership_updates() {
 }
 
 #[test]
-fn a_thousand_members_acknowledge_soon_at_any_loss() {
+fn a_thousand_members_acknowledge_quickly_under_loss() {
     holds("events-at-loss", 11..=11);
 }
 
-/// The command reports every cell, and fails where a promise is broken.
+/// The command reports every size and loss, and fails if a bound is exceeded.
 #[test]
 fn the_command_reports_latency_retries_and_bytes() {
     let arguments = ["events", "--nodes", "50", "--loss", "0,0.1", "--runs", "2"];
     let (told, trouble) = printed(&arguments);
     assert_eq!(trouble, None, "{told}");
-    let (table, _) = told.split_once("assumptions\n").expect("a footer");
+    let (table, _) = told.split_once("assumptions\n").unwrap();
     assert_eq!(table.lines().count(), 4, "{told}");
     assert!(told.contains("all 50 members"), "{told}");
 }

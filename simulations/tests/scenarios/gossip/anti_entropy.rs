@@ -15,16 +15,18 @@ fn equal(world: &World) -> bool {
     tables.all(|table| Some(table) == first)
 }
 
-/// Messages of this kind that all have sent, by this transport.
+/// The total number of messages of this kind sent over this transport.
 fn messages(world: &World, kind: MessageKind, by: Transport) -> u64 {
     world.total(|stats| stats.messages.get((Direction::Sent, kind, by)))
 }
 
-/// `count` of `nodes` are accused, and refute, while `deaf` hears nothing.
+/// Makes `count` of `nodes` refute a suspicion while `deaf` receives nothing.
 fn change_unheard(world: &mut World, nodes: &[ProcessId], deaf: ProcessId, count: usize) {
     let rule = world.deafen(deaf, Carried::Everything);
     for (subject, accuser) in nodes.iter().zip(nodes.iter().skip(1)).take(count) {
-        world.accuse(*accuser, *subject).expect("it lists itself");
+        world
+            .accuse(*accuser, *subject)
+            .expect("the member lists itself");
         world.run_for(Duration::from_millis(1));
     }
     world.run_for(Duration::from_millis(300));
@@ -37,39 +39,39 @@ fn change_unheard(world: &mut World, nodes: &[ProcessId], deaf: ProcessId, count
 fn a_missed_batch_is_repaired_on_first_contact() {
     for (seed, count) in (1..).zip([20, 60, 100, 150]) {
         let (mut world, nodes) = settled(seed, 160);
-        let (deaf, others) = nodes.split_last().expect("there are some");
+        let (deaf, others) = nodes.split_last().unwrap();
         change_unheard(&mut world, others, *deaf, count);
         assert!(!equal(&world), "seed {seed}: nothing was missed");
         let repaired = world.run_until(seconds(1.6), equal);
         assert!(repaired.is_some(), "{count} changes, seed {seed}");
-        // The one that has just made them equal is yet to end.
+        // The sync that made the tables equal has not ended yet.
         world.run_for(seconds(1.0));
-        // A few changes may come with the next pings.
+        // A few changes may arrive with the next pings.
         let exchanged = world.total(|stats| stats.exchanged_records);
         assert!(exchanged > 0 || count == 20, "seed {seed}");
     }
 }
 
-/// Digests, answers and what follows are lost one by one; then a stream does it.
+/// Any datagram of a sync can be lost. TCP is the fallback.
 #[test]
-fn a_lossy_exchange_comes_to_an_end() {
+fn a_sync_completes_under_loss() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 20);
         world.set_usual_link(Link::LAN.losing(0.3));
-        let (deaf, others) = nodes.split_last().expect("there are some");
+        let (deaf, others) = nodes.split_last().unwrap();
         change_unheard(&mut world, others, *deaf, 12);
         let repaired = world.run_until(seconds(6.0), equal);
         assert!(repaired.is_some(), "seed {seed}");
     }
 }
 
-/// A small difference travels in datagrams: streams are for large ones.
+/// Small differences use UDP, and only large ones use TCP.
 #[test]
 fn one_missed_change_needs_no_stream() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 30);
         let before = messages(&world, MessageKind::Digest, Transport::Stream);
-        let (deaf, others) = nodes.split_last().expect("there are some");
+        let (deaf, others) = nodes.split_last().unwrap();
         change_unheard(&mut world, others, *deaf, 1);
         assert!(
             world.run_until(seconds(3.0), equal).is_some(),
@@ -80,11 +82,11 @@ fn one_missed_change_needs_no_stream() {
     }
 }
 
-/// Two repairs race, and one finds nothing: that is counted apart, and does not go on.
+/// When two syncs race, the one that finds no difference ends and is counted separately.
 #[test]
-fn needless_exchanges_are_few_and_counted_apart() {
+fn needless_syncs_are_rare_and_counted_separately() {
     let (mut world, nodes) = settled(7, 50);
-    let (deaf, others) = nodes.split_last().expect("there are some");
+    let (deaf, others) = nodes.split_last().unwrap();
     change_unheard(&mut world, others, *deaf, 40);
     world.run_for(seconds(20.0));
     assert!(equal(&world));
@@ -96,16 +98,16 @@ fn needless_exchanges_are_few_and_counted_apart() {
     assert_eq!(world.total(|stats| stats.exchanges), before, "equal tables");
 }
 
-/// quickwit-oss/chitchat#178, PR#179: a reply that was computed from an old state arrived after a
-/// third peer had told a newer one.
+/// quickwit-oss/chitchat#178, PR#179: a reply computed from old state arrived after a third peer
+/// had sent newer state.
 #[test]
-fn an_answer_to_an_old_digest_brings_nothing_back() {
+fn a_reply_to_an_old_digest_restores_no_stale_state() {
     let mut late = 0;
     for seed in 1..=20 {
         let (mut world, nodes) = settled(seed, 3);
         let [one, other, third] = [nodes[0], nodes[1], nodes[2]];
         let deaf = world.deafen(one, Carried::Everything);
-        world.accuse(other, third).expect("it lists itself");
+        world.accuse(other, third).unwrap();
         world.run_for(Duration::from_millis(300));
         let held = world.lay(Rule {
             from: Hosts::one(world.address(other)),
@@ -116,7 +118,7 @@ fn an_answer_to_an_old_digest_brings_nothing_back() {
         world.lift(deaf);
         world.run_for(seconds(1.5));
         late += world.held();
-        // The third has two more lives meanwhile.
+        // The third member restarts twice meanwhile.
         world.crash(third);
         let second_life = world.restart(third, Restart::default());
         world.run_for(seconds(1.0));
@@ -129,7 +131,7 @@ fn an_answer_to_an_old_digest_brings_nothing_back() {
             world.run_until(seconds(5.0), agreed).is_some(),
             "seed {seed}"
         );
-        // That nothing went back is an invariant, looked at after every event.
+        // An invariant checks after every event that no record regresses.
         assert_eq!(world.violations(), []);
     }
     assert!(late > 20, "{late} messages were late");
@@ -138,7 +140,7 @@ fn an_answer_to_an_old_digest_brings_nothing_back() {
 /// quickwit-oss/chitchat#110: after a partition a part of the state was reset, and the old state of
 /// another peer brought back what had been removed.
 #[test]
-fn a_part_of_a_table_and_a_stale_peer_bring_nobody_back() {
+fn a_partial_table_and_a_stale_peer_revive_no_member() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 40);
         let (stale, partial) = (nodes[0], nodes[1]);
@@ -150,7 +152,7 @@ fn a_part_of_a_table_and_a_stale_peer_bring_nobody_back() {
         world.run_for(Duration::from_millis(1500));
         let since = world.now();
         nodes[20..30].iter().for_each(|&node| world.crash(node));
-        // Half of the datagrams that would complete its table are lost, and no stream comes through.
+        // Half of the datagrams that would complete its table are lost, and TCP is blocked.
         world.lift(deaf);
         let streams = world.deafen(partial, Carried::Streams);
         let lossy = world.lay(Rule {
@@ -250,22 +252,21 @@ fn a_joiner_with_many_addresses_takes_one_table() {
 
 /// A joiner does not gossip the table it receives.
 #[test]
-fn a_joiner_passes_nothing_on_but_itself() {
+fn a_joiner_gossips_only_its_own_record() {
     let (mut world, nodes) = settled(2, 100);
     let news = |world: &World| messages(world, MessageKind::News, Transport::Datagram);
     let before = news(&world);
     world.start(Start::named("late").joining([world.address(nodes[0])]));
     world.run_for(seconds(5.0));
     let pushed = news(&world) - before;
-    // Ten copies a member, and what is answered to pings that crossed the change.
+    // Ten copies per member, plus replies to pings that crossed the change.
     assert!(pushed <= 12 * 101, "{pushed} datagrams for one join");
     assert_eq!(deaths(&world, rumord::time::Instant::ORIGIN), [""; 0]);
 }
 
-/// Two pairs come together while the addresses that would join them are down; when these are up,
-/// there is one cluster.
+/// Two pairs form while their shared join addresses are down, and merge once those are up.
 #[test]
-fn islands_become_one_when_a_join_address_comes_up() {
+fn islands_merge_when_a_join_address_comes_up() {
     for seed in 1..=5 {
         let mut world = World::new(Options::seeded(seed));
         let address = |n: u8| ([10, 2, 0, n], 7480).into();
@@ -285,7 +286,8 @@ fn islands_become_one_when_a_join_address_comes_up() {
     }
 }
 
-/// The command's own judgement: few bytes where nothing differs, records in proportion otherwise.
+/// The command checks that equal tables cost few bytes, and that the cost grows with the
+/// difference.
 #[test]
 fn sync_cost_is_proportional_to_the_difference() {
     let (told, trouble) = printed(&["exchange", "--differing", "0,1,10,100"]);

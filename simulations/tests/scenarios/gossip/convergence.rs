@@ -11,7 +11,7 @@ use crate::support::{evict, seconds, settled};
 const PAUSE: Duration = Duration::from_millis(200);
 const LOOK: Duration = Duration::from_millis(10);
 
-/// How many members a node calls alive, and how many it knows to agree.
+/// The number of members that a node lists as alive, and the number known to have converged.
 fn counted(world: &World, id: ProcessId) -> (usize, usize, bool) {
     let process = world.process(id);
     let local = process.clock.local(world.now());
@@ -23,7 +23,7 @@ fn complete(world: &World, id: ProcessId) -> bool {
     counted(world, id).2
 }
 
-/// How long each node takes from now on until it knows that all agree, sorted.
+/// The sorted times until each node detects convergence.
 fn times(world: &mut World, nodes: &[ProcessId], bound: Duration) -> Vec<Duration> {
     let start = world.now();
     let mut open: Vec<ProcessId> = nodes.to_vec();
@@ -37,8 +37,8 @@ fn times(world: &mut World, nodes: &[ProcessId], bound: Duration) -> Vec<Duratio
     times
 }
 
-/// One change in a cluster that rests, and how long the median node and the last one take from then
-/// on until they know that all agree.
+/// Makes one change in an idle cluster. Returns the times until the median and the last node detect
+/// convergence.
 fn after_a_change(seed: u64, count: usize, loss: f64, waits: bool) -> (Duration, Duration) {
     let mut world = World::new(Options {
         link: Link::LAN.losing(loss),
@@ -48,7 +48,9 @@ fn after_a_change(seed: u64, count: usize, loss: f64, waits: bool) -> (Duration,
     });
     let nodes = world.start_full(count);
     world.run_for(seconds(1.0));
-    let change = world.accuse(nodes[0], nodes[count / 2]).expect("listed");
+    let change = world
+        .accuse(nodes[0], nodes[count / 2])
+        .expect("the member is listed");
     if waits {
         world.await_agreement(nodes[1], seconds(60.0), PAUSE);
     }
@@ -57,7 +59,7 @@ fn after_a_change(seed: u64, count: usize, loss: f64, waits: bool) -> (Duration,
     (times[count / 2], times[count - 1])
 }
 
-/// The mean over `runs` of the median node, and the last node of all.
+/// The median node's time averaged over `runs`, and the worst time.
 fn measure(count: usize, loss: f64, waits: bool, runs: u64) -> (Duration, Duration) {
     let (mut median, mut last) = (Duration::ZERO, Duration::ZERO);
     for seed in 1..=runs {
@@ -89,16 +91,16 @@ fn convergence_is_detected_in_seconds_and_sooner_when_awaited() {
     assert_known_within(&bounds, 5);
 }
 
-/// A bitmap of a thousand bits, while one datagram in ten is lost.
+/// Uses a bitmap of a thousand bits at 10 % loss.
 #[test]
-fn a_thousand_agree_as_soon() {
+fn a_thousand_members_detect_convergence_as_quickly() {
     assert_known_within(&[(1000, 0.1, [14.0, 6.0])], 1);
 }
 
 /// A join shifts the bitmap's indexes. A fourth member joins between each pair of messages, and the
 /// invariants check that bitmaps of different tables are never mixed.
 #[test]
-fn a_member_that_joins_meanwhile_is_never_counted_before_it_has_the_table() {
+fn a_joiner_counts_as_converged_only_once_it_has_the_table() {
     for seed in 1..=40 {
         let mut world = World::new(Options::seeded(seed));
         let nodes = world.start_cluster(3);
@@ -109,18 +111,18 @@ fn a_member_that_joins_meanwhile_is_never_counted_before_it_has_the_table() {
         let all = [nodes[0], nodes[1], nodes[2], fourth];
         world.await_agreement(fourth, seconds(20.0), PAUSE);
         let joined = |world: &World| all.iter().all(|&id| counted(world, id).0 == 4);
-        world.run_until(seconds(2.0), joined).expect("joins");
+        world.run_until(seconds(2.0), joined).unwrap();
         times(&mut world, &all, seconds(10.0));
     }
 }
 
 /// An undetected crash shows up as a lagging member.
 #[test]
-fn a_dead_member_nobody_knows_of_is_a_laggard() {
+fn an_undetected_crash_is_listed_as_a_laggard() {
     let (mut world, nodes) = settled(1, 6);
     assert!(nodes.iter().all(|&id| complete(&world, id)));
     world.crash(nodes[5]);
-    world.accuse(nodes[1], nodes[2]).expect("listed");
+    world.accuse(nodes[1], nodes[2]).unwrap();
     world.await_agreement(nodes[0], seconds(20.0), PAUSE);
     world.run_for(seconds(4.0));
     for &id in &nodes[..5] {
@@ -141,7 +143,7 @@ fn a_dead_member_nobody_knows_of_is_a_laggard() {
 
 /// Once converged, tracking costs one byte per ping and ack, even while a client waits.
 #[test]
-fn a_cluster_that_agrees_pays_nothing() {
+fn a_converged_cluster_sends_no_extra_traffic() {
     let (mut world, nodes) = settled(2, 10);
     let before = crate::support::datagrams_per_second(&mut world, seconds(30.0));
     world.await_agreement(nodes[3], seconds(30.0), PAUSE);

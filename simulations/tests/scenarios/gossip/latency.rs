@@ -1,4 +1,4 @@
-//! How fast one change is known everywhere.
+//! The dissemination latency of a single change.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Much at once: large tables, many changes beside many events, and payloads of every size.
+//! Heavy load: large tables, concurrent changes and events, and payloads of every size.
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, RngExt, SeedableRng};
@@ -9,7 +9,7 @@ use rumord_sim::{Link, Options, ProcessId, Start, World};
 
 use crate::support::{checking, seconds, settled};
 
-/// So many bytes of tags, other ones for each `number`.
+/// Tags of the given size that differ for each `number`.
 fn tags(bytes: usize, number: usize) -> Tags {
     let piece = |n: usize, length: usize| {
         let value = format!("{number:05}-{n:04}-").repeat(length / 11 + 1);
@@ -27,12 +27,11 @@ fn describe(world: &mut World, id: ProcessId, tags: Tags) {
     world.describe(id, &MetadataChange::Tags(tags));
 }
 
-/// moby/moby PR#49939, PR#50193, hashicorp/memberlist#299: two queues filled the whole budget each,
-/// or the one starved the other. A thousand changes of tags, and meanwhile events: each event is
-/// known everywhere within a bound, as is the last change. The checker looks at every datagram's
-/// length.
+/// moby/moby PR#49939, PR#50193, hashicorp/memberlist#299: two queues each used the whole budget,
+/// or one starved the other. Events sent during a thousand tag changes must arrive on time, as must
+/// the last change. An invariant checks every datagram's length.
 #[test]
-fn changes_and_events_share_what_a_datagram_holds() {
+fn changes_and_events_share_the_datagram_budget() {
     for (seed, loss) in [(1, 0.0), (2, 0.1)] {
         let (mut world, nodes) = settled(seed, 50);
         world.set_usual_link(Link::LAN.losing(loss));
@@ -65,7 +64,7 @@ fn changes_and_events_share_what_a_datagram_holds() {
     }
 }
 
-/// A size as clients choose them: most are small, some as large as they may be.
+/// A payload size. Most are small, and some reach the limit.
 fn size(rng: &mut Xoshiro256PlusPlus) -> usize {
     match rng.random_range(0..400) {
         0 => EVENT_PAYLOAD_BYTES_MAX - rng.random_range(0..3),
@@ -75,10 +74,10 @@ fn size(rng: &mut Xoshiro256PlusPlus) -> usize {
     }
 }
 
-/// al8n/memberlist#90: payloads came cut, or mixed with other bytes. Every one that comes is one
-/// that was sent, to the byte (the checker compares them), and those sent at least once all come.
+/// al8n/memberlist#90: payloads arrived truncated or mixed with other bytes. An invariant compares
+/// every delivered payload with the original, and all at-least-once events must arrive.
 #[test]
-fn ten_thousand_events_of_any_size_come_as_they_were_sent() {
+fn ten_thousand_events_of_any_size_arrive_intact() {
     let mut world = World::new(Options {
         keeping: Keeping::Nothing,
         ..Options::seeded(1)
@@ -117,13 +116,13 @@ fn ten_thousand_events_of_any_size_come_as_they_were_sent() {
     for &node in &nodes {
         assert_eq!(count(&world, node, Delivery::AtLeastOnce), 5000);
         let fleeting = count(&world, node, Delivery::AtMostOnce);
-        assert!(fleeting > 4000, "{fleeting} of 5000 that need not come");
+        assert!(fleeting > 4000, "{fleeting} of 5000 at-most-once events");
     }
     let pulled = world.total(|stats| stats.events.get(EventCount::Pulled));
     println!("10,000 events, {bytes} bytes; {pulled} pulled");
 }
 
-/// Everybody starts within half a second, with tags from the first moment.
+/// All members start within half a second and set their tags at once.
 fn cold_start(seed: u64, count: usize, bytes: usize, bound: f64) {
     let mut world = World::new(Options {
         keeping: Keeping::Nothing,
@@ -147,7 +146,7 @@ fn cold_start(seed: u64, count: usize, bytes: usize, bound: f64) {
         world.run_for(seconds(0.5 / count as f64));
     }
     let started = world.now();
-    // To compare all tables takes long: seldom.
+    // Comparing all tables is slow, so it is done rarely.
     while !are_equal(&world, count) {
         let took = world.now().since(started);
         assert!(
@@ -173,7 +172,7 @@ fn are_equal(world: &World, count: usize) -> bool {
 /// first messages. This uses 500 members with medium tags and a few with maximum ones, since 500 of
 /// those would need 16 GB.
 #[test]
-fn a_cold_start_of_all_with_large_tags_makes_one_cluster() {
+fn a_cold_start_with_large_tags_forms_one_cluster() {
     cold_start(1, 500, 600, 10.0);
     cold_start(2, 16, METADATA_BYTES_MAX, 30.0);
 }

@@ -28,7 +28,7 @@ fn an_idle_cluster_costs_little() {
     }
 }
 
-/// How many messages of these kinds all nodes have sent so far.
+/// The total number of messages of these kinds sent so far.
 fn sent_of(world: &World, kinds: &[MessageKind]) -> u64 {
     let of = |kind| (Direction::Sent, kind, Transport::Datagram);
     world.total(|stats| kinds.iter().map(|&kind| stats.messages.get(of(kind))).sum())
@@ -48,11 +48,11 @@ fn paused_members_get_few_indirect_probes() {
     }
     let length = world.now().since(began).as_secs_f64();
     let questions = (sent_of(&world, &QUESTIONS) - before) as f64 / length / nodes.len() as f64;
-    println!("10 of 60 stand still: {questions:.1} questions per node and second");
+    println!("10 of 60 paused: {questions:.1} requests per node and second");
     assert!(questions < 35.0, "{questions}");
 }
 
-/// The news of a mass death, in messages per member, when `window` lies between two pushes.
+/// The messages per member that a mass failure causes, with `window` between pushes.
 fn news_of_a_mass_death(window: Duration) -> f64 {
     let mut world = World::new(Options {
         config: Config {

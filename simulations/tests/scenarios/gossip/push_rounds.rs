@@ -25,16 +25,22 @@ fn world(seed: u64, count: usize, config: Config, link: Link) -> (World, Vec<Pro
     (world, nodes)
 }
 
-/// How long until all who are up know that `nodes[subject]` has refuted an accusation.
+/// The time until all running members have a refutation by `nodes[subject]`.
 fn change(world: &mut World, nodes: &[ProcessId], subject: usize, bound: Duration) -> Duration {
     let accuser = nodes[(subject + 1) % nodes.len()];
-    let watch = world.accuse(accuser, nodes[subject]).expect("it is listed");
+    let watch = world
+        .accuse(accuser, nodes[subject])
+        .expect("the member is listed");
     let known = world.run_until(bound, |world| world.known_after(watch).is_some());
     known.unwrap_or_else(|| panic!("a change of {subject} is not known after {bound:?}"))
 }
 
 fn worst(lengths: &[Duration]) -> Duration {
-    lengths.iter().copied().max().expect("not empty")
+    lengths
+        .iter()
+        .copied()
+        .max()
+        .expect("the list is not empty")
 }
 
 fn median(lengths: &mut [Duration]) -> Duration {
@@ -44,10 +50,10 @@ fn median(lengths: &mut [Duration]) -> Duration {
 
 const MS: Duration = Duration::from_millis(1);
 
-/// A first round too thin for the size leaves somebody out at most changes, until the second one
-/// 120 ms later: it is the median that suffers, not the tail.
+/// With too small a fanout, most changes miss a member until the second round 120 ms later. That
+/// raises the median rather than the tail.
 #[test]
-fn in_a_large_lossy_cluster_the_first_round_reaches_all_at_most_changes() {
+fn the_first_round_usually_reaches_all_of_a_large_lossy_cluster() {
     let trial = Trial {
         nodes: 2500,
         loss: 0.1,
@@ -63,10 +69,10 @@ fn in_a_large_lossy_cluster_the_first_round_reaches_all_at_most_changes() {
     assert!(times[4] < 50.0, "{times:?}");
 }
 
-/// Random peers alone leave somebody out by chance: 125 of 2,000 changes took more than a second
-/// with eight copies at this size.
+/// Random peers alone miss members by chance: with eight copies at this size, 125 of 2,000 changes
+/// took more than a second.
 #[test]
-fn nobody_is_left_out_by_chance() {
+fn no_member_is_missed_by_chance() {
     let trial = Trial {
         nodes: 1000,
         loss: 0.1,
@@ -82,7 +88,7 @@ fn nobody_is_left_out_by_chance() {
     assert!(worst < 1000.0, "{worst} ms");
 }
 
-/// Peers on the ring alone need as many hops as there are members between them.
+/// Forwarding only to ring neighbours would need a linear number of hops.
 #[test]
 fn a_change_takes_no_more_hops_than_a_binary_tree() {
     let hop = 20 * MS;
@@ -99,12 +105,12 @@ fn a_change_takes_no_more_hops_than_a_binary_tree() {
         ..Config::lan()
     };
     let (mut world, nodes) = world(13, 1000, config.clone(), link);
-    // The push waits for its delay at each hop, and half a window at most.
+    // Each hop adds the push delay and at most half a window.
     let most = (hop + config.push_delay + config.push_window) * 1000_usize.ilog2();
     for subject in [1, 400, 800] {
         let length = change(&mut world, &nodes, subject, seconds(5.0));
         println!("hops of 20 ms, N = 1000: {length:?}");
-        assert!(length <= most, "{length:?} for more than {most:?}");
+        assert!(length <= most, "{length:?} exceeds {most:?}");
         world.run_for(seconds(1.0));
     }
 }
@@ -112,7 +118,7 @@ fn a_change_takes_no_more_hops_than_a_binary_tree() {
 /// Duplicates do not prove that others have the update. Stopping early would miss members behind
 /// bad links.
 #[test]
-fn a_tenth_of_all_links_cut_delays_no_change_by_a_second() {
+fn cutting_a_tenth_of_the_links_delays_changes_by_under_a_second() {
     let (mut world, nodes) = world(14, 60, Config::lan(), Link::LAN);
     let mut rng = rumord_sim::rng::fork(14, rumord_sim::rng::Consumer::Scenario);
     for &from in &nodes {
@@ -133,9 +139,10 @@ fn a_tenth_of_all_links_cut_delays_no_change_by_a_second() {
     );
 }
 
-/// A flood of 3 ms meets a stalled host with all its copies; later rounds find it awake.
+/// A short outage can lose every copy of the first round, which lasts 3 ms. Later rounds repair
+/// that.
 #[test]
-fn a_member_that_was_deaf_for_a_tenth_of_a_second_knows_with_the_next_round() {
+fn the_next_round_reaches_a_member_after_a_short_outage() {
     let config = Config::lan();
     let (mut world, nodes) = world(15, 200, config.clone(), Link::LAN);
     let mut later = 0;
@@ -143,18 +150,22 @@ fn a_member_that_was_deaf_for_a_tenth_of_a_second_knows_with_the_next_round() {
         let deaf = nodes[subject + 100];
         let rule = world.deafen(deaf, Carried::Everything);
         let watch = world.accuse(nodes[subject + 1], nodes[subject]);
-        let watch = watch.expect("it is listed");
+        let watch = watch.unwrap();
         world.run_for(100 * MS);
-        assert_eq!(world.known_after(watch), None, "it was deaf");
+        assert_eq!(
+            world.known_after(watch),
+            None,
+            "the member must miss the first round"
+        );
         world.lift(rule);
-        // Its round, a window, and the way.
+        // The bound covers the round's delay, one window and the latency.
         let known = world.run_until(config.push_gap + 20 * MS, |world| {
             world.known_after(watch).is_some()
         });
         later += usize::from(known.is_none());
         world
             .run_until(seconds(1.0), |world| world.known_after(watch).is_some())
-            .expect("a ping at the latest");
+            .expect("the next ping must deliver the change");
         world.run_for(seconds(0.7));
     }
     assert_eq!(later, 0, "of 30 changes");
@@ -162,13 +173,13 @@ fn a_member_that_was_deaf_for_a_tenth_of_a_second_knows_with_the_next_round() {
 
 /// In every tenth of a second another 3 % of the hosts receive nothing.
 #[test]
-fn stalls_all_over_the_cluster_do_not_keep_a_change_for_a_second() {
+fn scattered_outages_delay_changes_by_under_a_second() {
     let (mut world, nodes) = world(16, 300, Config::lan(), Link::LAN);
     let mut rng = rumord_sim::rng::fork(16, rumord_sim::rng::Consumer::Scenario);
     let mut lengths = Vec::new();
     for subject in 0..50 {
         let watch = world.accuse(nodes[subject + 1], nodes[subject]);
-        let watch = watch.expect("it is listed");
+        let watch = watch.unwrap();
         for _ in 0..20 {
             let deaf = sample(&mut rng, nodes.len(), 9);
             let rules: Vec<_> = deaf
@@ -194,7 +205,7 @@ fn stalls_all_over_the_cluster_do_not_keep_a_change_for_a_second() {
 /// A differing fingerprint triggers repair. Waiting for the periodic sync would take 38 s at this
 /// size and loss.
 #[test]
-fn under_heavy_loss_what_was_missed_is_found_by_fingerprint() {
+fn fingerprints_repair_missed_changes_under_heavy_loss() {
     let trial = Trial {
         nodes: 100,
         loss: 0.3,
@@ -210,9 +221,9 @@ fn under_heavy_loss_what_was_missed_is_found_by_fingerprint() {
     assert!(worst < 4000.0, "{worst} ms");
 }
 
-/// Copies sent to dead members that nobody has missed yet are lost, and must not be all there are.
+/// Copies sent to members that crashed unnoticed are lost, so enough others must remain.
 #[test]
-fn a_quarter_dead_and_not_yet_found_does_not_keep_a_change_from_the_rest() {
+fn changes_spread_despite_undetected_crashes_of_a_quarter() {
     let (mut world, nodes) = world(18, 200, Config::lan(), Link::LAN);
     for &victim in nodes.iter().skip(3).step_by(4) {
         world.crash(victim);
@@ -225,10 +236,10 @@ fn a_quarter_dead_and_not_yet_found_does_not_keep_a_change_from_the_rest() {
     assert!(median(&mut lengths) < 200 * MS, "{lengths:?}");
 }
 
-/// What does not fit one datagram waits for the next window: over long links a wide one makes a
-/// batch take longer at each hop than the way itself.
+/// Updates that exceed a datagram wait for the next window. A long window would add more delay per
+/// hop than the link does.
 #[test]
-fn a_batch_over_long_links_is_through_within_seconds() {
+fn a_batch_crosses_slow_links_within_seconds() {
     let (mut world, nodes) = world(19, 300, Config::wan(), Link::WAN);
     let watches: Vec<_> = (0..200)
         .filter_map(|subject| world.accuse(nodes[subject + 1], nodes[subject]))

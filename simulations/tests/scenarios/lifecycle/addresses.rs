@@ -1,4 +1,4 @@
-//! An address passes from one member of a cluster to another.
+//! Address reuse within a cluster.
 
 use std::net::SocketAddr;
 
@@ -8,10 +8,10 @@ use rumord_sim::{ProcessId, Start, World};
 
 use crate::support::{other_deaths, seconds, settled};
 
-/// hashicorp/serf#116, scalecube/scalecube-cluster#132: a process was started under another name
-/// where one had ended, and the former one stayed listed, although its address was another's.
+/// hashicorp/serf#116, scalecube/scalecube-cluster#132: a stopped member stayed listed after a
+/// process with another name had taken its address.
 #[test]
-fn the_former_owner_of_an_address_is_no_ghost() {
+fn the_former_owner_of_an_address_is_declared_dead() {
     for (seed, count) in [(1, 3), (2, 5), (3, 20)] {
         for absence in [0.1, 2.0] {
             let (mut world, nodes) = settled(seed, count);
@@ -48,7 +48,7 @@ fn the_former_owner_of_an_address_is_no_ghost() {
 /// moby/moby PR#53688: late gossip about an address's former owner evicted the current one. A probe
 /// must decide, whatever arrived first.
 #[test]
-fn late_gossip_about_the_former_owner_evicts_nobody() {
+fn late_gossip_about_the_former_owner_evicts_no_member() {
     use rumord_sim::{Carried, Effect, Hosts, Rule};
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
@@ -96,7 +96,7 @@ fn move_to(world: &mut World, old: ProcessId, address: SocketAddr) -> ProcessId 
         ..Start::named(earlier.name.as_str())
     };
     let contact = world.up().find(|process| process.name != start.name);
-    let join = [contact.expect("others run").address];
+    let join = [contact.expect("another member is running").address];
     world.start(start.joining(join))
 }
 
@@ -113,8 +113,7 @@ fn assert_whole(world: &mut World, what: &str, since: Instant) {
     assert_eq!(other_deaths(world, since, &[]), [""; 0], "{what}");
 }
 
-/// Two members come back, each at the address of the other: pings for one reach the other one, and
-/// neither may answer for the other.
+/// Two members restart at each other's addresses. Neither may ack pings meant for the other.
 #[test]
 fn two_members_swap_their_addresses() {
     for seed in 1..=5 {
@@ -132,10 +131,10 @@ fn two_members_swap_their_addresses() {
     }
 }
 
-/// hashicorp/consul#733, #4879: a node that came back at another address was refused, for as long
-/// as anybody told of its old one.
+/// hashicorp/consul#733, #4879: a node that restarted at another address was refused while its old
+/// address was still gossiped.
 #[test]
-fn a_member_comes_back_at_another_address() {
+fn a_member_restarts_at_another_address() {
     for seed in 1..=5 {
         for absence in [0.0, 2.0] {
             let (mut world, nodes) = settled(seed, 5);
@@ -148,9 +147,9 @@ fn a_member_comes_back_at_another_address() {
     }
 }
 
-/// The address that it had belongs to a newcomer by then, which is asked for it meanwhile.
+/// A new member has taken the old address and receives the probes sent to it.
 #[test]
-fn a_member_comes_back_elsewhere_because_its_address_is_taken() {
+fn a_member_restarts_elsewhere_after_its_address_is_reused() {
     for seed in 1..=5 {
         for absence in [0.2, 2.0] {
             let (mut world, nodes) = settled(seed, 5);

@@ -10,7 +10,7 @@ use rumord_sim::{ProcessId, Start, World};
 
 use crate::support::{deaths, other_deaths, seconds, settled};
 
-/// The addresses in the conflicts that `id` has reported, with when.
+/// The times and addresses of the conflicts that `id` has reported.
 fn conflicts(
     world: &World,
     id: ProcessId,
@@ -50,7 +50,7 @@ fn assert_both_report(world: &World, one: ProcessId, other: ProcessId) {
     }
 }
 
-/// A process with the identity of `original`, elsewhere, that joins through `through`.
+/// Starts a process with the identity of `original` at another address, joining via `through`.
 fn copy(world: &mut World, original: ProcessId, later: u64, through: ProcessId) -> ProcessId {
     let identity = world.process(original);
     let generation = identity.node.state().generation.0 + later;
@@ -63,7 +63,7 @@ fn copy(world: &mut World, original: ProcessId, later: u64, through: ProcessId) 
     world.start(start.joining(join))
 }
 
-/// Where everybody but `except` says that the member of `subject` is reached.
+/// The addresses that all members but `except` list for `subject`.
 fn places(world: &World, subject: ProcessId, except: &[ProcessId]) -> Vec<Option<SocketAddr>> {
     let name = &world.process(subject).name;
     let others = world.up().filter(|process| !except.contains(&process.id));
@@ -79,14 +79,14 @@ fn incarnation(world: &World, observer: ProcessId, subject: ProcessId) -> Incarn
         .process(observer)
         .node
         .record_of(&world.process(subject).name);
-    record.expect("listed").standing.incarnation
+    record.expect("the member is listed").standing.incarnation
 }
 
 /// docker-archive/classicswarm#1114, weaveworks/weave#2767: two machines with one identity crashed
-/// their manager, or took the name from each other for ever. The copy was started later, so it
-/// looks like a restart; the original falls silent, and comes back when the copy has gone.
+/// their manager, or fought over the name indefinitely. A later copy looks like a restart, so the
+/// original goes silent and returns once the copy has stopped.
 #[test]
-fn the_original_of_a_later_copy_falls_silent_until_that_has_gone() {
+fn the_original_stays_silent_while_a_later_copy_runs() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let (original, since) = (nodes[2], world.now());
@@ -98,12 +98,12 @@ fn the_original_of_a_later_copy_falls_silent_until_that_has_gone() {
         );
         world.run_for(seconds(1.0));
         assert_both_report(&world, original, clone);
-        let rival = world.process(original).node.rival().expect("known");
+        let rival = world.process(original).node.rival().unwrap();
         assert!(rival.prevails, "seed {seed}");
         let generation = world.process(clone).node.state().generation;
         let sent = world.process(original).node.stats().messages.clone();
         world.run_for(seconds(600.0));
-        // No numbers were raised, nobody was harmed, and the silent one has only asked to return.
+        // No generation race or death occurred, and the silent node has only tried to rejoin.
         assert_eq!(world.process(clone).node.state().generation, generation);
         assert!(incarnation(&world, nodes[0], clone).0 <= 1, "seed {seed}");
         assert!(
@@ -139,9 +139,9 @@ fn the_original_of_a_later_copy_falls_silent_until_that_has_gone() {
     }
 }
 
-/// The same generation, too: only the address tells the two apart. The copy is not admitted.
+/// A copy with the same generation differs only in its address, and is not admitted.
 #[test]
-fn a_copy_of_the_same_generation_is_refused_and_both_say_so() {
+fn a_copy_of_the_same_generation_is_refused_and_both_report_it() {
     for seed in 1..=5 {
         for through in [0, 2] {
             let (mut world, nodes) = settled(seed, 6);
@@ -172,10 +172,10 @@ fn a_copy_of_the_same_generation_is_refused_and_both_say_so() {
     }
 }
 
-/// Both start at the same moment and are admitted by two members that have not heard of the other
-/// one: all agree on one of them, whichever, and the other one is silent.
+/// Two members each admit one of two simultaneous copies. The cluster settles on either, and the
+/// other goes silent.
 #[test]
-fn of_two_copies_admitted_at_once_one_falls_silent() {
+fn one_of_two_simultaneous_copies_goes_silent() {
     for seed in 1..=20 {
         let (mut world, nodes) = settled(seed, 6);
         let since = world.now();
@@ -206,9 +206,9 @@ fn of_two_copies_admitted_at_once_one_falls_silent() {
     }
 }
 
-/// An operator stops the silent one: that is no leave of the name, which the other one holds.
+/// Stopping the silent node must not announce a leave for the name that its rival holds.
 #[test]
-fn a_silent_node_does_not_leave_with_the_name() {
+fn a_silent_node_announces_no_leave() {
     let (mut world, nodes) = settled(1, 5);
     let since = world.now();
     let clone = copy(&mut world, nodes[2], 1, nodes[0]);
@@ -225,9 +225,9 @@ fn a_silent_node_does_not_leave_with_the_name() {
     assert_eq!(deaths(&world, since), [""; 0]);
 }
 
-/// The other one is renamed or stopped, and the operator does not want to wait.
+/// An explicit join skips the wait after the rival was renamed or stopped.
 #[test]
-fn a_silent_node_comes_back_by_a_join_when_the_name_is_free() {
+fn a_silent_node_rejoins_on_request_once_the_name_is_free() {
     let (mut world, nodes) = settled(3, 5);
     let clone = copy(&mut world, nodes[2], 5, nodes[0]);
     let silent = |world: &World| !world.process(nodes[2]).node.state().ready;
@@ -245,7 +245,7 @@ fn a_silent_node_comes_back_by_a_join_when_the_name_is_free() {
 
 /// A second node with a taken name is refused. Both report the conflict with both addresses.
 #[test]
-fn a_stranger_with_a_taken_name_and_its_holder_both_report() {
+fn both_sides_report_a_name_conflict() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         let join = [world.address(nodes[0])];
@@ -258,7 +258,11 @@ fn a_stranger_with_a_taken_name_and_its_holder_both_report() {
         assert!(held.ready && held.rival.is_some_and(|rival| !rival.prevails));
         world.crash(stranger);
         world.run_for(seconds(200.0));
-        assert_eq!(world.process(nodes[2]).node.rival(), None, "long ago");
+        assert_eq!(
+            world.process(nodes[2]).node.rival(),
+            None,
+            "the conflict must have expired"
+        );
         assert!(world.all_alive());
     }
 }

@@ -20,7 +20,7 @@ fn forget(world: &mut World, asked: ProcessId, whom: ProcessId) -> Forgetting {
     world.process(asked).node.forgetting(&name)
 }
 
-/// Whether nobody who is a member lists `whom`.
+/// Whether no member lists `whom`.
 fn is_gone(world: &World, whom: ProcessId) -> bool {
     let name = &world.process(whom).name;
     world
@@ -43,7 +43,7 @@ fn knows(known: usize, alive: usize) -> Forgetting {
 /// grafana/mimir#3340, loki#14847: the page still showed the member when another replica answered,
 /// and a second press of the button was a cryptic error.
 #[test]
-fn a_dead_member_is_forgotten_everywhere_and_every_repeat_says_so() {
+fn forgetting_a_dead_member_is_cluster_wide_and_idempotent() {
     for (seed, count) in [(1, 3), (2, 5), (3, 30)] {
         let (mut world, nodes) = settled(seed, count);
         bury(&mut world, nodes[2]);
@@ -67,9 +67,9 @@ fn a_dead_member_is_forgotten_everywhere_and_every_repeat_says_so() {
     }
 }
 
-/// The progress is what the members themselves have said, also where much is lost.
+/// Progress counts only the members' own acks, also under heavy loss.
 #[test]
-fn the_progress_counts_those_who_acknowledged() {
+fn progress_counts_acknowledgements() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 12);
         bury(&mut world, nodes[4]);
@@ -78,7 +78,7 @@ fn the_progress_counts_those_who_acknowledged() {
         forget(&mut world, nodes[0], nodes[4]);
         world.run_for(seconds(2.5));
         let late = forget(&mut world, nodes[0], nodes[4]);
-        assert_eq!(late, knows(10, 11), "one stands still");
+        assert_eq!(late, knows(10, 11), "one member is paused");
         world.run_for(seconds(3.0));
         assert_eq!(forget(&mut world, nodes[0], nodes[4]), knows(11, 11));
     }
@@ -87,7 +87,7 @@ fn the_progress_counts_those_who_acknowledged() {
 /// redis/redis#1410, valkey-io/valkey#2788, hashicorp/serf#359, #604: a running node that was
 /// removed came back after a minute, or was "leaving" for days on some nodes.
 #[test]
-fn a_running_member_answers_and_stays_and_the_repeat_says_refused() {
+fn forgetting_a_running_member_is_refused_repeatedly() {
     for (seed, count) in [(1, 2), (2, 5), (3, 30)] {
         let (mut world, nodes) = settled(seed, count);
         let since = world.now();
@@ -146,9 +146,9 @@ fn removal_waits_for_the_pause_tolerance() {
     }
 }
 
-/// A node that hears nobody does not remove those that it cannot ask.
+/// A node that receives nothing must not remove members for failing to respond.
 #[test]
-fn a_deaf_node_forgets_nobody() {
+fn a_deaf_node_forgets_no_member() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let rule = world.deafen(nodes[0], rumord_sim::Carried::Everything);
@@ -167,7 +167,7 @@ fn a_deaf_node_forgets_nobody() {
 /// cortexproject/cortex#4461: an entry whose time was ahead of the local clock could not be
 /// removed, and came back from every peer.
 #[test]
-fn a_member_whose_clock_is_ahead_is_forgotten_all_the_same() {
+fn a_member_whose_clock_is_ahead_can_be_forgotten() {
     for (seed, ahead) in [(1, 30), (2, 3600), (3, 80_000)] {
         let (mut world, mut nodes) = settled(seed, 5);
         let start = Start {
@@ -186,9 +186,9 @@ fn a_member_whose_clock_is_ahead_is_forgotten_all_the_same() {
     }
 }
 
-/// hashicorp/serf PR#504: removing a name that does not exist was a success.
+/// hashicorp/serf PR#504: removing an unknown name reported success.
 #[test]
-fn an_unknown_name_and_oneself_are_told_apart_and_change_nothing() {
+fn forgetting_an_unknown_or_the_local_name_changes_nothing() {
     let (mut world, nodes) = settled(1, 3);
     let before = world.process(nodes[0]).node.revision();
     for (text, expected) in [
@@ -196,7 +196,7 @@ fn an_unknown_name_and_oneself_are_told_apart_and_change_nothing() {
         ("n1", Forgetting::Itself),
         ("N1", Forgetting::Itself),
     ] {
-        let name: NodeName = text.parse().expect("valid");
+        let name: NodeName = text.parse().unwrap();
         world.forget(nodes[0], &name);
         assert_eq!(world.process(nodes[0]).node.forgetting(&name), expected);
     }
@@ -226,7 +226,7 @@ fn a_restarted_node_learns_the_tombstone() {
     }
 }
 
-/// valkey-io/valkey PR#4090: a node that was forgotten while it could not hear it was never told.
+/// valkey-io/valkey PR#4090: a node that was forgotten while unreachable was never notified.
 #[test]
 fn a_forgotten_process_goes_silent_and_rejoins_with_a_new_generation() {
     for seed in 1..=10 {
@@ -250,7 +250,7 @@ fn a_forgotten_process_goes_silent_and_rejoins_with_a_new_generation() {
         let quiet = world.process(nodes[3]).node.stats();
         assert_eq!(
             quiet.messages, sent.messages,
-            "seed {seed}: it announces nothing"
+            "seed {seed}: expected no announcement"
         );
         let join = [world.address(nodes[0])];
         world.rejoin(nodes[3], &join);
@@ -303,8 +303,8 @@ fn a_joiner_with_the_forgotten_generation_takes_the_next() {
     }
 }
 
-/// A removal on one side of a partition is one on both when it heals: of a member that is dead on
-/// both, and of one that ran on the other side, which is told.
+/// Covers a member that is dead on both sides, and one that runs on the other side and must be
+/// notified.
 #[test]
 fn a_removal_applies_to_both_sides_of_a_healed_partition() {
     for seed in 1..=10 {
@@ -351,7 +351,10 @@ fn forgotten_members_are_not_contacted() {
     };
     let before = sent_to(&world);
     world.run_for(seconds(60.0));
-    assert!(sent_to(&world) > before, "the dead are contacted");
+    assert!(
+        sent_to(&world) > before,
+        "expected traffic to the dead member"
+    );
     forget(&mut world, nodes[0], nodes[3]);
     world.run_for(seconds(1.0));
     let before = sent_to(&world);

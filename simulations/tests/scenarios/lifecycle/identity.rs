@@ -11,7 +11,7 @@ use rumord_sim::{Carried, Link, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{assert_each_said, deaths, other_deaths, seconds, settled};
 
-/// A process without a past takes the name of `old` at its address.
+/// Starts a process without stored data, with the name and address of `old`.
 fn stranger_at(world: &mut World, old: ProcessId) -> ProcessId {
     let way = Restart {
         generation: GenerationChoice::Clock,
@@ -74,7 +74,7 @@ fn a_name_is_free_as_soon_as_its_holder_has_left() {
     }
 }
 
-/// hashicorp/consul#22245: a machine was built anew after a leave; it joined, failed, and joined.
+/// hashicorp/consul#22245: a machine that was rebuilt after a leave flapped when it joined.
 #[test]
 fn a_host_rebuilt_after_a_leave_joins_once() {
     for seed in 1..=3 {
@@ -95,8 +95,8 @@ fn a_host_rebuilt_after_a_leave_joins_once() {
     }
 }
 
-/// weaveworks/weave#1554, PR#1641: "the old one has gone" and "a new one is here" raced round the
-/// network, and some meshes never settled.
+/// weaveworks/weave#1554, PR#1641: the old instance's removal raced with the new one's arrival, and
+/// some meshes never converged.
 #[test]
 fn rapid_restarts_converge_on_the_last_generation() {
     for seed in 1..=5 {
@@ -134,7 +134,7 @@ fn a_restart_joins_despite_differing_views_and_a_lost_response() {
         let (mut world, nodes) = settled(seed, 6);
         let (victim, since) = (nodes[2], world.now());
         world.crash(victim);
-        // The instant at which the first member has its verdict, and the others have not.
+        // Only the first member has a verdict at this point.
         let differ = |world: &World| {
             let shown = [0, 1, 3, 4, 5].map(|n| world.status(nodes[n], victim));
             shown.contains(&Some(Status::Dead)) && shown.contains(&Some(Status::Suspect))
@@ -148,7 +148,7 @@ fn a_restart_joins_despite_differing_views_and_a_lost_response() {
             ..Start::named("n3")
         };
         let back = world.start(start.joining([world.address(nodes[0])]));
-        // The first answer is lost, and with it all others of a second.
+        // All responses are lost for a second, including the first.
         let mute = world.mute(nodes[0], Carried::Streams);
         world.run_for(seconds(1.0));
         world.lift(mute);
@@ -172,7 +172,7 @@ fn late_gossip_does_not_restore_an_old_generation() {
         .process(nodes[0])
         .node
         .record_of(&world.process(nodes[1]).name);
-    let old = old.expect("listed").clone();
+    let old = old.unwrap().clone();
     let mut last = nodes[1];
     for _ in 0..3 {
         world.crash(last);
@@ -216,7 +216,7 @@ fn late_gossip_does_not_restore_an_old_generation() {
 /// akka/akka-core PR#526, scylladb/scylladb#1714: a member with one heartbeat or none had no
 /// estimate, and its silence was never noticed.
 #[test]
-fn a_member_that_is_never_heard_again_after_it_joined_is_found() {
+fn a_crash_right_after_joining_is_detected() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 5);
         let join = [world.address(nodes[0])];
@@ -229,10 +229,10 @@ fn a_member_that_is_never_heard_again_after_it_joined_is_found() {
     }
 }
 
-/// hashicorp/consul#843, hashicorp/nomad#3837: a node was set up for another cluster and kept its
-/// address and its identity; a peer of the old cluster brought the two together.
+/// hashicorp/consul#843, hashicorp/nomad#3837: a node moved to another cluster with its address and
+/// identity, and an old peer then merged the clusters.
 #[test]
-fn a_node_moved_to_another_cluster_is_no_bridge() {
+fn a_node_moved_to_another_cluster_does_not_merge_them() {
     for seed in 1..=5 {
         let (mut world, blue) = settled(seed, 5);
         let green = |name: &str| Start {

@@ -1,4 +1,4 @@
-//! Nodes come together, in whatever order they start.
+//! Nodes form a cluster in any start order.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use rumord_sim::{Options, ProcessId, Start, World};
 use crate::support::{cluster, seconds, summary};
 
 #[test]
-fn all_join_through_one() {
+fn all_nodes_join_through_one_seed() {
     for count in [3, 20, 100] {
         let times: Vec<Duration> = (1..=5).map(|seed| join_through_one(seed, count)).collect();
         println!("join of {count} through one: {}", summary(times));
@@ -31,7 +31,7 @@ fn join_through_one(seed: u64, count: usize) -> Duration {
 
 /// hashicorp/consul#2868, grafana/agent#4465: every node has the same list, itself included.
 #[test]
-fn three_with_one_list_come_together_in_every_order() {
+fn three_nodes_with_one_seed_list_join_in_every_order() {
     let orders = [
         [0, 1, 2],
         [0, 2, 1],
@@ -69,7 +69,7 @@ fn start_in_order(seed: u64, order: [u16; 3], gap: Duration) {
 }
 
 #[test]
-fn fifty_that_start_at_one_instant_come_together() {
+fn fifty_simultaneous_starts_form_one_cluster() {
     let mut times = Vec::new();
     for seed in 1..=5 {
         let address = |n: u16| SocketAddr::from(([10, 1, 0, 1], 7000 + n));
@@ -87,9 +87,9 @@ fn fifty_that_start_at_one_instant_come_together() {
     println!("50 at one instant with one list: {}", summary(times));
 }
 
-/// Their clocks run apart by a second a day, and nobody minds.
+/// The clocks drift apart by a second per day.
 #[test]
-fn clocks_that_drift_accuse_nobody() {
+fn clock_drift_causes_no_deaths() {
     let (mut world, nodes) = cluster(3, 5);
     for (n, drift_ppm) in [(6, 100_000), (7, -100_000), (8, 12)] {
         let start = Start {

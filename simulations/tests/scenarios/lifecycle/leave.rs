@@ -22,7 +22,7 @@ fn completed(world: &World, id: ProcessId) -> Option<(usize, usize)> {
     })
 }
 
-/// `node` leaves; how long until all know, and until it says so itself.
+/// Makes `node` leave. Returns the times until all members know, and until it reports completion.
 fn leave(world: &mut World, node: ProcessId, bound: Duration) -> (Duration, Duration) {
     let others = world.up().count() - 1;
     let start = world.now();
@@ -91,9 +91,9 @@ fn a_member_that_left_rejoins_once() {
     }
 }
 
-/// All leave one after the other: the last one has nobody to tell.
+/// Members leave in turn, so the last has no peer to notify.
 #[test]
-fn the_last_one_leaves_too() {
+fn the_last_member_can_leave() {
     let (mut world, nodes) = settled(1, 4);
     for &node in &nodes {
         leave(&mut world, node, seconds(0.5));
@@ -103,8 +103,8 @@ fn the_last_one_leaves_too() {
     assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0]);
 }
 
-/// hashicorp/consul#3706, pathosDev/actor-ts#1189: a member that was failed on some when it left
-/// stayed failed there, and left elsewhere.
+/// hashicorp/consul#3706, pathosDev/actor-ts#1189: a member that left stayed failed on the nodes
+/// that had already marked it so.
 #[test]
 fn a_leave_overrides_a_dead_verdict() {
     for seed in 1..=5 {
@@ -114,7 +114,7 @@ fn a_leave_overrides_a_dead_verdict() {
         assert!(buried.is_some(), "seed {seed}");
         world.set_usual_link(Link::LAN.losing(0.3));
         world.resume(nodes[4]);
-        // It leaves before it can have heard what is said of it.
+        // The member leaves before the verdict can reach it.
         world.leave(nodes[4], seconds(5.0));
         let known = world.run_until(seconds(3.0), |world| {
             world.everyone_sees(nodes[4], Status::Left)
@@ -127,10 +127,10 @@ fn a_leave_overrides_a_dead_verdict() {
     }
 }
 
-/// hashicorp/consul#8435, hashicorp/serf#638: the leave waited behind everything else that was to
-/// be told, ran out of time, and the node never ended.
+/// hashicorp/consul#8435, hashicorp/serf#638: a leave timed out behind other gossip, and the node
+/// never exited.
 #[test]
-fn a_leave_goes_before_a_full_queue_and_a_second_one_changes_nothing() {
+fn a_leave_overtakes_a_full_queue_and_is_idempotent() {
     let mut world = World::new(Options {
         keeping: Keeping::Events,
         checking: Checking::Nothing,
@@ -141,7 +141,7 @@ fn a_leave_goes_before_a_full_queue_and_a_second_one_changes_nothing() {
     for subject in 10..390 {
         world.accuse(nodes[subject + 1], nodes[subject]);
     }
-    // Long enough for the first to be under way, and most to wait.
+    // The first updates are now in flight, and most are still queued.
     world.run_for(Duration::from_millis(1));
     assert!(world.process(nodes[0]).node.state().queued_updates > 0);
     let start = world.now();
@@ -170,7 +170,11 @@ fn a_leave_during_a_join_is_announced() {
             world.status(nodes[0], late) == Some(Status::Alive)
         });
         assert!(admitted.is_some(), "seed {seed}");
-        assert_eq!(world.status(late, nodes[0]), None, "it has not heard of it");
+        assert_eq!(
+            world.status(late, nodes[0]),
+            None,
+            "the join response must still be pending"
+        );
         world.leave(late, seconds(5.0));
         let done = world.run_until(seconds(1.0), |world| completed(world, late).is_some());
         assert!(done.is_some(), "seed {seed}");

@@ -9,7 +9,7 @@ use crate::support::{deaths, seconds, settled};
 
 const RETENTION: f64 = 120.0;
 
-/// A cluster that lists its dead for a short time only.
+/// A cluster with a short retention of dead members.
 fn forgetful(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     let config = Config {
         dead_retention: seconds(RETENTION),
@@ -31,7 +31,7 @@ fn stored(world: &World, id: ProcessId) -> Vec<Remembered> {
     remembered.filter(|member| member.stored).collect()
 }
 
-/// How many members `id` lists.
+/// The number of members that `id` lists.
 fn listed(world: &World, id: ProcessId) -> usize {
     world.process(id).node.records().count()
 }
@@ -45,7 +45,11 @@ fn a_restarted_node_reports_convergence_only_after_finding_peers_or_giving_up() 
         (node.state().returning, node.has_converged())
     };
     let (world, nodes) = settled(1, 1);
-    assert_eq!(state(&world, nodes[0]), (false, true), "it never had any");
+    assert_eq!(
+        state(&world, nodes[0]),
+        (false, true),
+        "a node without cached peers converges alone"
+    );
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 3);
         world.crash(nodes[0]);
@@ -85,7 +89,7 @@ fn cached_peers_are_listed_until_seen_or_expired() {
             assert_eq!(shown.len(), 1, "seed {seed}: {shown:?}");
             assert_eq!(shown[0].name.as_str(), "n3");
             assert!(shown[0].silence >= seconds(5.0), "{shown:?}");
-            assert_eq!(listed(&world, node), 2, "shown, and not told");
+            assert_eq!(listed(&world, node), 2, "cached peers must not be gossiped");
         }
         assert_eq!(deaths(&world, since), [""; 0], "seed {seed}");
         let [one, other] = [back[0], back[1]].map(|id| world.process(id).node.fingerprint());
@@ -93,21 +97,29 @@ fn cached_peers_are_listed_until_seen_or_expired() {
         match seed {
             1 => {
                 world.run_for(seconds(RETENTION));
-                assert_eq!(stored(&world, back[0]), [], "its time is over");
+                assert_eq!(
+                    stored(&world, back[0]),
+                    [],
+                    "the cache entry must have expired"
+                );
             }
             _ => {
                 world.restart_through(nodes[2], Restart::default(), Vec::new());
                 let together = world.run_until(seconds(20.0), World::all_alive);
                 assert!(together.is_some(), "seed {seed}: {:?}", world.matrix());
                 world.run_for(seconds(2.0));
-                assert_eq!(stored(&world, back[0]), [], "it was heard of");
+                assert_eq!(
+                    stored(&world, back[0]),
+                    [],
+                    "a peer that was seen must leave the cache"
+                );
             }
         }
     }
 }
 
-/// hashicorp/serf#333, hashicorp/consul#1271: only those were remembered that were alive at the
-/// end, so after an outage of one after the other the last one knew nobody.
+/// hashicorp/serf#333, hashicorp/consul#1271: only alive peers were cached, so the last member to
+/// fail knew no peers after its restart.
 #[test]
 fn members_that_failed_in_turn_find_each_other() {
     for seed in 1..=4 {
@@ -125,10 +137,10 @@ fn members_that_failed_in_turn_find_each_other() {
     }
 }
 
-/// rqlite/rqlite#1293: with all addresses changed one stayed out. A node's own address comes from
-/// its settings, and the join addresses go before what is remembered.
+/// rqlite/rqlite#1293: one node failed to rejoin after all addresses had changed. Settings and join
+/// addresses take precedence over cached addresses.
 #[test]
-fn with_new_addresses_the_join_addresses_lead_back() {
+fn members_with_new_addresses_rejoin_through_seeds() {
     let way = Restart {
         address: AddressChoice::Fresh,
         ..Restart::default()
@@ -149,7 +161,7 @@ fn with_new_addresses_the_join_addresses_lead_back() {
     }
 }
 
-/// A node at a new address, whose join addresses are gone and whom nobody knows there.
+/// The node's seeds are down, and no peer knows its new address.
 #[test]
 fn a_moved_node_rejoins_through_cached_peers() {
     for seed in 1..=4 {
@@ -168,10 +180,9 @@ fn a_moved_node_rejoins_through_cached_peers() {
     }
 }
 
-/// akka/akka-core#25361: two islands stayed apart for good, because neither side listed anybody of
-/// the other any more.
+/// akka/akka-core#25361: two islands never merged, because each had dropped the other's members.
 #[test]
-fn islands_that_have_forgotten_each_other_become_one_cluster() {
+fn islands_merge_after_their_records_of_each_other_expire() {
     for seed in 1..=4 {
         let (mut world, nodes) = forgetful(seed, 6);
         let rules = world.partition(&nodes[..3]);
@@ -189,7 +200,7 @@ fn islands_that_have_forgotten_each_other_become_one_cluster() {
     }
 }
 
-/// The same where one side was restarted meanwhile, with its data directories.
+/// One side also restarts with its data directories.
 #[test]
 fn islands_remember_each_other_across_restarts() {
     let (mut world, nodes) = forgetful(1, 6);
@@ -205,7 +216,7 @@ fn islands_remember_each_other_across_restarts() {
     assert!(together.is_some(), "{:?}", world.matrix());
 }
 
-/// A member that left, and one without a data directory, leave nothing to be looked for.
+/// A member that left is not cached, and a node without a data directory has no cache.
 #[test]
 fn left_members_and_diskless_nodes_leave_no_cache() {
     let (mut world, nodes) = forgetful(1, 4);
@@ -226,10 +237,10 @@ fn left_members_and_diskless_nodes_leave_no_cache() {
     };
     let fresh = world.restart_through(nodes[1], way, Vec::new());
     assert_eq!(stored(&world, fresh), []);
-    // The first finds it where the second was.
+    // The first member finds it at the second's old address.
     let together = world.run_until(seconds(20.0), World::all_alive);
     assert!(together.is_some(), "{:?}", world.matrix());
     assert_eq!(world.status(kept, fresh), Some(Status::Alive));
     let ups = world.news_of(fresh, EventKind::MemberUp, since).count();
-    assert_eq!(ups, 1, "it was heard of, not restarted");
+    assert_eq!(ups, 1, "expected one up event and no restart");
 }

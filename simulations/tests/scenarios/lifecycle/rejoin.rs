@@ -1,4 +1,4 @@
-//! Nodes that come back again and again, with too low numbers, or not at all.
+//! Repeated restarts, outdated generations and permanent departures.
 
 use rumord::member::{Generation, Status};
 use rumord::protocol::EventKind;
@@ -8,8 +8,8 @@ use rumord_sim::{Options, Restart, World};
 
 use crate::support::{assert_each_said, other_deaths, seconds, settled};
 
-/// caio/foca#25: a node came back with a number not above the one declared dead, and two nodes told
-/// each other "you are down" for ever. It is told once, takes the next, and is back.
+/// caio/foca#25: a node returned with an identity that was declared dead, and two nodes declared
+/// each other down indefinitely. Here it is notified once and takes the next generation.
 #[test]
 fn a_generation_that_was_declared_dead_is_superseded_once() {
     for (seed, below) in (1..).zip([0, 1, 50]) {
@@ -57,7 +57,7 @@ fn left_members_are_not_contacted() {
         world.trace().lines().filter(to).count()
     };
     let before = sent_to(&world);
-    assert!(before > 0, "it was a member");
+    assert!(before > 0, "expected traffic before the leave");
     world.run_for(seconds(600.0));
     assert_eq!(sent_to(&world), before);
 }
@@ -84,10 +84,10 @@ fn many_generations_of_one_name_are_one_member() {
     }
 }
 
-/// akka/akka-core#29983, #25361: the first seed came back, heard nobody within its short timeout,
-/// and made a cluster of its own.
+/// akka/akka-core#29983, #25361: the first seed restarted, reached no peer within its timeout, and
+/// formed its own cluster.
 #[test]
-fn a_seed_that_hears_nobody_at_first_makes_no_cluster_of_its_own() {
+fn an_initially_isolated_seed_forms_no_separate_cluster() {
     for seed in 1..=4 {
         let (mut world, nodes) = settled(seed, 5);
         let since = world.now();

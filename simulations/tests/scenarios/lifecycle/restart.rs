@@ -13,7 +13,7 @@ use crate::support::{assert_each_said, deaths, other_deaths, seconds, settled, s
 /// The time limit for all members to see the new generation.
 const SEEN_LATEST: Duration = Duration::from_secs(2);
 
-/// Every way in which a node may come back.
+/// All kinds of restart.
 fn ways() -> Vec<Restart> {
     let mut ways = Vec::new();
     for node_id in [NodeIdChoice::Kept, NodeIdChoice::Fresh] {
@@ -44,7 +44,7 @@ fn come_back(world: &mut World, victim: ProcessId, way: Restart) -> (ProcessId, 
 }
 
 #[test]
-fn a_restart_over_the_living_is_one_event() {
+fn restarting_an_alive_member_emits_one_event() {
     for count in [2, 3, 10] {
         let mut times = Vec::new();
         for (seed, way) in (1..).zip(ways()) {
@@ -67,7 +67,7 @@ fn a_restart_over_the_living_is_one_event() {
 /// Without a data directory, two starts in one second share a generation and differ only in node
 /// id.
 #[test]
-fn two_starts_within_a_second_end_in_the_second() {
+fn the_later_of_two_starts_within_a_second_wins() {
     for address in [AddressChoice::Kept, AddressChoice::Fresh] {
         for seed in 1..=20 {
             let (mut world, nodes) = settled(seed, 5);
@@ -91,7 +91,7 @@ fn two_starts_within_a_second_end_in_the_second() {
 }
 
 #[test]
-fn a_restart_over_the_dead_is_one_return() {
+fn restarting_a_dead_member_emits_one_event() {
     let mut times = Vec::new();
     for (seed, way) in (1..).zip(ways()) {
         let (mut world, nodes) = settled(seed, 6);
@@ -115,9 +115,9 @@ fn a_restart_over_the_dead_is_one_return() {
     println!("restart over the dead, N = 6: {}", summary(times));
 }
 
-/// It comes back while the others still suspect it.
+/// The member restarts while it is suspect.
 #[test]
-fn a_restart_over_the_suspected_is_one_event() {
+fn restarting_a_suspect_member_emits_one_event() {
     for (seed, way) in (1..).zip(ways()) {
         let (mut world, nodes) = settled(seed, 6);
         let since = world.now();
@@ -170,7 +170,7 @@ fn assert_name_is_kept(seed: u64, stall: Duration) {
 }
 
 #[test]
-fn a_name_that_is_taken_is_refused_and_its_holder_untouched() {
+fn a_duplicate_name_is_refused_without_affecting_its_holder() {
     for seed in 1..=10 {
         assert_name_is_kept(seed, Duration::from_millis(1));
     }
@@ -222,20 +222,21 @@ fn a_node_whose_clock_is_behind_may_serve_joins_before_it_is_admitted() {
         world.run_for(seconds(0.5));
         world.lift(deaf);
         let served = world.run_until(seconds(9.0), |world| world.process(back).node.state().ready);
-        assert!(served.is_some(), "seed {seed}: nobody asked it");
+        assert!(served.is_some(), "seed {seed}: the node served no join");
         let seen = world.run_until(seconds(30.0), |world| world.everyone_sees_life(back));
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());
     }
 }
 
-/// All but one come back, at their addresses, and know nothing of the one: it has to find them.
+/// All members but one restart at their addresses without knowing the survivor, which must contact
+/// them.
 #[test]
-fn the_last_survivor_finds_those_that_came_back() {
+fn the_last_survivor_finds_restarted_members() {
     for (seed, absence) in (1..).zip([0.1, 1.0, 4.0, 12.0, 40.0]) {
         for count in [2, 3, 6, 10] {
             let (mut world, nodes) = settled(seed, count);
             let address = world.address(nodes[0]);
-            let (survivor, others) = nodes.split_last().expect("there are some");
+            let (survivor, others) = nodes.split_last().unwrap();
             others.iter().for_each(|&node| world.crash(node));
             world.run_for(seconds(absence));
             for &node in others {
@@ -257,7 +258,7 @@ fn the_last_survivor_finds_those_that_came_back() {
 /// A partitioned member holds an expired tombstone, misses the name's next generation, and learns
 /// only of its death. It must list that death like all others.
 #[test]
-fn a_later_death_than_one_forgotten_is_listed_everywhere() {
+fn a_death_after_an_expired_tombstone_is_listed_everywhere() {
     for seed in 1..=3 {
         let mut options = Options::seeded(seed);
         options.config.dead_retention = seconds(120.0);

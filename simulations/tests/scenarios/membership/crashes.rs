@@ -11,7 +11,7 @@ use rumord_sim::{Carried, Options, ProcessId, Restart, Start, World};
 
 use crate::support::{other_deaths, seconds, settled, summary, views};
 
-/// All know this much after the first verdict.
+/// The bound on the time from the first verdict until all members have it.
 const KNOWN_LATEST: Duration = Duration::from_secs(1);
 
 /// A schedule's bound on the verdict delay beyond the pause tolerance.
@@ -27,7 +27,7 @@ const SLOTS: Promise = Promise {
     mean: Duration::from_millis(900),
     latest: Duration::from_millis(1500),
 };
-/// Each member is probed once a period in the mean, at random: one in 3,000 waits for eight.
+/// Probes are random, once per period on average, so one member in 3,000 waits for eight periods.
 const ROUND_ROBIN: Promise = Promise {
     schedule: Schedule::RoundRobin,
     mean: Duration::from_millis(1500),
@@ -35,7 +35,7 @@ const ROUND_ROBIN: Promise = Promise {
 };
 
 #[test]
-fn a_crash_is_found_in_clusters_of_every_size() {
+fn a_crash_is_detected_in_clusters_of_every_size() {
     for promise in [SLOTS, ROUND_ROBIN] {
         for (count, seeds) in [(2, 40), (3, 40), (5, 40), (20, 20), (128, 6)] {
             find_crashes(&promise, count, seeds);
@@ -102,7 +102,7 @@ fn crash_one(promise: &Promise, seed: u64, count: usize, found: &mut Found) {
 
 /// Probes missed by a crash-looping member must not raise the estimate of packet loss.
 #[test]
-fn the_tenth_crash_of_a_member_is_found_as_soon_as_the_first() {
+fn the_tenth_crash_of_a_member_is_detected_as_quickly_as_the_first() {
     for count in [3, 20] {
         let (mut world, nodes) = settled(1, count);
         let mut victim = nodes[1];
@@ -138,11 +138,14 @@ fn a_crash_soon_after_a_restart_is_detected_on_time() {
         let found = world.run_until(latest, |world| {
             first(world, back, EventKind::MemberDead, crashed).is_some()
         });
-        assert!(found.is_some(), "seed {seed}: not found within {latest:?}");
+        assert!(
+            found.is_some(),
+            "seed {seed}: not detected within {latest:?}"
+        );
     }
 }
 
-/// It had joined, and died before it had answered a single ping: nobody has any experience of it.
+/// The member crashes before its first ack, so no observer has samples for it.
 #[test]
 fn a_member_that_never_answered_is_declared_dead() {
     for count in [2, 3, 4, 20] {
@@ -170,10 +173,10 @@ fn first(world: &World, subject: ProcessId, kind: EventKind, since: Instant) -> 
         .min()
 }
 
-/// Four newcomers crash when only one of them has ever answered the first member: that one, too, is
-/// found dead, and not waited for because nobody beside it has answered.
+/// Four joiners crash after only one of them has acked the first member. The lack of responsive
+/// witnesses must not delay its verdict.
 #[test]
-fn the_only_one_that_ever_answered_is_found_dead_too() {
+fn the_only_peer_that_ever_acked_is_declared_dead_too() {
     for seed in 1..=20 {
         let mut world = World::new(Options::seeded(seed));
         let first = world.start(Start::named("n1"));
@@ -219,7 +222,7 @@ fn peers_that_crash_right_after_joining_are_declared_dead() {
 
 /// The last survivor has no peer to confirm its verdicts, so they are local and reversible.
 #[test]
-fn the_last_of_three_concludes_for_itself() {
+fn the_last_of_three_reaches_local_verdicts() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 3);
         let [survivor, one, other] = nodes[..] else {
@@ -235,7 +238,11 @@ fn the_last_of_three_concludes_for_itself() {
             .unwrap_or_else(|| panic!("seed {seed}: {:?}", views(&world, survivor, &[one, other])));
         assert!(alone >= seconds(10.0), "seed {seed}: {alone:?}");
         assert!(world.process(survivor).node.state().isolated);
-        assert_eq!(other_deaths(&world, crashed, &[]), [""; 0], "told nobody");
+        assert_eq!(
+            other_deaths(&world, crashed, &[]),
+            [""; 0],
+            "the verdict must not be gossiped"
+        );
         let members = world.process(survivor).node.members(world.now());
         let judged: Vec<_> = members
             .filter(|member| member.status == Status::Dead)
@@ -260,7 +267,7 @@ fn the_last_of_three_concludes_for_itself() {
     }
 }
 
-/// A quarter of the cluster at once.
+/// The members crash simultaneously.
 #[test]
 fn a_quarter_of_the_cluster_crashes() {
     let (mut world, nodes) = settled(1, 40);
@@ -298,9 +305,9 @@ fn members_that_were_never_reachable_are_detected() {
     }
 }
 
-/// Heartbeats that others still pass on are as old as they are: after a crash none seems new.
+/// Forwarded heartbeats keep their age, so none looks fresh after a crash.
 #[test]
-fn heartbeats_of_the_dead_do_not_seem_new() {
+fn forwarded_heartbeats_of_a_crashed_member_keep_their_age() {
     let (mut world, nodes) = settled(1, 128);
     let victim = nodes[5];
     world.crash(victim);
@@ -311,10 +318,8 @@ fn heartbeats_of_the_dead_do_not_seem_new() {
             let explained = process
                 .node
                 .explain(&name, process.clock.local(world.now()));
-            let heard = explained
-                .and_then(|it| it.heartbeats)
-                .expect("it is listed");
-            // Ages are told in hundredths of a second, over several hops.
+            let heard = explained.and_then(|it| it.heartbeats).unwrap();
+            // Each hop rounds ages to hundredths of a second.
             let least = seconds(f64::from(elapsed) - 0.1);
             assert!(heard.ago >= least, "{elapsed} s: {:?}", heard.ago);
         }
@@ -374,7 +379,7 @@ fn others_cover_for_stalled_observers() {
             apart: false,
             seed,
         });
-        let declared = found.declared.expect("a verdict");
+        let declared = found.declared.unwrap();
         let latest = Config::lan().pause_tolerance + Duration::from_millis(1200);
         assert!(declared <= latest.as_secs_f64(), "seed {seed}: {declared}");
     }

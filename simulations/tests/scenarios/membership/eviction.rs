@@ -11,7 +11,7 @@ use rumord_sim::{Options, ProcessId, World};
 
 use crate::support::{deaths, other_deaths, quiet_cluster, seconds, settled};
 
-/// The rules by which `subject` was declared dead, by whoever decided.
+/// The rules by which any member declared `subject` dead.
 fn rules(world: &World, subject: ProcessId) -> Vec<String> {
     let news = world.news_of(
         subject,
@@ -25,10 +25,10 @@ fn rules(world: &World, subject: ProcessId) -> Vec<String> {
     news.filter_map(rule).collect()
 }
 
-/// hashicorp/consul#1212: a node with a lossy network flaps, and takes others with it. Here it is
-/// evicted once, agrees itself, stays out while it is lossy, and comes back once it is well.
+/// hashicorp/consul#1212: a lossy node flapped and made others flap. Here it is evicted once,
+/// accepts that, and returns only after the loss ends.
 #[test]
-fn a_lossy_member_is_evicted_once_and_returns_when_it_is_well() {
+fn a_lossy_member_is_evicted_once_and_returns_after_recovery() {
     for seed in 1..=3 {
         let (mut world, nodes) = settled(seed, 40);
         let (victim, since) = (nodes[7], world.now());
@@ -44,15 +44,21 @@ fn a_lossy_member_is_evicted_once_and_returns_when_it_is_well() {
         let ups = world.news_of(victim, EventKind::MemberUp, since).count();
         let back = world.process(victim).node.state().quarantine_ends;
         if rules(&world, victim).contains(&"degraded".to_owned()) {
-            assert_eq!(ups, 0, "seed {seed}: it stays out while it is lossy");
-            assert!(back.is_some(), "seed {seed}: it knows");
+            assert_eq!(
+                ups, 0,
+                "seed {seed}: the member returned while it was lossy"
+            );
+            assert!(
+                back.is_some(),
+                "seed {seed}: the member is unaware of its eviction"
+            );
             assert_eq!(world.status(victim, victim), Some(Status::Dead));
         }
         for rule in rules_laid {
             world.lift(rule);
         }
         let well = world.run_until(seconds(90.0), World::all_alive);
-        assert!(well.is_some(), "seed {seed}: it comes back");
+        assert!(well.is_some(), "seed {seed}: the member did not return");
         assert_eq!(world.process(victim).node.state().quarantine_ends, None);
         assert_eq!(other_deaths(&world, since, &[victim]), Vec::<String>::new());
     }
@@ -72,7 +78,7 @@ fn heavy_outgoing_loss_is_detected_quickly() {
             effect: Effect::Lose(0.8),
         });
         let evicted = world.run_until(seconds(60.0), |world| world.everyone_buries(victim));
-        evicted.expect("it is evicted").as_secs_f64()
+        evicted.expect("the member is evicted").as_secs_f64()
     };
     let times = Sample::new((1..=200).map(evicted_after).collect());
     let (mean, longest) = (times.mean(), times.quantile(1.0));
@@ -85,7 +91,7 @@ fn heavy_outgoing_loss_is_detected_quickly() {
 /// Only one healthy and one evicted member survive. The healthy one is not isolated, since it hears
 /// the other, so its verdicts are final and the evicted member returns.
 #[test]
-fn one_that_is_left_with_an_evicted_member_judges_alone() {
+fn a_survivor_beside_an_evicted_member_reaches_final_verdicts() {
     for seed in 1..=12 {
         let (mut world, nodes) = settled(seed, 18);
         let (victim, survivor, since) = (nodes[7], nodes[3], world.now());
@@ -96,14 +102,16 @@ fn one_that_is_left_with_an_evicted_member_judges_alone() {
         let (mut gone, left) = (nodes.clone(), [victim, survivor]);
         gone.retain(|id| !left.contains(id));
         gone.iter().for_each(|&id| world.crash(id));
-        // The evicted one knows it once the survivor, which looks for the dead at random, finds it.
+        // The evicted member learns this when the survivor's random probes of dead members reach
+        // it.
         let found = world.run_until(seconds(180.0), |world| {
             gone.iter().all(|&id| world.everyone_buries(id))
         });
         assert!(found.is_some(), "seed {seed}");
         assert!(world.run_until(seconds(150.0), World::all_alive).is_some());
         let flaps = world.news_of(survivor, EventKind::Isolated, since).count();
-        // Lost and regained before the others are found, and once more before the last of them.
+        // Contact is lost and regained before the other crashes are detected, and again before the
+        // last is.
         assert!(flaps <= 4, "seed {seed}: {flaps}");
     }
 }
@@ -130,7 +138,7 @@ fn a_restart_ends_the_quarantine() {
 
 /// Neither cluster-wide loss nor 50 % loss at one member causes an eviction.
 #[test]
-fn uniform_or_moderate_loss_evicts_nobody() {
+fn uniform_or_moderate_loss_evicts_no_member() {
     let (mut world, nodes) = settled(5, 40);
     let since = world.now();
     let rules_laid = world.lose(nodes[9], 0.25);
@@ -147,7 +155,7 @@ fn uniform_or_moderate_loss_evicts_nobody() {
     assert_eq!(world.total(|stats| stats.evictions), 0);
 }
 
-/// How long after a pause of `length` began `member` was first declared dead; `None` if it was not.
+/// The time from the start of a pause of `length` until `member` is first declared dead, if it is.
 fn pause(world: &mut World, member: ProcessId, length: Duration) -> Option<Duration> {
     let since = world.now();
     world.pause(member, length);
@@ -166,7 +174,8 @@ fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
     let (sleeper, other) = (nodes[2], nodes[11]);
     assert!(pause(&mut world, sleeper, seconds(7.0)).is_some());
     assert_eq!(pause(&mut world, sleeper, seconds(9.0)), None);
-    let second = pause(&mut world, sleeper, seconds(12.5)).expect("too long even so");
+    let second = pause(&mut world, sleeper, seconds(12.5))
+        .expect("the pause exceeds even the extended tolerance");
     assert!(second > seconds(10.0), "{second:?}");
     let crashed = world.now();
     world.crash(other);
@@ -176,7 +185,7 @@ fn a_survived_death_lengthens_the_tolerance_of_that_member_alone() {
     world.crash(sleeper);
     let sleeper = world.restart(sleeper, Restart::default());
     world.run_for(seconds(20.0));
-    let died = pause(&mut world, sleeper, seconds(7.0)).expect("a new life has the usual one");
+    let died = pause(&mut world, sleeper, seconds(7.0)).unwrap();
     assert!(died < seconds(6.5), "{died:?}");
 }
 
@@ -198,7 +207,7 @@ fn a_healed_partition_lengthens_no_tolerance() {
 
 /// A member that receives a suspicion measures silence from its own first missed probe.
 #[test]
-fn nobody_inherits_the_beginning_of_a_silence() {
+fn each_observer_measures_silence_itself() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 20);
         let since = world.now();
@@ -221,7 +230,7 @@ fn nobody_inherits_the_beginning_of_a_silence() {
 /// The suspecting member crashes before the suspect is notified. The one member that received the
 /// suspicion must probe by itself, or it would keep it for minutes.
 #[test]
-fn a_suspicion_that_nobody_pursues_ends() {
+fn a_suspicion_ends_after_its_origin_crashes() {
     let (mut world, nodes) = settled(7, 100);
     let config = Config::lan();
     let patience = config.pause_tolerance + 2 * config.probe_period;
@@ -237,10 +246,10 @@ fn a_suspicion_that_nobody_pursues_ends() {
     }
 }
 
-/// A member loses its packets for 4.9 s again and again, with two seconds between: no single outage
-/// is longer than the tolerance. Closer together they would be one.
+/// Outages of 4.9 s repeat with gaps of two seconds, so none exceeds the tolerance. With shorter
+/// gaps they would count as one.
 #[test]
-fn outages_apart_are_not_added_up() {
+fn separate_outages_do_not_accumulate() {
     let (mut world, nodes) = settled(8, 30);
     let since = world.now();
     for _ in 0..40 {
@@ -250,9 +259,9 @@ fn outages_apart_are_not_added_up() {
     assert_eq!(deaths(&world, since), Vec::<String>::new());
 }
 
-/// Loss between two sites only: members of both are asked, so that each site's word counts.
+/// Only the link between two zones is lossy. Witnesses come from both zones.
 #[test]
-fn a_lossy_link_between_two_zones_kills_nobody() {
+fn a_lossy_link_between_two_zones_causes_no_deaths() {
     let options = Options::seeded(9);
     let mut world = World::new(options);
     let nodes = world.start_cluster(30);

@@ -11,7 +11,7 @@ use rumord_sim::{ProcessId, Restart, World};
 
 use crate::support::{cluster, seconds, settled};
 
-/// What `observer` says of `subject`.
+/// The explanation that `observer` gives for `subject`.
 fn explain(world: &World, observer: ProcessId, subject: ProcessId) -> Explanation {
     let process = world.process(observer);
     let now = process.clock.local(world.now());
@@ -20,14 +20,14 @@ fn explain(world: &World, observer: ProcessId, subject: ProcessId) -> Explanatio
     explained.unwrap_or_else(|| panic!("{observer} does not list {subject}"))
 }
 
-/// phi of `subject` in the table of `observer`.
+/// The phi of `subject` in the table of `observer`.
 fn shown_phi(world: &World, observer: ProcessId, subject: ProcessId) -> f64 {
     let process = world.process(observer);
     let now = process.clock.local(world.now());
     let name = &world.process(subject).name;
     let mut members = process.node.members(now);
     let shown = members.find(|member| member.name == *name);
-    shown.expect("it is listed").phi
+    shown.expect("the member is listed").phi
 }
 
 fn assert_oldest_first(probes: &[ProbeReport]) {
@@ -35,7 +35,7 @@ fn assert_oldest_first(probes: &[ProbeReport]) {
     assert!(ages.is_sorted_by(|one, other| one >= other), "{ages:?}");
 }
 
-/// The parts of a case add up, and its times are in order.
+/// Asserts that the parts of a suspicion's report add up and its times are ordered.
 fn assert_consistent(report: &CaseReport) {
     let sum = report.own_misses + report.witnessed + report.heartbeats;
     assert!((sum - report.phi).abs() < 1e-9, "{report:#?}");
@@ -54,12 +54,12 @@ fn assert_consistent(report: &CaseReport) {
     assert_oldest_first(&report.probes);
 }
 
-/// All that a death rests on is in its evidence.
+/// Asserts that the evidence for a death is complete.
 fn assert_complete(evidence: &Evidence, others: usize) {
     let report = evidence
         .report
         .as_ref()
-        .expect("an own verdict has a report");
+        .expect("a first-hand verdict has a report");
     assert_consistent(report);
     let config = Config::lan();
     assert_eq!(evidence.rule, "own");
@@ -93,7 +93,7 @@ fn assert_complete(evidence: &Evidence, others: usize) {
 }
 
 #[test]
-fn a_death_is_explained_in_full_and_stays_so() {
+fn the_evidence_for_a_death_is_complete_and_retained() {
     for (seed, count) in [(1, 4), (2, 5), (3, 20), (4, 20), (5, 60)] {
         let (mut world, nodes) = settled(seed, count);
         let victim = nodes[1];
@@ -103,16 +103,11 @@ fn a_death_is_explained_in_full_and_stays_so() {
         assert!(buried.is_some(), "seed {seed}");
         let told = world.news_of(victim, EventKind::MemberDead, crashed);
         let verdicts: Vec<(ProcessId, Evidence)> = told
-            .map(|news| {
-                (
-                    news.observer,
-                    news.event.evidence.clone().expect("a verdict"),
-                )
-            })
+            .map(|news| (news.observer, news.event.evidence.clone().unwrap()))
             .collect();
         assert_eq!(verdicts.len(), count - 1, "seed {seed}");
-        // Long enough for the dead to be looked at many times, and for all that is kept of routine
-        // to be replaced.
+        // Long enough for many probes of the dead member, and for the routine history to be
+        // overwritten.
         world.run_for(seconds(400.0));
         let mut deciders = 0;
         for (observer, evidence) in verdicts {
@@ -128,7 +123,7 @@ fn a_death_is_explained_in_full_and_stays_so() {
             }
             deciders += 1;
             assert_complete(&evidence, count - 2);
-            let verdict = later.verdict.expect("kept");
+            let verdict = later.verdict.unwrap();
             assert_eq!(
                 (verdict.status, &verdict.evidence),
                 (Status::Dead, &evidence)
@@ -141,7 +136,7 @@ fn a_death_is_explained_in_full_and_stays_so() {
             assert_eq!(later.rule_ago, Some(verdict.ago));
             assert!(
                 later.phi.iter().all(|it| it.ago >= verdict.ago),
-                "only the case's"
+                "phi was sampled after the verdict"
             );
             assert!(
                 later.phi.iter().map(|it| it.phi).is_sorted(),
@@ -156,7 +151,7 @@ fn a_death_is_explained_in_full_and_stays_so() {
 }
 
 #[test]
-fn a_refuted_suspicion_says_who_raised_it_and_what_lifted_it() {
+fn a_refuted_suspicion_records_its_origin_and_refutation() {
     let mut by_answer = 0;
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
@@ -167,12 +162,7 @@ fn a_refuted_suspicion_says_who_raised_it_and_what_lifted_it() {
         assert!(world.all_alive(), "seed {seed}");
         let raised = world.news_of(sleeper, EventKind::MemberSuspect, since);
         let raised: Vec<(ProcessId, Evidence)> = raised
-            .map(|news| {
-                (
-                    news.observer,
-                    news.event.evidence.clone().expect("a verdict"),
-                )
-            })
+            .map(|news| (news.observer, news.event.evidence.clone().unwrap()))
             .collect();
         assert!(raised.iter().any(|(_, it)| it.rule == "own"), "seed {seed}");
         for (observer, evidence) in &raised {
@@ -185,10 +175,10 @@ fn a_refuted_suspicion_says_who_raised_it_and_what_lifted_it() {
             );
             assert!(now.rule == "answered" || now.rule == "told", "{}", now.rule);
             if evidence.rule == "own" {
-                let report = evidence.report.as_ref().expect("its own");
+                let report = evidence.report.as_ref().unwrap();
                 assert_consistent(report);
                 assert!(report.phi >= report.thresholds.phi_suspect);
-                assert_eq!(now.verdict.expect("kept").status, Status::Suspect);
+                assert_eq!(now.verdict.unwrap().status, Status::Suspect);
                 let answers = lifted.iter().filter(|it| it.1 != Refutation::Incarnation);
                 by_answer += answers.count();
             }
@@ -204,7 +194,7 @@ fn a_refuted_suspicion_says_who_raised_it_and_what_lifted_it() {
         let late: Duration = own.own.lateness.iter().map(|&(_, by)| by).sum();
         assert!(
             late >= seconds(1.0),
-            "seed {seed}: it stood still itself, {late:?}"
+            "seed {seed}: expected the member to report its pause, {late:?}"
         );
     }
     assert!(
@@ -236,12 +226,12 @@ fn an_isolated_node_reports_its_isolation() {
                 "{:?}",
                 explained.own
             );
-            let verdict = explained.verdict.expect("it is its own");
+            let verdict = explained.verdict.expect("the verdict is first-hand");
             assert_eq!(
                 (&*verdict.evidence.rule, verdict.status),
                 ("isolated", Status::Dead)
             );
-            assert_consistent(verdict.evidence.report.as_ref().expect("its own"));
+            assert_consistent(verdict.evidence.report.as_ref().unwrap());
         }
         for rule in rules {
             world.lift(rule);
@@ -259,7 +249,7 @@ fn an_isolated_node_reports_its_isolation() {
 
 /// A member that returns in the same generation was a false death. A restart is not.
 #[test]
-fn false_deaths_are_counted_with_how_long_they_stood() {
+fn false_deaths_are_counted_with_their_duration() {
     let (mut world, nodes) = settled(7, 5);
     let sleeper = nodes[1];
     world.pause(sleeper, seconds(40.0));
@@ -310,7 +300,10 @@ fn evidence_is_bounded_and_names_its_source() {
             hearsay += usize::from(explained.told_by.is_some());
         }
     }
-    assert!(hearsay > 0, "in five seconds a node talks to few of sixty");
+    assert!(
+        hearsay > 0,
+        "a node must contact few of sixty peers in five seconds"
+    );
     for round in 0..4 {
         for &node in &nodes[10 * (round + 1)..10 * (round + 2)] {
             world.pause(node, seconds(3.0));

@@ -77,7 +77,11 @@ fn an_exit_is_known_at_once_and_the_death_still_waits() {
             assert_no_deaths(&world);
             assert!(until_dead(&mut world, victim) < seconds(1.0));
             assert_each_said(&world, victim, EventKind::MemberSuspect, 1, since);
-            assert_eq!(informed(&world, victim), count - 1, "the cause stays");
+            assert_eq!(
+                informed(&world, victim),
+                count - 1,
+                "the cause must be retained"
+            );
         }
     }
 }
@@ -273,7 +277,7 @@ fn a_refuted_exit_is_not_repeated_for_ten_minutes() {
 }
 
 #[test]
-fn forged_exits_kill_nobody_under_loss_and_pauses() {
+fn forged_exits_cause_no_deaths_under_loss_and_pauses() {
     for (seed, count) in [(1, 5), (2, 20), (4, 50)] {
         let (mut world, nodes) = watched(seed, count);
         world.set_usual_link(Link::LAN.losing(0.3));

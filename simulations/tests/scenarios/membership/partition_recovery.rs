@@ -9,13 +9,13 @@ use rumord_sim::{Link, Options, ProcessId, RuleId, World};
 
 use crate::support::{checking, other_deaths, seconds, summary};
 
-/// The two sides of a cut, and when it was healed.
+/// The two sides of a partition, and the time at which it healed.
 struct Cut<'a> {
     sides: [&'a [ProcessId]; 2],
     rules: [RuleId; 2],
 }
 
-/// Cuts the cluster in two and runs until each side holds all of the other dead.
+/// Partitions the cluster and runs until each side has declared the other dead.
 fn cut<'a>(world: &mut World, nodes: &'a [ProcessId], left: usize) -> Cut<'a> {
     let (left, right) = nodes.split_at(left);
     let rules = world.partition(left);
@@ -29,7 +29,7 @@ fn cut<'a>(world: &mut World, nodes: &'a [ProcessId], left: usize) -> Cut<'a> {
     within(world, seconds(600.0), |world| {
         buried(world, left, right) && buried(world, right, left)
     })
-    .expect("each side buries the other");
+    .expect("each side must declare the other dead");
     world.run_for(seconds(1.0));
     Cut {
         sides: [left, right],
@@ -81,8 +81,8 @@ fn false_deaths(world: &World, cut: &Cut, since: Instant) -> usize {
     cut.sides.iter().map(|side| of(side)).sum()
 }
 
-/// Heals halves of `count` at this loss; how long until all see all alive, and the share of pairs
-/// that were falsely dead on the way.
+/// Heals halves of `count` members at this loss. Returns the time until all are alive everywhere,
+/// and the share of pairs with a false death.
 fn halves(seed: u64, count: usize, loss: f64, config: Config) -> (Duration, f64) {
     let usual = if config == Config::wan() {
         Link::WAN
@@ -107,8 +107,8 @@ fn halves(seed: u64, count: usize, loss: f64, config: Config) -> (Duration, f64)
     (took, false_deaths(&world, &cut, healed) as f64 / pairs)
 }
 
-/// The smallest cluster in which a side has somebody to lose, and larger ones: nobody is ever
-/// reported dead by its own side, though each side holds the other dead when they meet again.
+/// No member is reported dead by its own side, although the other side gossips that verdict. Sizes
+/// start at two members per side.
 #[test]
 fn a_healing_partition_causes_no_false_deaths() {
     for (count, seeds) in [(4, 20), (10, 10), (40, 2)] {
@@ -131,9 +131,9 @@ fn a_healing_partition_causes_no_false_deaths() {
     }
 }
 
-/// Between sites everything takes longer, also to refute.
+/// Refutations take longer over WAN links.
 #[test]
-fn a_wide_cluster_heals_as_well() {
+fn a_partition_heals_over_wan_links() {
     for seed in 1..=5 {
         let (took, falsely) = halves(seed, 10, 0.02, Config::wan());
         assert_eq!(falsely, 0.0, "seed {seed}");
@@ -169,7 +169,7 @@ fn real_deaths_are_learnt_when_a_partition_heals() {
         world.run_for(seconds(20.0));
         let cut = cut(&mut world, &nodes, 6);
         let healed = heal(&mut world, &cut);
-        // These end as the two sides begin to talk: each side still holds its own alive.
+        // These crash as the partition heals, so their own side still lists them as alive.
         for gone in [nodes[5], nodes[11]] {
             world.crash(gone);
         }
@@ -183,7 +183,7 @@ fn real_deaths_are_learnt_when_a_partition_heals() {
     }
 }
 
-/// Verdicts from across are kept aside for as long as it takes to refute them, and none is left.
+/// Verdicts from the other side are deferred until they could have been refuted.
 #[test]
 fn deferred_verdicts_are_all_resolved() {
     for seed in 1..=10 {

@@ -1,4 +1,4 @@
-//! Clusters that fall apart and come together again by themselves.
+//! Partitioned clusters merge without an operator.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use rumord_sim::{ProcessId, World};
 
 use crate::support::{other_deaths, seconds, settled, summary};
 
-/// Cuts `side` off for `length`; how long after the healing all see all alive.
+/// Cuts `side` off for `length`. Returns the time from healing until all are alive everywhere.
 fn cut_off(world: &mut World, side: &[ProcessId], length: Duration) -> Duration {
     let rules = world.partition(side);
     world.run_for(length);
@@ -20,7 +20,7 @@ fn cut_off(world: &mut World, side: &[ProcessId], length: Duration) -> Duration 
 }
 
 #[test]
-fn halves_come_together_again() {
+fn halves_merge_after_a_partition() {
     for (count, length) in [(4, 60.0), (10, 60.0), (10, 600.0), (30, 60.0)] {
         let (mut times, mut wrong) = (Vec::new(), 0);
         for seed in 1..=10 {
@@ -38,11 +38,11 @@ fn halves_come_together_again() {
             "{count} in halves for {length} s: healed after {}",
             summary(times)
         );
-        println!("{count} in halves for {length} s: dead on one's own side {wrong}");
+        println!("{count} in halves for {length} s: {wrong} false deaths within a side");
     }
 }
 
-/// How many members of `side` were reported dead by members of `side`.
+/// The number of members of `side` that it reported dead itself.
 fn accusations_within(world: &World, side: &[ProcessId], since: rumord::time::Instant) -> usize {
     let accused = |&subject: &ProcessId| {
         world
@@ -54,7 +54,7 @@ fn accusations_within(world: &World, side: &[ProcessId], since: rumord::time::In
 }
 
 #[test]
-fn one_that_was_cut_off_comes_back() {
+fn an_isolated_member_returns() {
     let mut times = Vec::new();
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 20);
@@ -72,7 +72,7 @@ fn one_that_was_cut_off_comes_back() {
 }
 
 #[test]
-fn a_short_cut_kills_nobody() {
+fn a_short_cut_causes_no_deaths() {
     for seed in 1..=10 {
         let (mut world, nodes) = settled(seed, 10);
         let since = world.now();

@@ -8,7 +8,7 @@ use rumord_sim::{ProcessId, World};
 
 use crate::support::{deaths, other_deaths, seconds, settled, summary};
 
-/// What a process may suffer for a while.
+/// A temporary fault of a process.
 type Fault = fn(&mut World, ProcessId, Duration);
 
 #[test]
@@ -33,7 +33,7 @@ fn a_pause_within_the_tolerance_is_survived() {
     }
 }
 
-/// Half of the cluster stands still at once, as after a snapshot of the host.
+/// Half of the cluster pauses at once, as during a snapshot of the host.
 #[test]
 fn simultaneous_pauses_cause_no_deaths() {
     for seed in 1..=5 {
@@ -48,7 +48,7 @@ fn simultaneous_pauses_cause_no_deaths() {
 }
 
 #[test]
-fn a_minute_is_a_death_that_is_refuted() {
+fn a_minute_long_pause_causes_a_death_that_is_refuted() {
     let mut times = Vec::new();
     for (seed, count) in [(1, 3), (2, 3), (3, 5), (4, 20), (5, 20)] {
         let (mut world, nodes) = settled(seed, count);
@@ -79,9 +79,9 @@ fn a_minute_is_a_death_that_is_refuted() {
     println!("back after a pause of 60 s: {}", summary(times));
 }
 
-/// Lifeguard's anomaly: timers run, nothing goes in or out. Whatever it concludes stays with it.
+/// Lifeguard's anomaly: timers run while IO is blocked. The node's verdicts must stay local.
 #[test]
-fn blocked_io_for_a_minute_harms_nobody_else() {
+fn a_minute_of_blocked_io_affects_no_other_member() {
     for (seed, count) in [(1, 3), (2, 5), (3, 20), (4, 20)] {
         let (mut world, nodes) = settled(seed, count);
         let since = world.now();

@@ -1,4 +1,5 @@
-//! The dead stay dead: after long cuts, long sleeps, by drifting clocks; nothing is kept for ever.
+//! Dead members stay dead despite long partitions, suspensions and clock drift, and tombstones
+//! expire.
 
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ fn settled(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
-/// How many said since `since` that `whom` is alive.
+/// Counts alive events for `whom` after `since`.
 fn risings(world: &World, whom: ProcessId, since: Instant) -> usize {
     world.news_of(whom, EventKind::MemberUp, since).count()
 }
@@ -46,15 +47,15 @@ fn started_over(world: &World, id: ProcessId) -> bool {
     events.iter().any(|(_, event)| said(event))
 }
 
-/// The dead are listed for their retention, and nobody knows them after twice that, however often
-/// the table is exchanged: no adoption makes a death younger.
+/// Dead members are listed for the retention and dropped after twice that, however often tables are
+/// synced.
 #[test]
 fn forwarding_a_tombstone_preserves_its_age() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         world.crash(nodes[4]);
         world.run_until(seconds(20.0), |world| world.everyone_buries(nodes[4]));
-        // Somebody joins every ten seconds and is given the tombstone.
+        // A new member joins every ten seconds and receives the tombstone.
         let mut newcomers = Vec::new();
         for n in 0..8 {
             let start = Start::named(&format!("late{n}")).joining([world.address(nodes[0])]);
@@ -96,9 +97,9 @@ fn a_long_suspend_discards_the_table_and_queued_packets() {
     }
 }
 
-/// A pause shorter than a quarter of a tombstone's life costs nobody the table.
+/// A pause below a quarter of the tombstone lifetime does not reset the table.
 #[test]
-fn a_shorter_sleep_keeps_the_table() {
+fn a_shorter_suspension_keeps_the_table() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 5);
         world.pause(nodes[2], seconds(0.4 * RETENTION));
@@ -111,7 +112,7 @@ fn a_shorter_sleep_keeps_the_table() {
 /// An isolated node must not keep a dead member alive for longer than others keep its tombstone, or
 /// it would revive it.
 #[test]
-fn isolation_beyond_the_tombstone_lifetime_revives_nobody() {
+fn isolation_beyond_the_tombstone_lifetime_revives_no_member() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 6);
         let rules = world.partition(&nodes[2..3]);
@@ -131,11 +132,10 @@ fn isolation_beyond_the_tombstone_lifetime_revives_nobody() {
     }
 }
 
-/// caio/foca#15, antrea-io/antrea PR#4491: after an outage longer than the dead are remembered the
-/// halves never met again. The join addresses bring them together, and nobody comes back who died
-/// meanwhile.
+/// caio/foca#15, antrea-io/antrea PR#4491: halves never merged after an outage beyond the
+/// retention. Here the seeds merge them without reviving members that died meanwhile.
 #[test]
-fn halves_that_have_forgotten_each_other_merge_and_revive_nobody() {
+fn halves_that_have_forgotten_each_other_merge_and_revive_no_member() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 10);
         let (left, right) = nodes.split_at(5);
@@ -144,7 +144,11 @@ fn halves_that_have_forgotten_each_other_merge_and_revive_nobody() {
         world.crash(left[4]);
         world.crash(right[4]);
         world.run_for(seconds(3.0 * RETENTION));
-        assert_eq!(world.status(left[1], right[1]), None, "nobody remembers");
+        assert_eq!(
+            world.status(left[1], right[1]),
+            None,
+            "the records must have expired"
+        );
         let since = world.now();
         for rule in rules {
             world.lift(rule);
@@ -159,10 +163,9 @@ fn halves_that_have_forgotten_each_other_merge_and_revive_nobody() {
     }
 }
 
-/// Clocks drift, so one node retires a death a moment before another. That is no difference worth
-/// an exchange of tables.
+/// Nodes expire a death at slightly different times. That difference must not trigger a sync.
 #[test]
-fn retiring_the_dead_costs_no_exchanges() {
+fn expiring_dead_members_causes_no_syncs() {
     for seed in 1..=10 {
         let mut world = world(seed);
         let first = world.start(Start {
@@ -194,10 +197,10 @@ fn retiring_the_dead_costs_no_exchanges() {
     }
 }
 
-/// caio/foca#31, moby/swarmkit#1323: 400 nodes were real and 6000 listed, because every restart was
-/// somebody new.
+/// caio/foca#31, moby/swarmkit#1323: 400 nodes were listed as 6,000, because every restart used a
+/// new name.
 #[test]
-fn names_that_come_and_go_do_not_pile_up() {
+fn short_lived_names_do_not_accumulate() {
     for seed in 1..=2 {
         let mut world = world(seed);
         world.set_usual_link(Link::LAN.losing(0.2));
@@ -221,7 +224,7 @@ fn names_that_come_and_go_do_not_pile_up() {
             world.crash(brief);
             world.run_for(seconds(15.0));
         }
-        // Of each dead name: the time to notice it, its retention, and a sweep.
+        // Each dead name remains for its detection time, the retention and one sweep.
         let window = seconds(RETENTION + 15.0);
         let listed_at_most = 11 + 11 * window.as_secs() as usize / 15 + 11;
         for process in world.up() {
@@ -292,7 +295,10 @@ fn a_recovered_member_keeps_its_metadata() {
             })
         };
         let seen = world.run_until(seconds(5.0), |world| {
-            assert!(complete(world), "known while dead, and when alive again");
+            assert!(
+                complete(world),
+                "metadata must survive a death and a recovery"
+            );
             world.everyone_sees_life(nodes[2])
         });
         assert!(seen.is_some(), "seed {seed}: {:?}", world.matrix());

@@ -1,4 +1,4 @@
-//! Wall clocks that are wrong, and wall clocks that are set.
+//! Skewed and stepped wall clocks.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ fn late_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
-/// anza-xyz/agave PR#14731: time that had passed was measured with the wall clock, and a step back
-/// stopped all periodic work. Here every line of the trace stays as it was.
+/// anza-xyz/agave PR#14731: elapsed time came from the wall clock, so a backward step stopped all
+/// periodic work. Here a step leaves the trace unchanged.
 #[test]
 fn a_step_of_the_wall_clock_changes_no_cadence_and_no_status() {
     let trace = |steps: &[i64]| {
@@ -54,13 +54,14 @@ fn a_step_of_the_wall_clock_changes_no_cadence_and_no_status() {
     let steps = [-10 * MINUTE, 10 * MINUTE, -20 * YEAR, 40 * YEAR];
     let (stepped, steady) = (trace(&steps), trace(&[0; 4]));
     assert!(steady.len() > 1000);
-    assert!(stepped == steady, "a step has changed what happens");
+    assert!(stepped == steady, "a clock step changed the trace");
 }
 
-/// canonical/lxd#7321, kurrent-io/KurrentDB#5436: members with seconds of skew flapped, and nobody
-/// saw why, or the log was full of it. One warning on entering and one on leaving, on that host.
+/// canonical/lxd#7321, kurrent-io/KurrentDB#5436: seconds of skew made members flap without
+/// explanation, or flooded the log. Here the skewed host warns once when it starts and once when it
+/// ends.
 #[test]
-fn half_a_minute_of_skew_is_no_trouble() {
+fn half_a_minute_of_skew_only_causes_a_warning() {
     for (seed, skew) in [(1, 30), (2, -30)] {
         let (mut world, nodes) = settled(seed, 5);
         world.step_wall_clock(nodes[1], skew);
@@ -98,9 +99,9 @@ fn half_a_minute_of_skew_is_no_trouble() {
     }
 }
 
-/// Its new generation is below the one that the cluster knows; it takes the next.
+/// The node's new generation is below the known one, so it takes the next.
 #[test]
-fn a_node_whose_clock_was_set_back_within_a_day_comes_back() {
+fn a_node_rejoins_with_its_clock_less_than_a_day_behind() {
     for (seed, back) in (1..).zip([1, MINUTE, HOUR, 23 * HOUR]) {
         for absence in [0.1, 3.0, 15.0] {
             let (mut world, nodes) = settled(seed, 5);
@@ -129,7 +130,7 @@ fn come_back(world: &mut World, node: ProcessId, absence: Duration, way: Restart
 
 /// A node years behind is harmless, and recovers by itself once its clock is corrected.
 #[test]
-fn a_node_years_behind_comes_back_when_its_clock_is_right() {
+fn a_node_years_behind_rejoins_once_its_clock_is_corrected() {
     for (seed, way) in [(1, BY_THE_CLOCK), (2, Restart::default())] {
         let (mut world, nodes) = late_cluster(seed, 5);
         let since = world.now();
@@ -144,9 +145,9 @@ fn a_node_years_behind_comes_back_when_its_clock_is_right() {
     }
 }
 
-/// The Last Pickle, "Anatomy of a Cassandra Partition" (2011): a node whose clock had once been 14
-/// years ahead saw all others up, and they saw it down. Here it is told why it may not join, shows
-/// it, and nobody lists its generation; that others join at its address makes it no member.
+/// The Last Pickle, "Anatomy of a Cassandra Partition" (2011): a node whose clock had been 14 years
+/// ahead saw all others up, while they saw it down. Here its join is refused with a reason, and its
+/// generation is never listed, even if others join through it.
 #[test]
 fn a_generation_years_ahead_is_refused_and_the_reason_is_shown() {
     for (seed, way) in [(1, BY_THE_CLOCK), (2, Restart::default())] {
@@ -166,7 +167,10 @@ fn a_generation_years_ahead_is_refused_and_the_reason_is_shown() {
         assert!(state.clock_ahead && !state.ready, "{way}: {state:?}");
         let name = world.process(ahead).name.clone();
         for process in world.up().filter(|process| process.id != ahead) {
-            let held = process.node.record_of(&name).expect("its earlier life");
+            let held = process
+                .node
+                .record_of(&name)
+                .expect("the earlier generation is listed");
             assert!(held.standing.generation < state.generation, "{way}");
         }
         world.correct_wall_clock(ahead);

@@ -1,4 +1,4 @@
-//! Hosts with too little processor time, and hosts whose timers are late.
+//! CPU starvation and late timers.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::support::{datagrams_per_second, deaths, other_deaths, seconds, settle
 /// The tick of a host with coarse timers.
 const TICK: Duration = Duration::from_micros(15_625);
 
-/// The lines about `node` with this verb, as (instant, rest), both in seconds where they are such.
+/// The time and the numeric operand of each trace line about `node` with this verb, in seconds.
 fn traced(world: &World, node: ProcessId, verb: &str) -> Vec<(f64, String)> {
     let whose = format!("{}/{node}", world.process(node).name);
     let lines = world.trace().lines().filter_map(|line| {
@@ -33,7 +33,7 @@ fn traced_cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
     (world, nodes)
 }
 
-/// Of 450 ms it runs for 50, in the mean, and afterwards all the time.
+/// A starved process runs for 50 of every 450 ms on average, and continuously afterwards.
 #[test]
 fn a_starved_process_runs_a_ninth_of_the_time() {
     let (mut world, nodes) = traced_cluster(1, 3);
@@ -50,10 +50,10 @@ fn a_starved_process_runs_a_ninth_of_the_time() {
     assert_eq!(traced(&world, nodes[1], "pause").len(), stalls.len());
 }
 
-/// hashicorp/consul#1180, #916: on small machines whose processor time was used up, busy members
-/// took healthy ones for failed, because they were late in reading their answers.
+/// hashicorp/consul#1180, #916: CPU-starved members read acks late and marked healthy members as
+/// failed.
 #[test]
-fn starved_members_live_and_accuse_nobody() {
+fn starved_members_stay_alive_and_confirm_no_suspicion() {
     for (seed, count, starved) in [(1, 2, 1), (2, 3, 1), (3, 5, 2), (4, 20, 1), (5, 20, 5)] {
         let (mut world, nodes) = settled(seed, count);
         let since = world.now();
@@ -72,9 +72,9 @@ fn starved_members_live_and_accuse_nobody() {
     }
 }
 
-/// The timers of one member, or of all, are late: nobody is accused, and crashes are found.
+/// Covers late timers on one member and on all.
 #[test]
-fn late_timers_accuse_nobody_and_find_crashes() {
+fn late_timers_cause_no_deaths_and_crashes_are_detected() {
     let ways = [15.0, 100.0, 300.0].map(|ms| Lateness::Mean(seconds(ms / 1000.0)));
     for (seed, lateness) in (1..).zip(ways.into_iter().chain([Lateness::Grid(TICK)])) {
         for (count, late) in [(3, 1), (3, 3), (20, 1), (20, 20)] {
@@ -97,7 +97,7 @@ fn late_timers_accuse_nobody_and_find_crashes() {
 }
 
 #[test]
-fn late_timers_are_late_and_pings_are_answered_at_once() {
+fn late_timers_do_not_delay_acks() {
     let (mut world, nodes) = traced_cluster(1, 3);
     world.delay_timers(nodes[1], Lateness::Mean(seconds(0.1)));
     let since = world.now().since(Instant::ORIGIN).as_secs_f64();
@@ -106,10 +106,10 @@ fn late_timers_are_late_and_pings_are_answered_at_once() {
     lateness.retain(|(at, _)| *at > since);
     let total: f64 = lateness
         .iter()
-        .map(|(_, late)| late.parse::<f64>().expect("seconds"))
+        .map(|(_, late)| late.parse::<f64>().unwrap())
         .sum();
     let mean = total / lateness.len() as f64;
-    assert!((0.06..0.12).contains(&mean), "{mean} s in the mean");
+    assert!((0.06..0.12).contains(&mean), "{mean} s on average");
     let heard = traced(&world, nodes[1], "hear");
     let acks = traced(&world, nodes[1], "send");
     let acked = |at: f64| {
@@ -136,7 +136,10 @@ fn coarse_timers_fire_at_ticks_only() {
     assert!(late.len() > 60, "{}", late.len());
     for (at, _) in late {
         let ticks = at / TICK.as_secs_f64();
-        assert!((ticks - ticks.round()).abs() < 1e-3, "{at} s is no tick");
+        assert!(
+            (ticks - ticks.round()).abs() < 1e-3,
+            "{at} s is not on a tick"
+        );
     }
 }
 
@@ -151,10 +154,13 @@ fn busy_hosts_do_not_keep_each_other_busy() {
         world.starve(node, seconds(120.0));
     }
     let busy = datagrams_per_second(&mut world, seconds(120.0));
-    println!("{usual:.1} datagrams per node and second, {busy:.1} where all starve");
+    println!("{usual:.1} datagrams per node and second, {busy:.1} under starvation");
     assert_eq!(deaths(&world, since), [""; 0]);
     let unasked = world.total(|stats| stats.rejected.get(Rejection::Unsolicited));
-    // What one exchange of tables awaits is given up when the next begins.
-    assert!(unasked < 10, "late answers are answers: {unasked}");
+    // A new sync abandons the replies that the previous one awaited.
+    assert!(
+        unasked < 10,
+        "{unasked} late replies counted as unsolicited"
+    );
     assert!(busy < 6.0 * usual, "{busy}");
 }

@@ -1,4 +1,4 @@
-//! Links that carry only one way, or only streams.
+//! One-way links and links that carry only TCP.
 
 use rumord::protocol::EventKind;
 use rumord::time::Instant;
@@ -12,7 +12,7 @@ fn assert_calm(datagrams_per_second: f64) {
     assert!(datagrams_per_second < 8.0, "{datagrams_per_second}");
 }
 
-/// Breaks the links of a settled cluster, and demands two minutes of peace.
+/// Breaks links in a settled cluster and checks that it stays stable for two minutes.
 fn assert_bridged(count: usize, break_links: impl Fn(&mut World, &[ProcessId])) {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, count);
@@ -25,7 +25,7 @@ fn assert_bridged(count: usize, break_links: impl Fn(&mut World, &[ProcessId])) 
 }
 
 #[test]
-fn one_direction_between_two_is_bridged() {
+fn indirect_probes_bridge_a_one_way_cut() {
     for count in [3, 5] {
         assert_bridged(count, |world, nodes| {
             world.cut(nodes[0], nodes[1], Carried::Datagrams);
@@ -34,7 +34,7 @@ fn one_direction_between_two_is_bridged() {
 }
 
 #[test]
-fn two_that_cannot_reach_each_other_live() {
+fn two_members_without_a_direct_link_stay_alive() {
     for carried in [Carried::Datagrams, Carried::Everything] {
         assert_bridged(5, |world, nodes| {
             world.cut(nodes[0], nodes[1], carried);
@@ -43,9 +43,9 @@ fn two_that_cannot_reach_each_other_live() {
     }
 }
 
-/// No rule can tell a crash from a broken link between two members. A third one can: it sees both.
+/// Two members alone cannot distinguish a crash from a broken link. A third member can.
 #[test]
-fn a_pair_takes_a_broken_link_for_a_death_and_a_third_member_prevents_it() {
+fn a_broken_link_causes_a_death_only_without_a_third_member() {
     for count in [2, 3] {
         let (mut world, nodes) = settled(3, count);
         let since = world.now();
@@ -63,7 +63,7 @@ fn a_pair_takes_a_broken_link_for_a_death_and_a_third_member_prevents_it() {
 }
 
 #[test]
-fn streams_prove_life_where_datagrams_are_blocked() {
+fn tcp_probes_keep_members_alive_when_udp_is_blocked() {
     for count in [2, 3, 5] {
         assert_bridged(count, |world, nodes| {
             world.deafen(nodes[1], Carried::Datagrams);
@@ -72,9 +72,9 @@ fn streams_prove_life_where_datagrams_are_blocked() {
     }
 }
 
-/// It hears nothing and goes on pinging: that is no proof that it can be reached.
+/// The node keeps sending pings, but those do not prove that it is reachable.
 #[test]
-fn a_deaf_node_is_declared_and_declares_nobody() {
+fn a_deaf_node_is_declared_dead_and_spreads_no_verdicts() {
     for count in [5, 20] {
         for seed in 1..=5 {
             let (mut world, nodes) = settled(seed, count);
@@ -89,9 +89,9 @@ fn a_deaf_node_is_declared_and_declares_nobody() {
     }
 }
 
-/// The same in the other direction: it hears everybody and nobody hears it.
+/// The node receives everything, but its own packets are lost.
 #[test]
-fn a_mute_node_is_declared_and_declares_nobody() {
+fn a_mute_node_is_declared_dead_and_spreads_no_verdicts() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 20);
         let (mute, since) = (nodes[2], world.now());
@@ -105,7 +105,7 @@ fn a_mute_node_is_declared_and_declares_nobody() {
 
 /// Everything is held back for three seconds and then arrives at once.
 #[test]
-fn held_datagrams_that_arrive_late_accuse_nobody() {
+fn held_datagrams_that_arrive_late_cause_no_deaths() {
     for seed in 1..=5 {
         let (mut world, nodes) = settled(seed, 10);
         let hold = world.lay(Rule {

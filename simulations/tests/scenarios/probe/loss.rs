@@ -30,7 +30,7 @@ fn survive(what: &str, link: Link, count: usize, seeds: u64, length: f64) {
 }
 
 #[test]
-fn independent_loss_kills_nobody() {
+fn independent_loss_causes_no_deaths() {
     for count in [2, 3, 5, 20] {
         survive("10 %", Link::LAN.losing(0.1), count, 3, 300.0);
         survive("30 %", Link::LAN.losing(0.3), count, 3, 300.0);
@@ -38,7 +38,7 @@ fn independent_loss_kills_nobody() {
 }
 
 #[test]
-fn bursts_of_loss_kill_nobody() {
+fn bursts_of_loss_cause_no_deaths() {
     let link = Link {
         loss: Loss::Bursty(Bursts {
             share: 0.1,
@@ -50,9 +50,9 @@ fn bursts_of_loss_kill_nobody() {
     survive("bursts", link, 8, 3, 300.0);
 }
 
-/// A network that does everything wrong but damage.
+/// The network has every fault except corruption.
 #[test]
-fn duplicates_and_overtaking_kill_nobody() {
+fn duplication_and_reordering_cause_no_deaths() {
     let link = Link {
         duplicated: 0.2,
         reordered: 0.3,
@@ -62,9 +62,9 @@ fn duplicates_and_overtaking_kill_nobody() {
     survive("disorder", link, 10, 3, 300.0);
 }
 
-/// Round trips of 80 ms under the parameters of a LAN.
+/// Round trips take 80 ms with the LAN profile.
 #[test]
-fn slow_links_kill_nobody() {
+fn slow_links_cause_no_deaths() {
     let link = Link {
         latency: Latency::WAN,
         ..Link::LAN
@@ -75,7 +75,7 @@ fn slow_links_kill_nobody() {
 
 /// A loss estimate from a healthy network must not cause deaths when loss suddenly rises.
 #[test]
-fn a_jump_of_loss_kills_nobody() {
+fn a_sudden_rise_in_loss_causes_no_deaths() {
     let (mut world, _) = settled(21, 50);
     let since = world.now();
     for _ in 0..4 {

@@ -1,4 +1,4 @@
-//! Overload delays verdicts, kills nobody and ends by itself.
+//! Overload delays verdicts, causes no false deaths and ends by itself.
 
 use std::time::Duration;
 
@@ -180,7 +180,7 @@ fn a_join_storm_is_pushed_in_batches() {
 
 /// The minority backs off, and may have reached no verdicts of its own when the partition heals.
 #[test]
-fn a_partition_on_slow_links_kills_nobody_within_the_minority() {
+fn a_partition_on_slow_links_causes_no_deaths_within_the_minority() {
     for seed in 1..=30 {
         let (mut world, nodes) = cluster(seed, 6);
         let latency = Latency {

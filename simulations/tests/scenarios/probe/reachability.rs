@@ -7,18 +7,18 @@ use rumord_sim::{Carried, Hosts, Link, Options, ProcessId, World};
 
 use crate::support::{cluster, deaths, seconds, settled};
 
-/// Within this a broken path shows in the tables of all.
+/// The time limit for all members to list a broken path.
 const SHOWN: f64 = 45.0;
 /// The time limit for TCP and MTU faults, which are probed less often.
 const SHOWN_IN_TURN: f64 = 360.0;
-/// Within this a mended path is listed nowhere any more.
+/// The time limit for all members to drop a repaired path.
 const GONE: f64 = 30.0;
 
 fn pairs(world: &World, id: ProcessId) -> Vec<UnreachedPair> {
     world.process(id).node.unreached()
 }
 
-/// What `pair` says, in short.
+/// A summary of `pair`.
 fn said(pair: &UnreachedPair) -> (String, String, ReachCause) {
     let (observer, subject) = (&pair.observer, &pair.subject);
     (observer.to_string(), subject.to_string(), pair.cause)
@@ -56,10 +56,10 @@ fn await_listed(
         .as_secs_f64()
 }
 
-/// hashicorp/memberlist#234, hashicorp/consul#2200: "UDP failed but TCP works" said neither between
-/// whom nor why.
+/// hashicorp/memberlist#234, hashicorp/consul#2200: "UDP failed but TCP works" named neither the
+/// members nor the cause.
 #[test]
-fn blocked_datagrams_between_two_are_named_everywhere_and_kill_nobody() {
+fn blocked_udp_is_reported_everywhere_and_causes_no_deaths() {
     for (count, seeds) in [(2, 3), (3, 3), (10, 3), (50, 1)] {
         for seed in 1..=seeds {
             let (mut world, nodes) = settled(seed, count);
@@ -69,7 +69,7 @@ fn blocked_datagrams_between_two_are_named_everywhere_and_kill_nobody() {
                 world.cut(b, a, Carried::Datagrams),
             ];
             let blocked = ReachCause::UdpBlocked;
-            // Of many, two seldom ask each other.
+            // In a large cluster, a given pair rarely probes each other.
             let within = if count > 10 { 1500.0 } else { SHOWN };
             let took = await_listed(&mut world, within, &[(a, b, blocked), (b, a, blocked)]);
             println!("N = {count}: blocked datagrams listed by all after {took:.1} s");
@@ -89,7 +89,7 @@ fn blocked_datagrams_between_two_are_named_everywhere_and_kill_nobody() {
 }
 
 #[test]
-fn one_direction_is_told_from_both() {
+fn one_way_and_two_way_cuts_are_distinguished() {
     for carried in [Carried::Datagrams, Carried::Everything] {
         for count in [3, 10] {
             let (mut world, nodes) = settled(7, count);
@@ -109,10 +109,10 @@ fn one_direction_is_told_from_both() {
     }
 }
 
-/// hashicorp/serf#498: with TCP blocked, members looked alive for hours and nothing said why tables
-/// were not exchanged.
+/// hashicorp/serf#498: with TCP blocked, members looked alive for hours, and nothing explained why
+/// syncs failed.
 #[test]
-fn blocked_streams_are_named() {
+fn blocked_tcp_is_reported() {
     for count in [3, 5] {
         let (mut world, nodes) = settled(3, count);
         let (a, b) = (nodes[0], nodes[1]);
@@ -131,9 +131,9 @@ fn blocked_streams_are_named() {
     }
 }
 
-/// Everything between two is lost; others reach both.
+/// All traffic between two members is lost, while others reach both.
 #[test]
-fn a_path_that_carries_nothing_is_named() {
+fn a_fully_blocked_path_is_reported() {
     let (mut world, nodes) = settled(4, 5);
     let (a, b) = (nodes[0], nodes[1]);
     world.cut(a, b, Carried::Everything);
@@ -143,9 +143,9 @@ fn a_path_that_carries_nothing_is_named() {
     assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0]);
 }
 
-/// Large datagrams are lost on the way from one to another: pings pass, tables and news do not.
+/// One direction loses large datagrams, so pings pass but syncs and gossip do not.
 #[test]
-fn lost_large_datagrams_are_named() {
+fn lost_large_datagrams_are_reported() {
     let (mut world, nodes) = settled(5, 3);
     let (a, b) = (nodes[0], nodes[1]);
     let narrow = Link {
@@ -161,10 +161,9 @@ fn lost_large_datagrams_are_named() {
     await_listed(&mut world, 2.0 * GONE, &[]);
 }
 
-/// All datagrams between all members are blocked, or all of one member: streams show that they
-/// live.
+/// UDP is blocked for all members or for one. TCP probes keep them alive.
 #[test]
-fn where_only_streams_pass_everybody_lives() {
+fn members_stay_alive_where_only_streams_pass() {
     for count in [3, 10] {
         for seed in 1..=3 {
             let (mut world, nodes) = settled(seed, count);
@@ -174,7 +173,7 @@ fn where_only_streams_pass_everybody_lives() {
             world.run_for(seconds(120.0));
             assert_eq!(deaths(&world, Instant::ORIGIN), [""; 0], "seed {seed}");
             assert!(world.all_alive(), "seed {seed}: {:?}", world.matrix());
-            // Each tells at most sixteen, and reaches nobody by datagram.
+            // Each member reaches no peer over UDP, and reports at most sixteen.
             let listed = pairs(&world, nodes[0]);
             assert_eq!(listed.len(), count * (count - 1), "{listed:#?}");
         }
@@ -182,7 +181,7 @@ fn where_only_streams_pass_everybody_lives() {
 }
 
 #[test]
-fn one_direction_of_a_members_datagrams_kills_nobody() {
+fn blocking_one_direction_of_a_members_udp_causes_no_deaths() {
     for count in [3, 10] {
         for deaf in [true, false] {
             let (mut world, nodes) = settled(8, count);
@@ -197,9 +196,9 @@ fn one_direction_of_a_members_datagrams_kills_nobody() {
     }
 }
 
-/// Loss and pauses are no broken paths.
+/// Loss and pauses do not count as broken paths.
 #[test]
-fn lossy_links_and_pauses_list_nobody() {
+fn lossy_links_and_pauses_are_not_reported() {
     for share in [0.1, 0.3] {
         let mut world = World::new(Options {
             link: Link::LAN.losing(share),
@@ -234,7 +233,7 @@ fn reports_expire_with_their_observer() {
     assert!(all_list(&world, &[]));
 }
 
-/// A datagram of `sender` which says that `observer` does not reach `subject`.
+/// A datagram from `sender` reporting that `observer` cannot reach `subject`.
 fn made_up(world: &World, [sender, observer, subject]: [ProcessId; 3], number: u32) -> Vec<u8> {
     let process = |id| world.process(id);
     let hash = |id: ProcessId| process(id).name.hash();
@@ -253,7 +252,7 @@ fn made_up(world: &World, [sender, observer, subject]: [ProcessId; 3], number: u
         age: wire::Centiseconds(0),
         unreached: vec![unreached].into(),
     };
-    let (extension, _) = Extension::reach(&[report], 1000).expect("it fits");
+    let (extension, _) = Extension::reach(&[report], 1000).expect("the report fits");
     let news = wire::News {
         sender: wire::Sender {
             member: hash(sender),
@@ -270,12 +269,12 @@ fn made_up(world: &World, [sender, observer, subject]: [ProcessId; 3], number: u
 
 /// Forged reports last only while repeated, use bounded memory and change no status.
 #[test]
-fn made_up_reports_vanish_and_harm_nobody() {
+fn forged_reports_expire_and_change_no_status() {
     let (mut world, nodes) = settled(11, 5);
     let liar = world.address(nodes[4]);
     for number in 0..2000 {
         let (observer, subject) = (nodes[number % 3], nodes[(number + 1) % 3]);
-        let number = u32::try_from(number).expect("small");
+        let number = u32::try_from(number).unwrap();
         let lie = made_up(&world, [nodes[4], observer, subject], 7 + number * number);
         world.inject(liar, nodes[3], &lie);
         world.run_for(seconds(0.01));

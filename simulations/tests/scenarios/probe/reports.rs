@@ -8,12 +8,12 @@ use rumord_sim::{ProcessId, World};
 
 use crate::support::{counts, datagrams_per_second, deaths, seconds, settled};
 
-/// Pings and acks of one probe that a node sends for each brought forward by itself or another.
+/// The pings and acks that a node sends per early probe, its own or a peer's.
 const PER_PROMPT: f64 = 2.0;
-/// Probes brought forward in a period of a second.
+/// The number of early probes per one-second period.
 const PROMPTS: f64 = 4.0;
 
-/// Each of `nodes` reports that no other answers it, ten times a second for `length`.
+/// Each of `nodes` reports failures of all others, ten times a second for `length`.
 fn complain(world: &mut World, nodes: &[ProcessId], length: Duration) {
     let rounds = length.as_millis() / 100;
     for _ in 0..rounds {
@@ -28,7 +28,7 @@ fn complain(world: &mut World, nodes: &[ProcessId], length: Duration) {
 
 /// An application's own failures must not cause suspicions.
 #[test]
-fn reports_of_everybody_about_everybody_accuse_nobody() {
+fn a_flood_of_failure_reports_causes_no_suspicion() {
     let (mut world, nodes) = settled(1, 12);
     let usual = datagrams_per_second(&mut world, seconds(20.0));
     let began = world.now();
@@ -44,13 +44,16 @@ fn reports_of_everybody_about_everybody_accuse_nobody() {
         }
     }
     let after: u64 = world.total(|stats| stats.messages.iter().map(|(_, count)| count).sum());
-    // Counted where it is sent and where it is received.
+    // Both the sender and the receiver count it.
     let more = (after - before) as f64 / 2.0 / 60.0 / nodes.len() as f64 - usual;
     assert!(
         more <= PROMPTS * PER_PROMPT + 0.5,
         "{more} datagrams a second more, over {usual}"
     );
-    assert!(more > PROMPTS, "the reports were heard: {more}");
+    assert!(
+        more > PROMPTS,
+        "expected the reports to cause probes: {more}"
+    );
 }
 
 /// A real failure is probed immediately and suspected sooner.
@@ -68,7 +71,7 @@ fn a_reported_crash_is_detected_sooner() {
             let seen = world.run_until(seconds(30.0), |world| {
                 world.status(observer, dead) != Some(Status::Alive)
             });
-            let seen = seen.expect("it is found");
+            let seen = seen.expect("the crash is detected");
             *(if report { &mut reported } else { &mut waited }) += seen;
         }
     }
@@ -79,9 +82,9 @@ fn a_reported_crash_is_detected_sooner() {
     assert!(2 * reported < waited, "{reported:?}, else {waited:?}");
 }
 
-/// What answered a program may have been a proxy, a cache or another process at the address.
+/// An application's response may have come from a proxy, a cache or another process at the address.
 #[test]
-fn answers_to_programs_clear_nobody() {
+fn reported_successes_clear_no_suspicion() {
     let (mut world, nodes) = settled(3, 12);
     let crashed = world.now();
     world.crash(nodes[4]);

@@ -6,8 +6,8 @@ use rumord_sim::Start;
 
 use crate::support::{other_deaths, seconds, settled};
 
-/// hashicorp/memberlist#241, grafana/mimir#6187: an address passed from one cluster to another,
-/// and the two became one.
+/// hashicorp/memberlist#241, grafana/mimir#6187: two clusters merged when one reused an address of
+/// the other.
 #[test]
 fn a_recycled_address_merges_nothing() {
     for seed in 1..=5 {
@@ -45,7 +45,10 @@ fn a_recycled_address_merges_nothing() {
             assert_eq!(strange, None, "seed {seed}: {}", process.name);
         }
         let heard = world.total(|stats| stats.rejected.get(Rejection::Cluster));
-        assert!(heard > 0, "the heir is asked in the name of the dead");
+        assert!(
+            heard > 0,
+            "expected probes for the dead member at its reused address"
+        );
     }
 }
 

@@ -11,10 +11,10 @@ use crate::support::{seconds, settled};
 
 const TRIES: usize = 20_000;
 
-/// Datagrams and frames as a running cluster sends them, to be changed.
+/// Valid datagrams and frames to mutate.
 fn templates(world: &World, rng: &mut Xoshiro256PlusPlus) -> Vec<Vec<u8>> {
     let cluster = ClusterTag::of("default");
-    let process = world.processes().next().expect("nodes run");
+    let process = world.processes().next().expect("a node is running");
     let records: Vec<_> = process
         .node
         .records()
@@ -159,7 +159,7 @@ fn feed(world: &mut World, node: ProcessId, carrier: Carrier, bytes: &[u8]) {
     }
 }
 
-/// Garbage is counted and changes nothing; nothing at all makes a node panic.
+/// Garbage is counted, changes nothing and causes no panic.
 #[test]
 fn garbage_changes_no_table() {
     let cluster = ClusterTag::of("default");

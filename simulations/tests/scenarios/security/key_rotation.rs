@@ -19,9 +19,9 @@ fn an_absent_member_catches_up_after_a_lossy_key_rotation() {
     }
 }
 
-/// Two operators change the ring at two members at once; all end up with the same ring.
+/// Two operators change the keyring on different members at once.
 #[test]
-fn changes_at_two_members_at_once_become_one_ring() {
+fn concurrent_keyring_changes_converge() {
     let mut world = World::new(Options::seeded(5));
     let nodes = world.start_cluster(8);
     world.run_for(Duration::from_secs(60));
@@ -29,14 +29,14 @@ fn changes_at_two_members_at_once_become_one_ring() {
     world.change_keyring(nodes[7], &KeyringChange::Install(ring_key(2)));
     let sums = |world: &World| -> Vec<u64> {
         let rings = nodes.iter().map(|&id| world.process(id).node.keyring());
-        rings.map(|ring| ring.expect("a ring").sum()).collect()
+        rings.map(|ring| ring.unwrap().sum()).collect()
     };
     let begun = world.now();
     while sums(&world).iter().any(|&sum| sum != sums(&world)[0]) {
         assert!(world.now().since(begun) < Duration::from_secs(30));
         world.run_for(Duration::from_millis(100));
     }
-    let ring = world.process(nodes[3]).node.keyring().expect("a ring");
+    let ring = world.process(nodes[3]).node.keyring().unwrap();
     assert_eq!(ring.keys().count(), 3);
 }
 
@@ -51,7 +51,10 @@ fn encryption_does_not_change_behaviour() {
     world.run_for(Duration::from_secs(20));
     world.crash(nodes[9]);
     world.run_for(Duration::from_secs(10));
-    assert!(world.all_alive(), "all that are up are alive to all");
+    assert!(
+        world.all_alive(),
+        "all running members must be alive everywhere"
+    );
     for &id in &nodes[..9] {
         assert_eq!(world.unopened(id), 0);
     }

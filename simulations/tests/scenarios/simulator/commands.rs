@@ -30,7 +30,7 @@ fn every_named_scenario_holds() {
     assert!(trouble.is_some_and(|trouble| trouble.contains("lists them")));
 }
 
-/// Mean time until all know a change, in milliseconds, over `runs` runs of 50 changes.
+/// The mean dissemination time in milliseconds, over `runs` runs of 50 changes.
 fn mean_time(nodes: usize, loss: f64, spreader: Spreader, runs: u64) -> f64 {
     let mut milliseconds = Vec::new();
     for seed in 1..=runs {
@@ -48,21 +48,22 @@ fn mean_time(nodes: usize, loss: f64, spreader: Spreader, runs: u64) -> f64 {
     Sample::new(milliseconds).mean()
 }
 
-/// The time until all know grows with the logarithm of the size.
+/// Dissemination time grows with the logarithm of the cluster size.
 #[test]
 fn a_doubling_of_the_cluster_costs_a_fraction_of_a_millisecond() {
     let mean = |nodes| mean_time(nodes, 0.0, Spreader::Product, 1);
     let sizes = [16, 32, 64, 128, 256].map(|nodes| (libm::log2(nodes as f64), mean(nodes)));
-    let line = Line::through(&sizes).expect("five sizes");
+    let line = Line::through(&sizes).unwrap();
     println!("{line:?}");
     assert!(line.r_squared > 0.98, "{line:?}");
     assert!((0.2..0.5).contains(&line.slope), "{line:?}");
 }
 
-/// SWIM's infection, as others have simulated it: push in the ping and pull in the ack, round-robin
-/// targets at fixed random phases, every message carrying everything. Periods until all know.
+/// Compares the probe periods until full dissemination with published simulations of SWIM: push in
+/// the ping, pull in the ack, round-robin targets at fixed random phases, and all updates on every
+/// message.
 #[test]
-fn the_infection_alone_is_as_fast_as_the_literature_says() {
+fn infection_alone_matches_published_results() {
     let expected = [
         (16, 0.0, 2.61),
         (64, 0.0, 3.96),
@@ -85,16 +86,16 @@ fn the_infection_alone_is_as_fast_as_the_literature_says() {
 fn converge_writes_the_same_bytes_on_any_number_of_threads() {
     let written = |threads: &str| {
         let path = directory(&format!("converge-{threads}"));
-        let out = path.to_str().expect("a plain path").to_owned();
+        let out = path.to_str().unwrap().to_owned();
         let shared = [
             "converge", "--nodes", "16..64", "--loss", "0,0.1", "--runs", "1",
         ];
         let arguments = [&shared[..], &["--threads", threads, "--out", &out]].concat();
         let (table, trouble) = printed(&arguments);
         assert_eq!(trouble, None, "{table}");
-        let file = |name: &str| std::fs::read_to_string(path.join(name)).expect("it was written");
+        let file = |name: &str| std::fs::read_to_string(path.join(name)).unwrap();
         let files = (table, file("converge.jsonl"), file("converge.svg"));
-        std::fs::remove_dir_all(&path).expect("it was made");
+        std::fs::remove_dir_all(&path).unwrap();
         files
     };
     let (table, lines, picture) = written("1");
@@ -105,9 +106,9 @@ fn converge_writes_the_same_bytes_on_any_number_of_threads() {
 }
 
 #[test]
-fn detect_finds_every_crash_and_accuses_nobody_else() {
+fn detect_finds_every_crash_without_false_positives() {
     let path = directory("detect");
-    let out = path.to_str().expect("a plain path").to_owned();
+    let out = path.to_str().unwrap().to_owned();
     for schedule in ["slots", "round-robin"] {
         let arguments = [
             "detect",
@@ -127,14 +128,14 @@ fn detect_finds_every_crash_and_accuses_nobody_else() {
         let deaths = table.lines().filter(|line| line.starts_with("deaths "));
         let counts = deaths.map(|line| line.split_whitespace().nth(2));
         assert_eq!(counts.collect::<Vec<_>>(), [Some("0"); 2], "{table}");
-        let file = |name: &str| std::fs::read_to_string(path.join(name)).expect("it was written");
+        let file = |name: &str| std::fs::read_to_string(path.join(name)).unwrap();
         assert_eq!(file("detect.jsonl").lines().count(), 20);
         assert!(file("mistakes.svg").contains("per member and hour"));
     }
-    std::fs::remove_dir_all(&path).expect("it was made");
+    std::fs::remove_dir_all(&path).unwrap();
 }
 
-/// The last words of a table's row.
+/// The last columns of a table row.
 fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
     let row = table.lines().find(|line| line.starts_with(name));
     row.expect("a row").split_whitespace().collect()
@@ -142,13 +143,13 @@ fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
 
 /// Members restart between crashes, and each crash is detected like the first.
 #[test]
-fn several_crash_in_one_cluster_one_after_the_other() {
+fn detect_measures_consecutive_crashes_in_one_cluster() {
     let arguments = ["detect", "--nodes", "12", "--runs", "2", "--crashes", "6"];
     for profile in ["local", "lan", "wan"] {
         let (table, trouble) = printed(&[&arguments[..], &["--profile", profile]].concat());
         assert_eq!(trouble, None, "{table}");
         assert_eq!(row(&table, "known everywhere")[2], "12", "{table}");
-        let declared: f64 = row(&table, "first declared")[3].parse().expect("seconds");
+        let declared: f64 = row(&table, "first declared")[3].parse().unwrap();
         let tolerance = match profile {
             "local" => 2.0,
             "lan" => 5.0,
@@ -160,7 +161,7 @@ fn several_crash_in_one_cluster_one_after_the_other() {
 
 /// foca's false positives under loss are reported but do not fail the command.
 #[test]
-fn mistakes_of_healthy_clusters_are_counted_with_their_lengths() {
+fn false_positives_are_counted_with_their_durations() {
     let arguments = [
         "detect",
         "--nodes",
@@ -174,18 +175,17 @@ fn mistakes_of_healthy_clusters_are_counted_with_their_lengths() {
     ];
     let (table, trouble) = printed(&[&arguments[..], &["--detector", "slots,foca"]].concat());
     assert_eq!(trouble, None, "{table}");
-    let (ours, theirs) = table.split_once("16, foca").expect("two tables");
+    let (ours, theirs) = table.split_once("16, foca").unwrap();
     assert_eq!(row(ours, "deaths")[2], "0", "{table}");
     assert_eq!(row(ours, "mistakes")[2], "9600", "2 runs of 16 for 300 s");
     let deaths = row(theirs, "deaths");
-    let [count, recurrence, mean]: [f64; 3] =
-        [2, 3, 4].map(|place| deaths[place].parse().expect("a figure"));
+    let [count, recurrence, mean]: [f64; 3] = [2, 3, 4].map(|place| deaths[place].parse().unwrap());
     assert!(count > 10.0 && mean > 0.0, "{table}");
     assert!((count * recurrence / 9600.0 - 1.0).abs() < 0.01, "{table}");
 }
 
 #[test]
-fn impossible_detections_are_refused_with_the_remedy() {
+fn invalid_detect_options_are_refused_with_a_remedy() {
     let (_, trouble) = printed(&["detect", "--nodes", "1,8"]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("give --nodes 2 or more")));
     let (_, trouble) = printed(&["detect", "--loss", "0.01", "--burst", "1"]);
@@ -194,7 +194,7 @@ fn impossible_detections_are_refused_with_the_remedy() {
 
 /// Lifeguard's experiment, one combination of each kind.
 #[test]
-fn slow_members_harm_nobody_else() {
+fn slow_members_affect_no_other_member() {
     let arguments = [
         "interval",
         "--nodes",
@@ -227,12 +227,12 @@ fn slow_members_harm_nobody_else() {
 }
 
 #[test]
-fn a_file_that_no_swarm_wrote_is_no_replay() {
+fn replay_refuses_a_file_that_no_swarm_wrote() {
     let path = directory("replay");
-    std::fs::create_dir_all(&path).expect("a directory");
+    std::fs::create_dir_all(&path).unwrap();
     let file = path.join("x.json");
-    std::fs::write(&file, "{}").expect("a file");
-    let (_, trouble) = printed(&["replay", file.to_str().expect("a plain path")]);
+    std::fs::write(&file, "{}").unwrap();
+    let (_, trouble) = printed(&["replay", file.to_str().unwrap()]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("give one a swarm wrote")));
-    std::fs::remove_dir_all(&path).expect("it was made");
+    std::fs::remove_dir_all(&path).unwrap();
 }

@@ -17,14 +17,14 @@ fn settled<C: Contender>(nodes: usize, loss: f64, seed: u64) -> (C, Vec<Member>)
     (contender, members)
 }
 
-/// Verdicts of death so far.
+/// The number of dead verdicts so far.
 fn verdicts(contender: &mut impl Contender) -> Vec<Change> {
     let mut changes = contender.take_changes();
     changes.retain(|change| change.to == View::Dead);
     changes
 }
 
-/// Until all hold `victim` for dead after it crashes.
+/// The time from the crash of `victim` until all members declare it dead.
 fn crash<C: Contender>(seed: u64) -> Duration {
     let (mut contender, members) = settled::<C>(10, 0.0, seed);
     let crashed = contender.now();
@@ -39,9 +39,9 @@ fn crash<C: Contender>(seed: u64) -> Duration {
     contender.now().since(crashed)
 }
 
-/// foca suspects for four seconds at this size, and needs a probe and a period before.
+/// foca's suspicion lasts four seconds at this size, after one probe and one period.
 #[test]
-fn both_find_a_crash_in_the_same_world() {
+fn both_protocols_detect_a_crash_on_the_same_network() {
     for seed in 1..=5 {
         let foca = crash::<FocaWorld>(seed);
         assert!((4.5..20.0).contains(&foca.as_secs_f64()), "{foca:?}");
@@ -50,7 +50,7 @@ fn both_find_a_crash_in_the_same_world() {
     }
 }
 
-/// Lifeguard suspects for 4 to 24 s at this size: 4, once two others have confirmed it.
+/// Lifeguard's suspicion lasts 4 to 24 s at this size. Two confirmations reduce it to 4 s.
 #[test]
 fn lifeguard_finds_a_crash_when_it_is_confirmed() {
     for seed in 1..=5 {
@@ -79,7 +79,10 @@ fn comes_back<C: Contender>() {
     contender.crash(members[2]);
     contender.run_for(seconds(2.0));
     contender.restart(members[2]);
-    assert!(!contender.is_shown_alive(members[2]), "nobody has heard");
+    assert!(
+        !contender.is_shown_alive(members[2]),
+        "no member should know yet"
+    );
     contender.run_for(seconds(5.0));
     assert!(contender.is_shown_alive(members[2]));
     contender.pause(members[1], seconds(3.0));
@@ -90,7 +93,7 @@ fn comes_back<C: Contender>() {
 }
 
 #[test]
-fn all_come_back_after_a_restart_and_a_pause() {
+fn all_protocols_recover_from_a_restart_and_a_pause() {
     comes_back::<RumordWorld>();
     comes_back::<FocaWorld>();
     comes_back::<LifeguardWorld>();
@@ -98,19 +101,22 @@ fn all_come_back_after_a_restart_and_a_pause() {
 
 fn knows_change_and_newcomer<C: Contender>() {
     let (mut contender, members) = settled::<C>(8, 0.0, 3);
-    assert!(!contender.is_change_known(), "nothing was told");
+    assert!(
+        !contender.is_change_known(),
+        "the change must not be known yet"
+    );
     contender.tell_change(members[5]);
-    assert!(!contender.is_change_known(), "nobody has heard");
+    assert!(!contender.is_change_known(), "no member should know yet");
     contender.run_for(seconds(40.0));
     assert!(contender.is_change_known());
     let new = contender.start_joining(members[0]);
-    assert!(!contender.is_shown_alive(new), "nobody has heard");
+    assert!(!contender.is_shown_alive(new), "no member should know yet");
     contender.run_for(seconds(40.0));
     assert!(contender.is_shown_alive(new));
 }
 
 #[test]
-fn all_tell_of_a_change_and_of_a_newcomer() {
+fn all_protocols_disseminate_a_change_and_a_join() {
     knows_change_and_newcomer::<RumordWorld>();
     knows_change_and_newcomer::<FocaWorld>();
     knows_change_and_newcomer::<LifeguardWorld>();
@@ -120,14 +126,17 @@ fn parts_and_meets<C: Contender>() {
     let (mut contender, members) = settled::<C>(8, 0.0, 2);
     contender.isolate(&members[..4]);
     contender.run_for(seconds(30.0));
-    assert!(!contender.is_shown_alive(members[0]), "it was cut off");
+    assert!(
+        !contender.is_shown_alive(members[0]),
+        "the partition must take effect"
+    );
     contender.reconnect();
     contender.run_for(seconds(280.0));
     assert!(members.iter().all(|&each| contender.is_shown_alive(each)));
 }
 
 #[test]
-fn both_are_one_again_after_a_partition() {
+fn both_protocols_recover_from_a_partition() {
     parts_and_meets::<RumordWorld>();
     parts_and_meets::<FocaWorld>();
 }
@@ -144,7 +153,7 @@ fn rumord_has_no_false_deaths_under_loss() {
 fn compare_writes_the_same_bytes_on_any_number_of_threads() {
     let told = |threads: &str| {
         let path = directory(&format!("compare-{threads}"));
-        let out = path.to_str().expect("text");
+        let out = path.to_str().unwrap();
         let arguments = [
             "compare",
             "--nodes",
@@ -162,7 +171,7 @@ fn compare_writes_the_same_bytes_on_any_number_of_threads() {
         assert_eq!(trouble, None);
         let read = |name: &str| std::fs::read_to_string(path.join(name)).expect(name);
         let files = [read("compare.jsonl"), read("compare.svg")];
-        std::fs::remove_dir_all(&path).expect("removed");
+        std::fs::remove_dir_all(&path).unwrap();
         (text, files)
     };
     let (text, [lines, picture]) = told("1");
@@ -173,7 +182,7 @@ fn compare_writes_the_same_bytes_on_any_number_of_threads() {
     assert!(picture.contains("SWIM formula"), "{picture}");
 }
 
-/// A wall clock decides these figures, so only their shape is sure.
+/// These figures depend on the machine, so only the format is checked.
 #[test]
 fn the_table_of_speeds_has_a_line_for_each_size() {
     let (text, trouble) = printed(&["compare", "--speed", "--nodes", "4,8", "--runs", "1"]);
@@ -184,12 +193,12 @@ fn the_table_of_speeds_has_a_line_for_each_size() {
     for (line, nodes) in lines[2..].iter().zip(["4", "8"]) {
         let cells: Vec<&str> = line.split_whitespace().collect();
         assert_eq!(cells[0], nodes, "{text}");
-        let ratio: f64 = cells[5].parse().expect("a ratio");
+        let ratio: f64 = cells[5].parse().unwrap();
         assert!(ratio > 0.0, "{text}");
     }
 }
 
-/// An announcement that is lost is made again: at 50 % loss three in four are, there or back.
+/// Lost announcements are retried. At 50 % loss, three of four round trips fail.
 #[test]
 fn foca_joins_though_announcements_are_lost() {
     for seed in 1..=4 {

@@ -1,11 +1,11 @@
-//! The same seed, the same bytes.
+//! The same seed gives the same bytes.
 
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Carried, Link, Options, Restart, World};
 
 use crate::support::seconds;
 
-/// A bit of everything, as a trace.
+/// The trace of a run with many kinds of fault.
 fn eventful_run(seed: u64) -> String {
     let mut world = World::new(Options {
         tracing: Tracing::On,
@@ -31,7 +31,7 @@ fn eventful_run(seed: u64) -> String {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn equal_seeds_give_equal_traces() {
     let (first, second) = (eventful_run(7), eventful_run(7));
     assert!(first.len() > 50_000, "{} bytes", first.len());
     let differs = first.lines().zip(second.lines()).find(|(a, b)| a != b);
@@ -40,11 +40,11 @@ fn one_seed_is_one_run() {
 }
 
 #[test]
-fn another_seed_is_another_run() {
+fn different_seeds_give_different_traces() {
     assert!(eventful_run(7) != eventful_run(8));
 }
 
-/// Every kind of line occurs, so that the comparison compares something.
+/// The compared traces contain every kind of line.
 #[test]
 fn the_trace_shows_what_happened() {
     let trace = eventful_run(9);
@@ -56,6 +56,6 @@ fn the_trace_shows_what_happened() {
         let shown = trace
             .lines()
             .any(|line| line.split(' ').nth(2) == Some(verb));
-        assert!(shown, "no line says {verb}");
+        assert!(shown, "the trace has no {verb} line");
     }
 }

@@ -1,4 +1,4 @@
-//! The Kubernetes manifest of a sweep: its arguments are the command line's.
+//! Checks the arguments in the sweep's Kubernetes manifest against the command line.
 
 use clap::Parser;
 use rumord_sim::commands::CommandLine;
@@ -36,7 +36,7 @@ fn every_pod_of_the_job_has_a_shard_of_its_own() {
             .chain(arguments.iter().map(value));
         CommandLine::try_parse_from(all).map(|_| ())
     };
-    let completions = spec["completions"].as_integer().expect("a number");
+    let completions = spec["completions"].as_integer().unwrap();
     for index in 0..completions {
         let result = accepted(index).map_err(|error| error.to_string());
         assert_eq!(result, Ok(()), "index {index}");
@@ -63,14 +63,14 @@ fn the_index_is_declared_and_used() {
     );
 }
 
-/// What the shards leave outlives their pods.
+/// The shards' results must outlive their pods.
 #[test]
 fn the_findings_are_written_to_the_claimed_volume() {
     let job = document("Job");
     let pod = &job["spec"]["template"]["spec"];
     let (container, volume) = (&pod["containers"][0], &pod["volumes"][0]);
     let mount = &container["volumeMounts"][0];
-    let path = mount["mountPath"].as_str().expect("a path");
+    let path = mount["mountPath"].as_str().unwrap();
     assert!(texts(&container["args"]).contains(&format!("--out={path}")));
     assert_eq!(mount["name"].as_str(), volume["name"].as_str());
     let claim = &document("PersistentVolumeClaim")["metadata"]["name"];

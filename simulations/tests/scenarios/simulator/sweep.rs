@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::support::{directory, printed};
 
-/// Commands that are made in parts, each with several runs.
+/// Commands to shard, each with several runs.
 const COMMANDS: [&[&str]; 5] = [
     &["detect", "--nodes", "4", "--loss", "0,0.1", "--runs", "3"],
     &[
@@ -48,7 +48,7 @@ const COMMANDS: [&[&str]; 5] = [
 ];
 
 fn text(path: &Path) -> &str {
-    path.to_str().expect("a plain path")
+    path.to_str().expect("the path is UTF-8")
 }
 
 /// The names and texts of all files in a directory.
@@ -64,7 +64,7 @@ fn files(path: &Path) -> Vec<(String, String)> {
     paths.into_iter().map(read).collect()
 }
 
-/// Makes one shard of `command`; returns why it failed.
+/// Runs one shard of `command` and returns its error, if any.
 fn make(command: &[&str], shard: &str, out: &Path) -> Option<String> {
     let sweep = [&["sweep", "--shard", shard], command, &["--out", text(out)]];
     printed(&sweep.concat()).1
@@ -79,17 +79,17 @@ fn two_shards(name: &str) -> PathBuf {
     path
 }
 
-/// What `merge` says about parts that are no sweep.
+/// The error of `merge` for shards that do not form a sweep.
 fn refused(paths: &[&Path]) -> String {
     let paths = paths.iter().map(|path| text(path));
     let arguments: Vec<&str> = std::iter::once("merge").chain(paths).collect();
     let (told, trouble) = printed(&arguments);
-    assert_eq!(told, "", "nothing is reported");
-    trouble.expect("it is refused")
+    assert_eq!(told, "", "expected no report");
+    trouble.expect("the merge must fail")
 }
 
 #[test]
-fn merged_parts_are_the_same_bytes_as_one_command() {
+fn merged_shards_match_the_output_of_one_command() {
     for command in COMMANDS {
         let whole = directory("whole");
         let expected = printed(&[command, &["--out", text(&whole)]].concat());
@@ -99,30 +99,34 @@ fn merged_parts_are_the_same_bytes_as_one_command() {
             for index in 0..count {
                 assert_eq!(make(command, &format!("{index}/{count}"), &parts), None);
             }
-            assert_eq!(files(&parts).len(), count, "one file each, none beside it");
+            assert_eq!(
+                files(&parts).len(),
+                count,
+                "expected exactly one file per shard"
+            );
             let told = printed(&["merge", text(&parts), "--out", text(&merged)]);
             assert!(told == expected, "{} parts of {command:?}", count);
             assert!(files(&merged) == files(&whole), "files of {command:?}");
             for path in [parts, merged] {
-                fs::remove_dir_all(path).expect("it was made");
+                fs::remove_dir_all(path).unwrap();
             }
         }
-        fs::remove_dir_all(whole).expect("it was made");
+        fs::remove_dir_all(whole).unwrap();
     }
 }
 
-/// The seeds that a swarm's failure lists; none without one.
+/// The failed seeds listed in a swarm's error, if any.
 fn failed_seeds(trouble: &Option<String>) -> Vec<u64> {
     let Some(reason) = trouble else {
         return Vec::new();
     };
     let list = reason.strip_prefix("failed with the seeds [");
     let list = list.and_then(|list| list.strip_suffix(']'));
-    let seeds = list.expect("the reason lists them").split(", ");
+    let seeds = list.expect("the error lists the seeds").split(", ");
     seeds.map(|seed| seed.parse().expect("a seed")).collect()
 }
 
-/// Also for runs that fail: the same report, the same reason, and the failing seeds' files.
+/// Failing runs also yield the same report, error and seed files.
 #[test]
 fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
     let broken = "heartbeats-revive-the-dead";
@@ -130,7 +134,10 @@ fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
     let (whole, merged, parts) = (directory("b"), directory("b-merged"), directory("b-parts"));
     let expected = printed(&[&command[..], &["--out", text(&whole)]].concat());
     let failed = failed_seeds(&expected.1);
-    assert!(failed.len() >= 2, "broken cores are caught: {failed:?}");
+    assert!(
+        failed.len() >= 2,
+        "expected the injected bug to be caught: {failed:?}"
+    );
     for (shard, odd) in [("0/2", 0), ("1/2", 1)] {
         let mut own = failed.clone();
         own.retain(|seed| seed % 2 == odd);
@@ -146,7 +153,7 @@ fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
         "JSON Lines, CSV and each failing seed"
     );
     for path in [whole, merged, parts] {
-        fs::remove_dir_all(path).expect("it was made");
+        fs::remove_dir_all(path).unwrap();
     }
 }
 
@@ -159,30 +166,30 @@ fn shards_from_several_places_are_merged_in_any_order() {
     let merged = printed(&["merge", text(&here), text(&file)]);
     assert_eq!(merged, printed(COMMANDS[0]));
     for path in [here, there] {
-        fs::remove_dir_all(path).expect("it was made");
+        fs::remove_dir_all(path).unwrap();
     }
 }
 
 #[test]
-fn missing_and_doubled_shards_are_named() {
+fn missing_and_duplicate_shards_are_named() {
     let path = two_shards("missing");
     let second = path.join("detect-1-of-2.jsonl");
     let doubled = refused(&[&path, &second]);
     assert!(doubled.contains("are both shard 1/2"), "{doubled}");
-    fs::remove_file(&second).expect("it was made");
+    fs::remove_file(&second).unwrap();
     let missing = refused(&[&path]);
     assert!(
         missing.starts_with("1 of 2 shards missing: 1/2;"),
         "{missing}"
     );
-    fs::remove_dir_all(&path).expect("it was made");
-    fs::create_dir_all(&path).expect("a directory");
+    fs::remove_dir_all(&path).unwrap();
+    fs::create_dir_all(&path).unwrap();
     assert!(refused(&[&path]).contains("contains no sweep files"));
-    fs::remove_dir_all(path).expect("it was made");
+    fs::remove_dir_all(path).unwrap();
 }
 
 #[test]
-fn parts_of_different_sweeps_are_not_merged() {
+fn shards_of_different_sweeps_are_not_merged() {
     let path = directory("different");
     let other = ["detect", "--nodes", "4", "--loss", "0,0.1", "--runs", "2"];
     assert_eq!(make(COMMANDS[0], "0/2", &path), None);
@@ -196,14 +203,14 @@ fn parts_of_different_sweeps_are_not_merged() {
     assert!(refused(&[&path]).contains("different sweeps: "));
     assert_eq!(make(COMMANDS[3], "1/2", &path), None);
     assert!(refused(&[&path]).contains("different sweeps: "));
-    fs::remove_dir_all(path).expect("it was made");
+    fs::remove_dir_all(path).unwrap();
 }
 
 #[test]
-fn a_damaged_part_is_named_with_its_line() {
+fn a_damaged_shard_is_named_with_its_line() {
     let path = two_shards("damaged");
     let file = path.join("detect-1-of-2.jsonl");
-    let whole = fs::read_to_string(&file).expect("a text");
+    let whole = fs::read_to_string(&file).unwrap();
     let lines: Vec<&str> = whole.lines().collect();
     assert_eq!(lines.len(), 1 + 3, "a header and three runs");
     let header = lines[0];
@@ -220,12 +227,12 @@ fn a_damaged_part_is_named_with_its_line() {
             ":3: ends before run 5; make it again",
         ),
         (
-            "a line too much",
+            "an extra line",
             whole.clone() + lines[3],
             ":5: run 5 does not belong here",
         ),
         (
-            "a line of another",
+            "a line from another shard",
             whole.replace("\"run\":3", "\"run\":2"),
             ":3: run 2 does not",
         ),
@@ -247,46 +254,46 @@ fn a_damaged_part_is_named_with_its_line() {
         ),
     ];
     for (what, damaged, expected) in cases {
-        fs::write(&file, damaged).expect("it was made");
+        fs::write(&file, damaged).unwrap();
         let refused = refused(&[&path]);
         let start = format!("{}{expected}", file.display());
         assert!(refused.starts_with(&start), "{what}: {refused}");
     }
-    fs::remove_dir_all(path).expect("it was made");
+    fs::remove_dir_all(path).unwrap();
 }
 
 /// Another build of the same version may know arguments that this one does not.
 #[test]
-fn an_unknown_argument_is_not_left_out() {
+fn an_unknown_argument_in_a_shard_is_refused() {
     let path = directory("unknown");
     assert_eq!(make(COMMANDS[0], "0/1", &path), None);
     let file = path.join("detect-0-of-1.jsonl");
-    let whole = fs::read_to_string(&file).expect("a text");
+    let whole = fs::read_to_string(&file).unwrap();
     let more = whole.replace("\"runs\":3", "\"runs\":3,\"walks\":3");
     assert_ne!(more, whole);
-    fs::write(&file, more).expect("it was made");
+    fs::write(&file, more).unwrap();
     let message = refused(&[&path]);
     assert!(message.contains("\"walks\":3"), "{message}");
     assert!(message.contains("} are not valid arguments of detect"));
-    fs::remove_dir_all(path).expect("it was made");
+    fs::remove_dir_all(path).unwrap();
 }
 
 #[test]
-fn a_sweep_without_a_shard_or_a_place_is_refused() {
+fn a_sweep_needs_a_shard_and_an_output_directory() {
     let (_, trouble) = printed(&["sweep", "detect", "--out", "x"]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("give --shard i/n")));
     let (_, trouble) = printed(&["sweep", "--shard", "0/2", "detect"]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("give --out DIR")));
 }
 
-/// A progress bar is for terminals: pipes get the table and nothing else.
+/// Only terminals get a progress bar.
 #[test]
 fn progress_is_not_shown_in_pipes() {
     let program = env!("CARGO_BIN_EXE_rumord-sim");
     let output = std::process::Command::new(program)
         .args(["detect", "--nodes", "4", "--runs", "2"])
         .output()
-        .expect("it runs");
+        .unwrap();
     assert!(output.status.success());
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");
     let table = printed(&["detect", "--nodes", "4", "--runs", "2"]).0;
