@@ -42,6 +42,8 @@ pub mod telemetry;
 
 #[cfg(feature = "store")]
 pub use self::embedded::{EmbeddedAgent, OpenError};
+#[cfg(feature = "locks")]
+pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
 pub(crate) use self::{agent::run_configured, process::children::reap_orphans};
 #[cfg(feature = "daemon")]

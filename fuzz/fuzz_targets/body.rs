@@ -1,4 +1,4 @@
-//! The body of every kind of message.
+//! Fuzzes the body of every message type.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::frames::body(bytes));

@@ -1,4 +1,4 @@
-//! Any sequence of inputs to a core.
+//! Fuzzes one node with a script of inputs.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::script::run(bytes));

@@ -1,4 +1,4 @@
-//! Whole frames, as a datagram and as a frame of a stream brings them.
+//! Fuzzes whole frames.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::frames::frame(bytes));

@@ -1,4 +1,4 @@
-//! The head and the body of a request over HTTP.
+//! Fuzzes HTTP requests.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::http::run(bytes));

@@ -1,4 +1,4 @@
-//! The files that keys come from.
+//! Fuzzes key and keyring files.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::keys::run(bytes));

@@ -1,4 +1,4 @@
-//! The text of a configuration file.
+//! Fuzzes configuration files.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::settings::run(bytes));

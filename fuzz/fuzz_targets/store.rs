@@ -1,4 +1,4 @@
-//! The bytes of a database file.
+//! Fuzzes database files.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::store::run(bytes));

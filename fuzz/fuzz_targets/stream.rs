@@ -1,4 +1,4 @@
-//! Fuzzes the length-prefixed frames of a TCP connection.
+//! Fuzzes TCP streams.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| rumord_fuzz::streams::run(bytes));

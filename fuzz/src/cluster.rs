@@ -2,19 +2,28 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rumord::member::{
-    Delivery, EventName, Generation, KEY_BYTES, Key, Keyring, NodeId, NodeName, Tags, UserEvent,
+    Delivery, EventName, Generation, KEY_BYTES, Key, Keyring, NodeId, NodeName, ServiceChange,
+    Tags, UserEvent,
 };
 use rumord::protocol::{
-    Bootstrap, Config, ExchangeId, Identity, Input, Node, Outbox, RELEASE_UNIX_SECONDS, StreamId,
-    Transmit,
+    Bootstrap, Command, Config, Effects, ExchangeId, Identity, Input, Node, Notification, Outbox,
+    QueryAnswer, RELEASE_UNIX_SECONDS, StreamId, Transmit, WatchAction, WatchEnd,
 };
 use rumord::time::Instant;
 use rumord::wire::ClusterTag;
 
+use super::choices::Choices;
+use super::commands::{self, Opcode};
+use super::invariants::Checker;
+
+/// The size of the [formed](Cluster::formed) cluster.
+pub const MEMBERS: u16 = 5;
+/// The member of that cluster that has service instances.
+pub const OWNER: u16 = 2;
 /// The start time.
 pub const START: Instant = Instant::from_nanos(1_000_000_000);
 /// The generation of every node.
@@ -30,10 +39,10 @@ pub fn tag() -> ClusterTag {
 /// The name of the member with this number.
 pub fn name(number: u16) -> NodeName {
     let name = format!("n{number}").parse();
-    name.expect("a letter and a number make a name")
+    name.expect("the name is valid")
 }
 
-/// Where the member with this number is reached.
+/// The address of the member with this number.
 pub fn address(number: u16) -> SocketAddr {
     let [high, low] = number.to_be_bytes();
     ([10, 0, high, low], 7480).into()
@@ -51,21 +60,35 @@ pub fn node(number: u16, bootstrap: Bootstrap, tags: Tags) -> Node {
         services: Vec::new(),
     };
     let node = Node::new(identity, Config::lan(), bootstrap, number.into(), START);
-    let mut node = node.expect("the identity keeps the rules");
+    let mut node = node.expect("the identity is valid");
     let since_epoch = Duration::from_secs(GENERATION.0);
     node.handle(START, Input::WallClock { since_epoch }, &mut Outbox::new());
     let ring = ring();
     node.handle(START, Input::Keyring { ring: &ring }, &mut Outbox::new());
+    for command in [Command::ServeQueries, Command::EnableWatches] {
+        node.handle_command(START, command, &mut Effects::new());
+    }
     node
+}
+
+/// The answer of a handler that returns its input, if `notification` is a query.
+pub fn echo(notification: &Notification) -> Option<Command<'static>> {
+    let Notification::QueryReceived(query) = notification else {
+        return None;
+    };
+    Some(Command::AnswerQuery {
+        token: query.token,
+        answer: QueryAnswer::Response(query.payload.clone()),
+    })
 }
 
 /// The shared keyring.
 pub fn ring() -> Arc<Keyring> {
     let ring = Keyring::of_file(&[key(1)]);
-    ring.expect("one key").into()
+    ring.expect("one key fits into a keyring").into()
 }
 
-/// A key that is made of one byte.
+/// A key that repeats one byte.
 pub fn key(byte: u8) -> Key {
     Key::new([byte; KEY_BYTES].into())
 }
@@ -79,7 +102,7 @@ pub fn event(origin: u16, sequence: u64, payload: Vec<u8>) -> Arc<UserEvent> {
         sequence,
         key: None,
         unix_ms: 0,
-        name: EventName::new("deploy").expect("a plain word"),
+        name: EventName::new("deploy").expect("the event name is valid"),
         payload,
     }
     .into()
@@ -97,22 +120,49 @@ pub enum Carried {
 }
 
 /// A message in flight.
-enum Flight {
+#[derive(Clone)]
+pub enum Flight {
+    /// A datagram and its source.
     Datagram(SocketAddr, Vec<u8>),
+    /// A frame on an incoming stream, and its source.
     Request(StreamId, SocketAddr, Vec<u8>),
+    /// The end of an incoming stream.
     Closed(StreamId),
+    /// A frame on an outgoing stream.
     Reply(ExchangeId, Vec<u8>),
+    /// The end of an outgoing stream.
     Ended(ExchangeId),
+    /// The end of an outgoing watch.
+    WatchEnded(ExchangeId, WatchEnd),
 }
 
-/// The cores.
+impl Flight {
+    /// The message's bytes, unless it is the end of a stream.
+    pub fn frame(&mut self) -> Option<&mut Vec<u8>> {
+        match self {
+            Self::Datagram(_, frame) | Self::Request(_, _, frame) | Self::Reply(_, frame) => {
+                Some(frame)
+            }
+            Self::Closed(_) | Self::Ended(_) | Self::WatchEnded(..) => None,
+        }
+    }
+}
+
+/// Nodes whose invariants are checked after every input.
+#[derive(Clone)]
 pub struct Cluster {
     nodes: BTreeMap<u16, Node>,
     now: Instant,
-    under_way: VecDeque<(Instant, u16, Flight)>,
+    checkers: BTreeMap<u16, Checker>,
+    /// The arrival time and receiver of each message, in order.
+    pub in_flight: VecDeque<(Instant, u16, Flight)>,
     streams: u64,
     /// The caller and exchange id of each open stream.
     openers: BTreeMap<StreamId, (u16, ExchangeId)>,
+    /// The watched member of each stream that is a watch.
+    watched: BTreeMap<StreamId, u16>,
+    /// The notifications of all nodes, in order.
+    pub notifications: Vec<Notification>,
     /// Every message with its endpoints, in order.
     pub traffic: Vec<(u16, u16, Carried)>,
 }
@@ -129,7 +179,10 @@ impl Cluster {
         let mut cluster = Cluster {
             nodes: BTreeMap::new(),
             now: START,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
+            checkers: BTreeMap::new(),
+            watched: BTreeMap::new(),
+            notifications: Vec::new(),
             streams: 0,
             openers: BTreeMap::new(),
             traffic: Vec::new(),
@@ -145,12 +198,42 @@ impl Cluster {
         }
         for number in 2..=count {
             let addresses = &[address(1)][..];
-            cluster.hand(number, Input::Join { addresses });
+            cluster.execute(number, Input::Join { addresses });
         }
         cluster
     }
 
-    /// The core with this number.
+    /// A copy of a cluster that has converged and is idle.
+    pub fn formed() -> Self {
+        thread_local! {
+            static FORMED: Cluster = {
+                let mut cluster = Cluster::with_services();
+                // Long enough for cached coordinates to expire.
+                cluster.run(Duration::from_secs(20));
+                cluster.traffic.clear();
+                cluster.notifications.clear();
+                cluster
+            };
+        }
+        FORMED.with(Clone::clone)
+    }
+
+    fn with_services() -> Self {
+        let mut cluster = Cluster::of(MEMBERS);
+        let changes: Vec<_> = (0..8)
+            .map(commands::instance)
+            .map(ServiceChange::Put)
+            .collect();
+        cluster.execute(OWNER, Command::ChangeServices(&changes));
+        cluster
+    }
+
+    /// The message that arrives next.
+    pub fn next_flight(&mut self) -> Option<&mut Flight> {
+        self.in_flight.front_mut().map(|(_, _, flight)| flight)
+    }
+
+    /// The node with this number.
     pub fn node(&self, number: u16) -> &Node {
         &self.nodes[&number]
     }
@@ -160,19 +243,43 @@ impl Cluster {
         self.now
     }
 
-    /// Crashes one node.
+    /// Crashes one node, which closes the watches on it.
     pub fn crash(&mut self, number: u16) {
         self.nodes.remove(&number);
+        for (stream, member) in self.watched.clone() {
+            if member == number {
+                self.carry(
+                    number,
+                    Transmit::Answer {
+                        stream,
+                        frames: Vec::new(),
+                    },
+                );
+            }
+        }
     }
 
-    /// Hands an input to a core, and sends what comes out.
-    pub fn hand(&mut self, number: u16, input: Input<'_>) {
-        let mut outbox = Outbox::new();
-        if let Some(node) = self.nodes.get_mut(&number) {
-            node.handle(self.now, input, &mut outbox);
-        }
+    /// Runs a command on a node and applies its effects.
+    pub fn execute<'a>(&mut self, number: u16, command: impl Into<Command<'a>>) {
+        let Some(node) = self.nodes.get_mut(&number) else {
+            return;
+        };
+        let checker = self.checkers.entry(number).or_default();
+        let Effects {
+            outbox,
+            notifications,
+            ..
+        } = checker.execute(node, self.now, command.into());
         for transmit in outbox.transmits {
             self.carry(number, transmit);
+        }
+        for notification in notifications {
+            if let Notification::Watch(action) = &notification {
+                self.watch(number, action.clone());
+            } else if let Some(answer) = echo(&notification) {
+                self.execute(number, answer);
+            }
+            self.notifications.push(notification);
         }
         let arrived: Vec<_> = outbox
             .events
@@ -183,49 +290,58 @@ impl Cluster {
             })
             .collect();
         if !arrived.is_empty() {
-            self.hand(number, Input::Stored { events: &arrived });
+            self.execute(number, Input::Stored { events: &arrived });
         }
     }
 
     /// Runs the cluster for `length`.
     pub fn run(&mut self, length: Duration) {
         let end = self.now + length;
-        loop {
-            let arrival = self.under_way.front().map(|(at, ..)| *at);
-            let due = self
-                .nodes
-                .iter()
-                .map(|(n, node)| (node.next_deadline(), *n))
-                .min();
-            let Some((due, number)) = due else { return };
-            let at = arrival.unwrap_or(due).min(due).max(self.now);
-            if at > end {
-                self.now = end;
-                return;
-            }
-            self.now = at;
-            // Deliver arrivals before firing deadlines.
-            let has_come = arrival.is_some_and(|arrives| arrives <= at);
-            let arrived = match has_come {
-                true => self.under_way.pop_front(),
-                false => None,
-            };
-            match arrived {
-                Some((_, to, flight)) => self.land(to, flight),
-                None => self.hand(number, Input::Deadline),
-            }
-        }
+        while self.step_until(end) {}
+        self.now = end;
     }
 
-    fn land(&mut self, to: u16, flight: Flight) {
+    /// Handles the next message or deadline. Returns false if all nodes have crashed.
+    pub fn step(&mut self) -> bool {
+        self.step_until(Instant::FAR_FUTURE)
+    }
+
+    fn step_until(&mut self, end: Instant) -> bool {
+        let deadlines = self
+            .nodes
+            .iter()
+            .map(|(&number, node)| (node.next_deadline(), number));
+        let Some((due, number)) = deadlines.min() else {
+            return false;
+        };
+        // Deliver arrivals before firing deadlines.
+        let due = due.max(self.now);
+        let arrival = self
+            .in_flight
+            .front()
+            .map(|(at, ..)| *at)
+            .filter(|&at| at <= due);
+        let at = arrival.unwrap_or(due).max(self.now);
+        if at > end {
+            return false;
+        }
+        self.now = at;
+        match arrival.and_then(|_| self.in_flight.pop_front()) {
+            Some((_, to, flight)) => self.deliver(to, flight),
+            None => self.execute(number, Input::Deadline),
+        }
+        true
+    }
+
+    fn deliver(&mut self, to: u16, flight: Flight) {
         match flight {
             Flight::Datagram(from, payload) => {
                 let payload = &payload[..];
-                self.hand(to, Input::Datagram { from, payload });
+                self.execute(to, Input::Datagram { from, payload });
             }
             Flight::Request(stream, from, frame) => {
                 let frame = &frame[..];
-                self.hand(
+                self.execute(
                     to,
                     Input::Request {
                         stream,
@@ -234,12 +350,15 @@ impl Cluster {
                     },
                 );
             }
-            Flight::Closed(stream) => self.hand(to, Input::StreamClosed { stream }),
+            Flight::Closed(stream) => self.execute(to, Input::StreamClosed { stream }),
             Flight::Reply(exchange, frame) => {
                 let frame = &frame[..];
-                self.hand(to, Input::Reply { exchange, frame });
+                self.execute(to, Input::Reply { exchange, frame });
             }
-            Flight::Ended(exchange) => self.hand(to, Input::ExchangeEnded { exchange }),
+            Flight::WatchEnded(exchange, end) => {
+                self.execute(to, Command::WatchEnded { exchange, end })
+            }
+            Flight::Ended(exchange) => self.execute(to, Input::ExchangeEnded { exchange }),
         }
     }
 
@@ -262,33 +381,95 @@ impl Cluster {
                     self.send(from, Flight::Ended(exchange));
                     return;
                 }
-                self.streams += 1;
-                let stream = StreamId(self.streams);
-                self.openers.insert(stream, (from, exchange));
+                let stream = self.open(from, exchange);
                 for frame in frames {
-                    self.traffic
-                        .push((from, to, Carried::Request(frame.clone())));
-                    self.send(to, Flight::Request(stream, address(from), frame));
+                    self.request(from, to, stream, frame);
                 }
             }
             Transmit::Answer { stream, frames } => {
-                // A second answer has nowhere to go.
+                // The first answer has closed the stream.
                 let Some((opener, exchange)) = self.openers.remove(&stream) else {
                     return;
                 };
                 for frame in frames {
-                    self.traffic
-                        .push((from, opener, Carried::Reply(frame.clone())));
-                    self.send(opener, Flight::Reply(exchange, frame));
+                    self.reply(from, opener, exchange, frame);
                 }
-                self.send(opener, Flight::Ended(exchange));
+                let end = match self.watched.remove(&stream) {
+                    Some(_) => Flight::WatchEnded(exchange, WatchEnd::Closed),
+                    None => Flight::Ended(exchange),
+                };
+                self.send(opener, end);
                 self.send(from, Flight::Closed(stream));
             }
         }
     }
 
+    fn watch(&mut self, from: u16, action: WatchAction) {
+        match action {
+            WatchAction::Connect {
+                exchange,
+                to,
+                frame,
+            } => {
+                let to = number_at(to);
+                if !self.nodes.contains_key(&to) {
+                    return self.send(from, Flight::WatchEnded(exchange, WatchEnd::Refused));
+                }
+                let stream = self.open(from, exchange);
+                self.watched.insert(stream, to);
+                self.request(from, to, stream, frame);
+            }
+            WatchAction::Confirm {
+                exchange, frame, ..
+            } => {
+                if let Some((stream, to)) = self.find_watch(from, exchange) {
+                    self.request(from, to, stream, frame);
+                }
+            }
+            WatchAction::Accept { stream, frame } => {
+                if let Some(&(opener, exchange)) = self.openers.get(&stream) {
+                    self.reply(from, opener, exchange, frame);
+                }
+            }
+            WatchAction::Close { exchange } => {
+                if let Some((stream, to)) = self.find_watch(from, exchange) {
+                    self.openers.remove(&stream);
+                    self.watched.remove(&stream);
+                    self.send(to, Flight::Closed(stream));
+                }
+            }
+            other => panic!("the harness does not support {other:?}"),
+        }
+    }
+
+    fn find_watch(&self, watcher: u16, exchange: ExchangeId) -> Option<(StreamId, u16)> {
+        let mut watches = self
+            .watched
+            .iter()
+            .map(|(&stream, &member)| (stream, member));
+        watches.find(|(stream, _)| self.openers[stream] == (watcher, exchange))
+    }
+
+    fn open(&mut self, from: u16, exchange: ExchangeId) -> StreamId {
+        self.streams += 1;
+        let stream = StreamId(self.streams);
+        self.openers.insert(stream, (from, exchange));
+        stream
+    }
+
+    fn request(&mut self, from: u16, to: u16, stream: StreamId, frame: Vec<u8>) {
+        self.traffic
+            .push((from, to, Carried::Request(frame.clone())));
+        self.send(to, Flight::Request(stream, address(from), frame));
+    }
+
+    fn reply(&mut self, from: u16, to: u16, exchange: ExchangeId, frame: Vec<u8>) {
+        self.traffic.push((from, to, Carried::Reply(frame.clone())));
+        self.send(to, Flight::Reply(exchange, frame));
+    }
+
     fn send(&mut self, to: u16, flight: Flight) {
-        self.under_way.push_back((self.now + LATENCY, to, flight));
+        self.in_flight.push_back((self.now + LATENCY, to, flight));
     }
 }
 
@@ -303,20 +484,41 @@ pub fn number_at(address: SocketAddr) -> u16 {
     }
 }
 
-/// Records the traffic of five nodes that join, publish events and detect a crash.
+/// The traffic of five nodes that join, change services, send queries and events, and detect a crash.
 pub fn talk() -> Vec<(u16, u16, Carried)> {
-    let mut cluster = Cluster::of(5);
+    static TRAFFIC: LazyLock<Vec<(u16, u16, Carried)>> = LazyLock::new(record);
+    TRAFFIC.clone()
+}
+
+fn record() -> Vec<(u16, u16, Carried)> {
+    let mut cluster = Cluster::with_services();
+    // No probe has delivered the coordinates yet.
+    cluster.run(Duration::from_millis(20));
+    for number in [1, OWNER] {
+        cluster.execute(number, Command::RefreshCoordinates);
+    }
     cluster.run(Duration::from_secs(3));
+    for (number, opcode, bytes) in [
+        (1, Opcode::Query, 5),
+        (OWNER, Opcode::Query, 5),
+        (OWNER, Opcode::Query, 1500),
+        (OWNER, Opcode::SetHealth, 5),
+    ] {
+        let command = commands::encode(opcode, 3, &vec![b'x'; bytes]);
+        commands::read(&mut Choices::of(&command), number, |it| {
+            cluster.execute(number, it)
+        });
+    }
     let small = [event(2, 1, b"v1".to_vec()), event(2, 2, vec![7; 900])];
-    cluster.hand(2, Input::Publish { events: &small });
+    cluster.execute(2, Input::Publish { events: &small });
     let large = [event(3, 1, vec![8; 5000])];
-    cluster.hand(3, Input::Publish { events: &large });
+    cluster.execute(3, Input::Publish { events: &large });
     let (length, pause) = (Duration::from_secs(2), Duration::from_millis(200));
-    cluster.hand(4, Input::AwaitAgreement { length, pause });
+    cluster.execute(4, Input::AwaitAgreement { length, pause });
     cluster.run(Duration::from_secs(3));
     cluster.crash(4);
     cluster.run(Duration::from_secs(12));
-    cluster.hand(
+    cluster.execute(
         3,
         Input::Leave {
             timeout: Duration::from_secs(1),

@@ -13,15 +13,15 @@ use super::temp_dir::TempDir;
 /// A token that no error may show.
 const SECRET: &str = "secret-secret-secret-secret";
 
-/// Reads a file of tokens, or the three files of TLS. The first byte says which.
+/// Reads a token file or the three TLS files, depending on the first byte.
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::of(bytes);
     let temp = TempDir::new();
     let file = |name: &str, bytes: &[u8]| -> Option<PathBuf> {
         let path = temp.0.join(name);
-        fs::write(&path, bytes).expect("the directory for temporary files works");
+        fs::write(&path, bytes).expect("access a temporary file");
         let owner = fs::Permissions::from_mode(0o600);
-        fs::set_permissions(&path, owner).expect("it is ours");
+        fs::set_permissions(&path, owner).expect("set permissions");
         Some(path)
     };
     if choices.byte() & 1 == 0 {
@@ -39,7 +39,7 @@ pub fn run(bytes: &[u8]) {
             ..HttpSecurity::default()
         };
         if let Err(error) = Credentials::load(&files) {
-            is_plain(&error.to_string());
+            check_error(&error.to_string());
         }
     }
 }
@@ -47,15 +47,15 @@ pub fn run(bytes: &[u8]) {
 fn tokens(files: HttpSecurity) {
     match Credentials::load(&files) {
         Ok(credentials) => {
-            let tokens = credentials.tokens().expect("a file of tokens is given");
+            let tokens = credentials.tokens().expect("a token file was configured");
             assert!(tokens.principal_of(SECRET.as_bytes()).is_some());
             assert!(!format!("{credentials:?}").contains(SECRET));
         }
-        Err(error) => is_plain(&error.to_string()),
+        Err(error) => check_error(&error.to_string()),
     }
 }
 
-fn is_plain(said: &str) {
-    assert!(!said.chars().any(char::is_control), "{said:?}");
-    assert!(!said.contains(&SECRET[..12]), "a token in an error");
+fn check_error(message: &str) {
+    assert!(!message.chars().any(char::is_control), "{message:?}");
+    assert!(!message.contains(&SECRET[..12]), "an error leaked a token");
 }

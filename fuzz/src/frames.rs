@@ -1,60 +1,78 @@
 //! Fuzzes frame and body decoding.
 
+use std::sync::LazyLock;
+
 use rumord::wire::{
-    self, Carrier, HEADER_BYTES, Message, MessageKind, NONCE_BYTES, Sealer, SealingMode,
+    self, Carrier, DecodeError, HEADER_BYTES, Message, NONCE_BYTES, Sealer, SealingMode,
 };
 
 use super::cluster::{ring, tag};
 
-/// A whole frame.
+/// The type bytes of all wire versions. They come from the decoder, so new types are included.
+pub static KINDS: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let is_known = |&kind: &u8| {
+        wire::validate(tag(), &framed(kind, &[]), Carrier::Stream) != Err(DecodeError::UnknownType)
+    };
+    (0..=u8::MAX).filter(is_known).collect()
+});
+
+/// Decodes a whole frame.
 pub fn frame(bytes: &[u8]) {
     let mut sealer = Sealer::new("default", Some(ring()), SealingMode::Require);
     for carrier in [Carrier::Datagram, Carrier::Stream] {
-        seals(&mut sealer, carrier, bytes);
+        check_encryption(&mut sealer, carrier, bytes);
         if let Ok(message) = wire::decode(tag(), bytes, carrier) {
-            survives(&message, carrier);
+            check_round_trip(&message, carrier);
         }
     }
 }
 
-/// The body of a message; the first byte chooses its kind.
+/// Decodes a message body. The first byte chooses its kind.
 pub fn body(bytes: &[u8]) {
     let Some((&choice, body)) = bytes.split_first() else {
         return;
     };
     let kind = kind(choice);
     for carrier in [Carrier::Datagram, Carrier::Stream] {
-        if let Ok(message) = wire::decode(tag(), &framed(kind, body), carrier) {
-            assert_eq!(message.kind(), kind);
-            survives(&message, carrier);
+        let frame = framed(kind, body);
+        if wire::validate(tag(), &frame, carrier).is_ok() {
+            let truncated = wire::validate(tag(), &frame[..frame.len() - 1], carrier);
+            assert!(truncated.is_err(), "a truncated message must not decode");
+        }
+        if let Ok(message) = wire::decode(tag(), &frame, carrier) {
+            assert_eq!(message.kind() as u8, kind);
+            check_round_trip(&message, carrier);
         }
     }
 }
 
 /// Maps a byte to a message kind. Valid type bytes map to themselves.
-pub fn kind(choice: u8) -> MessageKind {
-    let any = MessageKind::ALL[usize::from(choice) % MessageKind::ALL.len()];
-    MessageKind::from_wire(choice).unwrap_or(any)
+pub fn kind(choice: u8) -> u8 {
+    if KINDS.contains(&choice) {
+        choice
+    } else {
+        KINDS[usize::from(choice) % KINDS.len()]
+    }
 }
 
 /// A frame of the tested cluster around `body`.
-pub fn framed(kind: MessageKind, body: &[u8]) -> Vec<u8> {
+pub fn framed(kind: u8, body: &[u8]) -> Vec<u8> {
     // Borrow the header from an arbitrary message.
     let superseded = Message::Superseded(wire::Superseded {
         generation: rumord::member::Generation(0),
     });
     let mut frame = wire::encode(tag(), &superseded);
     frame.truncate(HEADER_BYTES);
-    frame[HEADER_BYTES - 1] = kind as u8;
+    frame[HEADER_BYTES - 1] = kind;
     frame.extend(body);
     frame
 }
 
 /// Checks that encryption round-trips and that forged or modified frames are rejected.
-fn seals(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
-    let mut strange = bytes.to_vec();
-    assert!(sealer.open(carrier, None, &mut strange).is_err());
-    if wire::decode(tag(), bytes, carrier).is_err() {
+fn check_encryption(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
+    let mut forged = bytes.to_vec();
+    assert!(sealer.open(carrier, None, &mut forged).is_err());
+    if wire::validate(tag(), bytes, carrier).is_err() {
         return;
     }
     let mut sealed = sealer.seal(carrier, None, [9; NONCE_BYTES], bytes.to_vec());
@@ -63,15 +81,15 @@ fn seals(sealer: &mut Sealer, carrier: Carrier, bytes: &[u8]) {
     changed[place] ^= 1;
     assert!(sealer.open(carrier, None, &mut changed).is_err());
     let opened = sealer.open(carrier, None, &mut sealed);
-    let frame = opened.expect("it was sealed here").frame;
+    let frame = opened.expect("an encrypted frame must decrypt").frame;
     assert_eq!(&sealed[frame], bytes);
 }
 
 /// Checks that a decoded message round-trips. Encoding drops a forgotten member's metadata and the
 /// remaining time of an absent lease.
-fn survives(message: &Message, carrier: Carrier) {
-    let said = wire::encode(tag(), message);
-    let understood = wire::decode(tag(), &said, carrier);
-    let understood = understood.expect("what is said can be understood");
-    assert_eq!(wire::encode(tag(), &understood), said);
+fn check_round_trip(message: &Message, carrier: Carrier) {
+    let encoded = wire::encode(tag(), message);
+    let decoded = wire::decode(tag(), &encoded, carrier);
+    let decoded = decoded.expect("an encoded message must decode");
+    assert_eq!(wire::encode(tag(), &decoded), encoded);
 }

@@ -7,7 +7,7 @@ pub fn run(bytes: &[u8]) {
     for status in read_untrusted(bytes) {
         assert!(
             (400..500).contains(&status),
-            "{status} is no fault of a client"
+            "expected a 4xx status, got {status}"
         );
     }
 }

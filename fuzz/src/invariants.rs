@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use rumord::protocol::{Config, Input, MEMBERS_MAX, Node, Outbox, Transmit};
+use rumord::protocol::{
+    Command, Config, Effects, Input, MEMBERS_MAX, Node, Notification, Outbox, Transmit, WatchAction,
+};
 use rumord::time::Instant;
 use rumord::wire::{self, Carrier, Gossip, Message, RecordUpdate, STREAM_FRAME_BYTES_MAX, Update};
 
@@ -11,7 +13,7 @@ use super::cluster::tag;
 
 /// Messages that one input may cause in a cluster of a few members.
 const TRANSMITS_MAX: usize = 256;
-/// Events that one input may cause there.
+/// Events that one input may cause in such a cluster.
 const EVENTS_MAX: usize = 4096;
 /// Maximum concurrent suspicions: 64, plus 1,024 for members in maintenance.
 const CASES_MAX: usize = 64 + 1024;
@@ -38,93 +40,113 @@ struct Before {
     rejected: u64,
     members: BTreeSet<SocketAddr>,
     /// The addresses known before a ping-req.
-    told: BTreeSet<SocketAddr>,
+    known: BTreeSet<SocketAddr>,
 }
 
 /// Checks the invariants of one node.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Checker {
     /// Addresses learned from the operator or from valid messages. The node may contact these.
-    told: BTreeSet<SocketAddr>,
+    known: BTreeSet<SocketAddr>,
     /// UDP traffic to and from each unknown address.
     balance: BTreeMap<SocketAddr, Balance>,
 }
 
 /// The kinds and sizes of the datagrams exchanged with one address.
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 struct Balance {
-    came: Vec<(&'static str, usize)>,
-    went: Vec<(&'static str, usize)>,
+    received: Vec<(&'static str, usize)>,
+    sent: Vec<(&'static str, usize)>,
 }
 
 impl Balance {
-    /// Whether no more bytes went there than came from there.
+    /// Whether the node sent at most as many bytes as it received.
     fn is_even(&self) -> bool {
         let bytes = |all: &[(&str, usize)]| all.iter().map(|(_, bytes)| bytes).sum::<usize>();
-        bytes(&self.went) <= bytes(&self.came)
+        bytes(&self.sent) <= bytes(&self.received)
     }
 }
 
 impl Checker {
-    /// From now on the node may contact `address`.
-    pub fn tell(&mut self, address: SocketAddr) {
-        self.told.insert(address);
-    }
-
-    /// Hands `input` to `node` at `now`, and asserts that every rule holds.
-    pub fn hand(&mut self, node: &mut Node, now: Instant, input: Input<'_>) -> Outbox {
-        let mut before = Before::of(node, now, &input);
+    /// Runs `command` on `node` at `now`, and asserts every invariant.
+    pub fn execute(&mut self, node: &mut Node, now: Instant, command: Command<'_>) -> Effects {
+        let mut before = Before::of(node, now, &command);
         if let Some(Message::PingReq(_)) = before.message {
-            before.told = self.told.clone();
+            before.known = self.known.clone();
         }
         if let Some(message) = &before.message {
-            self.told.extend(addresses_in(message));
+            self.known.extend(addresses_in(message));
         }
-        if let Input::Join { addresses } = input {
-            self.told.extend(addresses);
+        if let Command::Input(Input::Join { addresses }) = command {
+            self.known.extend(addresses);
         }
-        let mut outbox = Outbox::new();
-        node.handle(now, input, &mut outbox);
-        check_outgoing(&outbox, before.members.len());
-        before.holds(node, &outbox);
-        is_bounded(node, now);
+        if let Command::Input(Input::Datagram { from, .. }) = command
+            && !node.state().ready
+        {
+            // A node that has not joined may try to join through whoever pings it.
+            self.known.insert(from);
+        }
+        let mut effects = Effects::new();
+        node.handle_command(now, command, &mut effects);
+        for notification in &effects.notifications {
+            if let Notification::Watch(action) = notification {
+                self.check_watch(action, &addresses(node, now));
+            }
+        }
+        let outbox = &effects.outbox;
+        check_outgoing(outbox, before.members.len());
+        before.holds(node, outbox);
+        check_bounds(node, now);
         if matches!(before.given, InputKind::Deadline) {
-            assert!(
-                node.next_deadline() > now,
-                "a deadline that is due for ever"
-            );
+            assert!(node.next_deadline() > now, "the deadline did not advance");
         }
-        self.check_amplification(&before, node, now, &outbox);
-        outbox
+        self.check_amplification(&before, node, now, outbox);
+        effects
+    }
+
+    /// Checks that watches go only to members and carry valid frames.
+    fn check_watch(&self, action: &WatchAction, members: &BTreeSet<SocketAddr>) {
+        let frame = match action {
+            WatchAction::Connect { to, frame, .. } | WatchAction::Confirm { to, frame, .. } => {
+                assert!(
+                    self.may_contact(*to, members),
+                    "watched the non-member {to}"
+                );
+                frame
+            }
+            WatchAction::Accept { frame, .. } => frame,
+            _ => return,
+        };
+        assert_eq!(wire::validate(tag(), frame, Carrier::Stream), Ok(()));
     }
 
     /// Checks that non-members are never contacted unprompted or sent more bytes than they sent.
     fn check_amplification(&mut self, before: &Before, node: &Node, now: Instant, outbox: &Outbox) {
         let members = addresses(node, now);
         if let InputKind::Datagram { from, bytes } = before.given {
-            let word = before.message.as_ref().map_or("nothing", word);
+            let word = before.message.as_ref().map_or("other", word);
             self.balance
                 .entry(from)
                 .or_default()
-                .came
+                .received
                 .push((word, bytes));
         }
         for transmit in &outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } if !self.may_contact(*to, &members) => {
                     let message = wire::decode(tag(), payload, Carrier::Datagram);
-                    let word = message.as_ref().map_or("nothing", word);
+                    let word = message.as_ref().map_or("other", word);
                     let balance = self.balance.entry(*to).or_default();
-                    balance.went.push((word, payload.len()));
+                    balance.sent.push((word, payload.len()));
                     assert!(
                         balance.is_even(),
-                        "more to {to} than from there: {balance:?}"
+                        "sent {to} more bytes than it sent: {balance:?}"
                     );
                 }
                 Transmit::Open { to, .. } => {
                     assert!(
                         self.may_contact(*to, &members),
-                        "a stream to {to}, who is nobody"
+                        "opened a stream to the non-member {to}"
                     );
                 }
                 Transmit::Datagram { .. } | Transmit::Answer { .. } => {}
@@ -133,14 +155,14 @@ impl Checker {
     }
 
     fn may_contact(&self, address: SocketAddr, members: &BTreeSet<SocketAddr>) -> bool {
-        members.contains(&address) || self.told.contains(&address)
+        members.contains(&address) || self.known.contains(&address)
     }
 }
 
 impl Before {
-    fn of(node: &Node, now: Instant, input: &Input<'_>) -> Self {
-        let (given, bytes, carrier) = match *input {
-            Input::Datagram { from, payload } => {
+    fn of(node: &Node, now: Instant, command: &Command<'_>) -> Self {
+        let (given, bytes, carrier) = match *command {
+            Command::Input(Input::Datagram { from, payload }) => {
                 let bytes = payload.len();
                 (
                     InputKind::Datagram { from, bytes },
@@ -148,9 +170,13 @@ impl Before {
                     Carrier::Datagram,
                 )
             }
-            Input::Request { frame, .. } => (InputKind::Request, Some(frame), Carrier::Stream),
-            Input::Reply { frame, .. } => (InputKind::Other, Some(frame), Carrier::Stream),
-            Input::Deadline => (InputKind::Deadline, None, Carrier::Datagram),
+            Command::Input(Input::Request { frame, .. }) => {
+                (InputKind::Request, Some(frame), Carrier::Stream)
+            }
+            Command::Input(Input::Reply { frame, .. }) => {
+                (InputKind::Other, Some(frame), Carrier::Stream)
+            }
+            Command::Input(Input::Deadline) => (InputKind::Deadline, None, Carrier::Datagram),
             _ => (InputKind::Other, None, Carrier::Datagram),
         };
         let message = bytes.map(|bytes| wire::decode(tag(), bytes, carrier).ok());
@@ -162,7 +188,7 @@ impl Before {
             fingerprint: node.fingerprint(),
             rejected: rejected(node),
             members: addresses(node, now),
-            told: BTreeSet::new(),
+            known: BTreeSet::new(),
         }
     }
 
@@ -171,17 +197,17 @@ impl Before {
             assert_eq!(
                 node.revision(),
                 self.revision,
-                "bytes without a meaning changed the table"
+                "malformed input changed the table"
             );
             assert_eq!(node.fingerprint(), self.fingerprint);
             assert!(
                 rejected(node) > self.rejected,
-                "nobody counted what was dropped"
+                "malformed input was not counted"
             );
             let is_answer = |transmit: &Transmit| matches!(transmit, Transmit::Answer { .. });
             let few = match self.given {
                 InputKind::Request => outbox.transmits.len() <= 1,
-                // The refusal that another cluster's node gets lets a join go on elsewhere.
+                // A refusal from another cluster makes a join try the next address.
                 InputKind::Other => true,
                 _ => outbox.transmits.is_empty(),
             };
@@ -196,10 +222,10 @@ impl Before {
         }
         if let Some(Message::PingReq(_)) = &self.message {
             for to in pinged(outbox) {
-                let known = self.members.contains(&to) || self.told.contains(&to);
+                let known = self.members.contains(&to) || self.known.contains(&to);
                 assert!(
                     known,
-                    "a ping-req made the node ping {to}, where nobody was known"
+                    "a ping-req made the node ping the unknown address {to}"
                 );
             }
         }
@@ -245,7 +271,7 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
                 let decoded = wire::validate(tag(), payload, Carrier::Datagram);
                 assert!(
                     decoded.is_ok(),
-                    "{decoded:?} of the own datagram {payload:02x?}"
+                    "sent an invalid datagram: {decoded:?} {payload:02x?}"
                 );
                 continue;
             }
@@ -258,17 +284,21 @@ fn check_outgoing(outbox: &Outbox, members: usize) {
                 frame.len()
             );
             let decoded = wire::validate(tag(), frame, Carrier::Stream);
-            assert!(decoded.is_ok(), "{:?} of an own frame", decoded.err());
+            assert!(
+                decoded.is_ok(),
+                "sent an invalid frame: {:?}",
+                decoded.err()
+            );
         }
     }
 }
 
 /// Checks that all state is within its limits and that the view is consistent.
-fn is_bounded(node: &Node, now: Instant) {
+fn check_bounds(node: &Node, now: Instant) {
     let state = node.state();
     let members = node.members(now).inspect(|member| {
         let sound = member.phi.is_finite() && member.phi >= 0.0;
-        assert!(sound, "{} has the evidence {}", member.name, member.phi);
+        assert!(sound, "{} has the invalid phi {}", member.name, member.phi);
     });
     let members = members.count();
     assert!(members <= MEMBERS_MAX);

@@ -10,7 +10,7 @@ use rumord::member::KEYS_MAX;
 use super::choices::Choices;
 use super::temp_dir::TempDir;
 
-/// A key that no error may show, as a file would spell it.
+/// A key that no error may show, in base64.
 const SECRET: &str = "c2VjcmV0IHNlY3JldCBzZWNyZXQgc2VjcmV0IHNlY3I=";
 
 /// Parses two chunks as a key file and a stored keyring. An odd first byte appends a valid key to
@@ -37,7 +37,7 @@ pub fn run(bytes: &[u8]) {
             if let Ok(key) = read_key(line) {
                 assert!(
                     read_key(&key_text(&key)).is_ok(),
-                    "a key is read as it is written"
+                    "an encoded key must decode"
                 );
             }
         }
@@ -45,21 +45,21 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn write(path: &Path, bytes: &[u8]) {
-    fs::write(path, bytes).expect("the directory for temporary files works");
+    fs::write(path, bytes).expect("access a temporary file");
     let owner = fs::Permissions::from_mode(0o600);
-    fs::set_permissions(path, owner).expect("it is ours");
+    fs::set_permissions(path, owner).expect("set permissions");
 }
 
 fn read(keys: &Path, ring: Option<&RingFile>) {
     match keyring::load(Some(keys), ring) {
         Ok(ring) => {
-            let count = ring.expect("a file of keys is given").keys().count();
+            let count = ring.expect("a key file was configured").keys().count();
             assert!((1..=KEYS_MAX).contains(&count), "{count} keys");
         }
         Err(error) => {
-            let said = error.to_string();
-            assert!(!said.chars().any(char::is_control), "{said:?}");
-            assert!(!said.contains(&SECRET[..12]), "a key in an error");
+            let message = error.to_string();
+            assert!(!message.chars().any(char::is_control), "{message:?}");
+            assert!(!message.contains(&SECRET[..12]), "an error leaked a key");
         }
     }
 }

@@ -15,16 +15,22 @@
 
 pub mod choices;
 pub mod cluster;
+pub mod commands;
 pub mod credentials;
 pub mod frames;
 pub mod http;
 pub mod invariants;
 pub mod keys;
+#[cfg(feature = "locks")]
+pub mod locks;
 pub mod machine;
 pub mod mutation;
 pub mod names;
+pub mod patches;
+pub mod peers;
 pub mod script;
 pub mod seeds;
+pub mod services;
 pub mod settings;
 pub mod store;
 pub mod streams;

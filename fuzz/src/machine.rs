@@ -10,20 +10,20 @@ use rumord::member::{
 };
 use rumord::member::{Metadata, NodeName};
 use rumord::protocol::{
-    Bootstrap, Event, ExchangeId, Input, MetadataChange, Node, Outbox, StreamId, TrafficTally,
-    Transmit,
+    Bootstrap, Command, Event, ExchangeId, Input, MetadataChange, Node, Outbox, StreamId,
+    TrafficTally, Transmit,
 };
 use rumord::time::Instant;
 use rumord::wire::{
     self, Ack, Age, Carrier, Gossip, Message, News, Ping, RecordUpdate, Sender, Update,
 };
 
-use super::cluster::{GENERATION, START, address, event, name, node, tag};
+use super::cluster::{GENERATION, START, address, echo, event, name, node, tag};
 use super::invariants::Checker;
 
 /// Members that the core knows at the start, itself included.
 pub const MEMBERS: u16 = 6;
-/// Pings, streams and events of the past that can still be answered.
+/// The number of recent pings, streams and events that a script can refer to.
 const KEPT: usize = 16;
 /// Maximum deadlines fired per step.
 const DEADLINES_MAX: usize = 200;
@@ -72,18 +72,14 @@ impl Machine {
 
     /// Delivers a datagram.
     pub fn datagram(&mut self, from: SocketAddr, payload: &[u8]) -> Vec<Transmit> {
-        if !self.node.state().ready {
-            // A node that has not joined may try to join through whoever pings it.
-            self.checker.tell(from);
-        }
-        self.hand(Input::Datagram { from, payload })
+        self.execute(Input::Datagram { from, payload })
     }
 
     /// Delivers a request frame on a new incoming stream, or on the last one.
     pub fn request(&mut self, from: SocketAddr, again: bool, frame: &[u8]) -> Vec<Transmit> {
         self.streams += u64::from(!again);
         let stream = StreamId(self.streams);
-        self.hand(Input::Request {
+        self.execute(Input::Request {
             stream,
             from,
             frame,
@@ -93,14 +89,14 @@ impl Machine {
     /// Delivers a reply frame on an outgoing stream, which may not exist.
     pub fn reply(&mut self, choice: u8, frame: &[u8]) {
         let exchange = self.exchange(choice);
-        self.hand(Input::Reply { exchange, frame });
+        self.execute(Input::Reply { exchange, frame });
     }
 
-    /// A stream that the core opened ends.
+    /// Ends an outgoing stream.
     pub fn end_exchange(&mut self, choice: u8) {
         let exchange = self.exchange(choice);
         self.opened.retain(|opened| *opened != exchange);
-        self.hand(Input::ExchangeEnded { exchange });
+        self.execute(Input::ExchangeEnded { exchange });
     }
 
     fn exchange(&self, choice: u8) -> ExchangeId {
@@ -108,10 +104,10 @@ impl Machine {
         opened.copied().unwrap_or(ExchangeId(choice.into()))
     }
 
-    /// A stream that a peer opened is closed.
+    /// Closes an incoming stream.
     pub fn close_stream(&mut self, back: u8) {
         let stream = StreamId(self.streams.saturating_sub(back.into()));
-        self.hand(Input::StreamClosed { stream });
+        self.execute(Input::StreamClosed { stream });
     }
 
     /// Acknowledges a ping, optionally with the gossip in `news` or from another address.
@@ -142,7 +138,7 @@ impl Machine {
         self.datagram(from.unwrap_or(to), &wire::encode(tag(), &ack))
     }
 
-    /// How many pings can be answered.
+    /// The number of unanswered pings.
     pub fn pinged(&self) -> usize {
         self.pings.len()
     }
@@ -161,27 +157,27 @@ impl Machine {
                 break;
             }
             self.now = due;
-            self.hand(Input::Deadline);
+            self.execute(Input::Deadline);
         }
         self.now = end;
     }
 
     /// Fires a deadline, whether or not one is due.
     pub fn fire(&mut self) {
-        self.hand(Input::Deadline);
+        self.execute(Input::Deadline);
     }
 
-    /// A client sends an event.
+    /// Publishes an event.
     pub fn publish(&mut self, payload: &[u8]) {
         self.published += 1;
         let events = [event(1, self.published, payload.to_vec())];
-        self.hand(Input::Publish { events: &events });
+        self.execute(Input::Publish { events: &events });
     }
 
     /// Marks the received events as durable.
     pub fn store(&mut self) {
         let events: Vec<_> = self.arrived.drain(..).collect();
-        self.hand(Input::Stored { events: &events });
+        self.execute(Input::Stored { events: &events });
     }
 
     /// Performs one operator command.
@@ -189,23 +185,23 @@ impl Machine {
         let given: Result<NodeName, _> = text.parse();
         let length = Duration::from_millis(u64::from(choice) * 50);
         match choice % 8 {
-            0 => drop(self.hand(Input::Join {
+            0 => drop(self.execute(Input::Join {
                 addresses: &[address(7)],
             })),
             1 => {
                 let name = given.unwrap_or_else(|_| name(3));
-                self.hand(Input::Forget { name: &name });
+                self.execute(Input::Forget { name: &name });
             }
-            2 => drop(self.hand(Input::Return)),
+            2 => drop(self.execute(Input::Return)),
             3 => {
                 let pause = Duration::from_millis(200);
-                self.hand(Input::AwaitAgreement { length, pause });
+                self.execute(Input::AwaitAgreement { length, pause });
             }
             4 => {
                 let since_epoch = Duration::from_secs(GENERATION.0) + length;
-                self.hand(Input::WallClock { since_epoch });
+                self.execute(Input::WallClock { since_epoch });
             }
-            5 => drop(self.hand(Input::Leave { timeout: length })),
+            5 => drop(self.execute(Input::Leave { timeout: length })),
             6 => {
                 let about = given.unwrap_or_else(|_| name(2));
                 let tally = TrafficTally {
@@ -213,7 +209,7 @@ impl Machine {
                     failed: u32::from(choice / 32),
                 };
                 let member = about.hash();
-                self.hand(Input::Traffic { member, tally });
+                self.execute(Input::Traffic { member, tally });
             }
             _ => self.describe(choice / 8, text),
         }
@@ -235,16 +231,23 @@ impl Machine {
             }),
             _ => MetadataChange::EndMaintenance,
         };
-        self.hand(Input::Describe { change: &change });
+        self.execute(Input::Describe { change: &change });
     }
 
-    fn hand(&mut self, input: Input<'_>) -> Vec<Transmit> {
-        let outbox = self.checker.hand(&mut self.node, self.now, input);
-        self.take_note(&outbox);
-        outbox.transmits
+    /// Runs a command, and answers the queries that it delivers.
+    pub fn execute<'a>(&mut self, command: impl Into<Command<'a>>) -> Vec<Transmit> {
+        let effects = self
+            .checker
+            .execute(&mut self.node, self.now, command.into());
+        self.record(&effects.outbox);
+        let mut transmits = effects.outbox.transmits;
+        for answer in effects.notifications.iter().filter_map(echo) {
+            transmits.extend(self.execute(answer));
+        }
+        transmits
     }
 
-    fn take_note(&mut self, outbox: &Outbox) {
+    fn record(&mut self, outbox: &Outbox) {
         for transmit in &outbox.transmits {
             match transmit {
                 Transmit::Datagram { to, payload } => {
@@ -270,7 +273,9 @@ impl Machine {
 
 /// A message that announces these members as alive.
 pub fn announce_members(numbers: impl Iterator<Item = u16>) -> Message {
-    let updates: Vec<_> = numbers.map(|number| Update::Record(told(number))).collect();
+    let updates: Vec<_> = numbers
+        .map(|number| Update::Record(record_update(number)))
+        .collect();
     Message::News(News {
         sender: sender(2),
         gossip: Gossip {
@@ -289,7 +294,7 @@ pub fn sender(number: u16) -> Sender {
     }
 }
 
-fn told(number: u16) -> RecordUpdate {
+fn record_update(number: u16) -> RecordUpdate {
     let standing = Standing::alive(GENERATION, NodeId(number.into()));
     let metadata = Metadata {
         generation: GENERATION,
@@ -298,7 +303,11 @@ fn told(number: u16) -> RecordUpdate {
         address: address(number),
         tags: Tags::new(),
         services: Vec::new(),
-        wire: WireRange { min: 1, max: 1 },
+        // Every other member runs the first release.
+        wire: match number % 2 {
+            0 => WireRange::CURRENT,
+            _ => WireRange { min: 1, max: 1 },
+        },
         maintenance: None,
     };
     let record = Record {

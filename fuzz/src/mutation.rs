@@ -1,4 +1,4 @@
-//! Mutations that are the same in every run.
+//! Deterministic mutations.
 
 /// A seeded generator (splitmix64).
 pub struct Rng(u64);

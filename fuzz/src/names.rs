@@ -11,12 +11,12 @@ pub fn run(bytes: &[u8]) {
     let is_question = bytes.len() >= 12 && bytes[2] & 0x80 == 0;
     for answer in &answers {
         let Some(answer) = answer else {
-            assert!(!is_question, "a question without an answer");
+            assert!(!is_question, "a query got no response");
             continue;
         };
-        assert!(is_question, "an answer to no question");
-        assert_eq!(answer[..2], bytes[..2], "another id");
-        assert_eq!(answer[2] & 0x80, 0x80, "no answer");
+        assert!(is_question, "responded to a message that is not a query");
+        assert_eq!(answer[..2], bytes[..2], "the response has a different id");
+        assert_eq!(answer[2] & 0x80, 0x80, "the QR flag is not set");
         assert!(answer[4] == 0 && answer[5] <= 1, "more than one question");
         assert!(answer.len() <= usize::from(u16::MAX));
     }
@@ -25,7 +25,10 @@ pub fn run(bytes: &[u8]) {
         let bytes_max = if edns { DATAGRAM_BYTES_MAX } else { 512 };
         assert!(datagram.len() <= bytes_max, "{} bytes", datagram.len());
         let cut = datagram[2] & 2 != 0;
-        assert!(cut || datagram[6..8] == stream[6..8], "cut and not said so");
-        assert_eq!(stream[2] & 2, 0, "a stream that is cut");
+        assert!(
+            cut || datagram[6..8] == stream[6..8],
+            "truncated without the TC flag"
+        );
+        assert_eq!(stream[2] & 2, 0, "a TCP response was truncated");
     }
 }

@@ -1,4 +1,4 @@
-//! Any sequence of inputs to a core, written as bytes.
+//! Fuzzes one node with a script of inputs.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use rumord::wire::HEADER_BYTES;
 
 use super::choices::{Choices, put_piece};
 use super::cluster::address;
+use super::commands;
 use super::frames::{framed, kind};
 use super::machine::{MEMBERS, Machine};
 
-/// Steps of one script; the rest of its bytes is ignored.
+/// The maximum number of steps. Further input is ignored.
 const STEPS_MAX: usize = 400;
 
 /// A script opcode, chosen by a byte modulo the number of opcodes.
@@ -46,9 +47,11 @@ pub enum Step {
     Store,
     /// Operands: command and argument.
     Operate,
+    /// Operands: see [`commands::read`].
+    Command,
 }
 
-const STEPS: [Step; 14] = [
+const STEPS: [Step; 15] = [
     Step::Datagram,
     Step::Bytes,
     Step::Request,
@@ -63,9 +66,10 @@ const STEPS: [Step; 14] = [
     Step::Publish,
     Step::Store,
     Step::Operate,
+    Step::Command,
 ];
 
-/// Plays a script. Its first byte says whether the core belongs to a cluster.
+/// Runs a script. Its first byte selects whether the node has joined a cluster.
 pub fn run(bytes: &[u8]) {
     let mut script = Choices::of(bytes);
     let bootstrap = match script.byte() & 1 {
@@ -86,33 +90,33 @@ pub fn run(bytes: &[u8]) {
 fn step(machine: &mut Machine, script: &mut Choices<'_>) {
     match STEPS[usize::from(script.byte()) % STEPS.len()] {
         Step::Datagram => {
-            let from = who(script.byte());
-            let payload = said(script);
+            let from = source(script.byte());
+            let payload = read_frame(script);
             machine.datagram(from, &payload);
         }
         Step::Bytes => {
-            let from = who(script.byte());
+            let from = source(script.byte());
             machine.datagram(from, script.piece());
         }
         Step::Request => {
-            let from = who(script.byte());
-            machine.request(from, false, &said(script));
+            let from = source(script.byte());
+            machine.request(from, false, &read_frame(script));
         }
         Step::RequestMore => {
-            let from = who(script.byte());
-            machine.request(from, true, &said(script));
+            let from = source(script.byte());
+            machine.request(from, true, &read_frame(script));
         }
         Step::Reply => {
             let stream = script.byte();
-            machine.reply(stream, &said(script));
+            machine.reply(stream, &read_frame(script));
         }
         Step::EndExchange => machine.end_exchange(script.byte()),
         Step::CloseStream => machine.close_stream(script.byte()),
         Step::AnswerPing => {
             let ping = script.byte();
-            let news = framed(rumord::wire::MessageKind::News, script.piece());
-            // One in four from elsewhere.
-            let from = (ping >= 192).then(|| who(ping));
+            let news = framed(rumord::wire::MessageKind::News as u8, script.piece());
+            // A quarter of the acks come from another address.
+            let from = (ping >= 192).then(|| source(ping));
             machine.answer_ping(ping, from, &news);
         }
         Step::Run => machine.run(Duration::from_millis(10) * script.byte().into()),
@@ -123,6 +127,7 @@ fn step(machine: &mut Machine, script: &mut Choices<'_>) {
         Step::Fire => machine.fire(),
         Step::Publish => machine.publish(script.piece()),
         Step::Store => machine.store(),
+        Step::Command => commands::read(script, 1, |command| drop(machine.execute(command))),
         Step::Operate => {
             let choice = script.byte();
             let text = String::from_utf8_lossy(script.piece());
@@ -132,21 +137,21 @@ fn step(machine: &mut Machine, script: &mut Choices<'_>) {
 }
 
 /// Picks a member or non-member address.
-pub fn who(choice: u8) -> SocketAddr {
+pub fn source(choice: u8) -> SocketAddr {
     match u16::from(choice) {
         number @ 2..=MEMBERS => address(number),
         number => ([192, 0, 2, choice], 1000 + number).into(),
     }
 }
 
-fn said(script: &mut Choices<'_>) -> Vec<u8> {
+fn read_frame(script: &mut Choices<'_>) -> Vec<u8> {
     let kind = kind(script.byte());
     framed(kind, script.piece())
 }
 
 /// Appends a `step` that delivers `frame`, which must have a valid header.
-pub fn put_frame(bytes: &mut Vec<u8>, step: Step, who: u8, frame: &[u8]) {
+pub fn put_frame(bytes: &mut Vec<u8>, step: Step, source: u8, frame: &[u8]) {
     let (header, body) = frame.split_at(HEADER_BYTES);
-    bytes.extend([step as u8, who, header[HEADER_BYTES - 1]]);
+    bytes.extend([step as u8, source, header[HEADER_BYTES - 1]]);
     put_piece(bytes, body);
 }

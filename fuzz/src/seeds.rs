@@ -8,6 +8,7 @@ use rumord::wire::HEADER_BYTES;
 
 use super::choices::put_piece;
 use super::cluster::{Carried, talk};
+use super::commands::{self, OPCODES};
 use super::script::{Step, put_frame};
 use super::streams::with_lengths;
 use super::temp_dir::TempDir;
@@ -15,7 +16,7 @@ use super::temp_dir::TempDir;
 /// One message of every kind, as `kind hexadecimal-bytes` in a line.
 const GOLDEN: &str = include_str!("../../src/wire/golden.txt");
 /// Recorded messages kept per kind.
-const HEARD_PER_KIND: usize = 6;
+const RECORDED_PER_KIND: usize = 6;
 /// Messages in one script.
 const STEPS_PER_SCRIPT: usize = 24;
 
@@ -38,7 +39,24 @@ const REQUESTS: &[&str] = &[
     "/v1/members/n%31/explain?a=%zz&b=%00\nhost: 127.1\n\n[]",
 ];
 
-/// Names, labels between slashes, each with a type: A, AAAA, SRV, SOA, NS or all.
+/// Valid bodies for registrations, queries, locks and the Consul API.
+pub const BODIES: &[&str] = &[
+    r#"{"port":80,"tags":["a"],"weight":2,"checks":[{"tcp":"db.example:5432","interval":"5s"}]}"#,
+    r#"{"name":"load","payload":[1],"nodes":["n1"],"tags":{"zone":"(a|b)+"},"timeout":"5s"}"#,
+    r#"{"ID":"w-1","Name":"w","Address":"10.0.0.1","Port":80,"Tags":["a=b"],"Meta":{"k":"v"},
+"Weights":{"Passing":3,"Warning":1},"Check":{"TTL":"1h2.5s","Status":"passing"},
+"TaggedAddresses":{"lan_ipv4":{"Address":"10.0.0.1","Port":80}}}"#,
+    r#"{"Name":"w","Checks":[{"HTTP":"https://w.example:8443/a?b#c","Interval":"1.5s",
+"Method":"POST","Header":{"A":["b"]},"Body":"x","Timeout":500000000,"TLSSkipVerify":true}]}"#,
+    r#"{"name":"c","service_id":"w-1","grpc":"[2001:db8::1]:50051/s","interval":"10s",
+"deregister_critical_service_after":"90m","failures_before_critical":3}"#,
+    #[cfg(feature = "locks")]
+    r#"{"holder":"0123456789abcdef","ttl":"15s","value":"10.0.0.1:80"}"#,
+    #[cfg(feature = "locks")]
+    r#"{"holder":"0123456789abcdef","token":18446744073709551615}"#,
+];
+
+/// DNS names with slashes between their labels, and query types: A, AAAA, SRV, SOA, NS or ANY.
 const NAMES: &[(&str, u8)] = &[
     ("web/service/rumord", 1),
     ("web/service/rumord", 28),
@@ -82,13 +100,13 @@ pub fn golden() -> Vec<Vec<u8>> {
 }
 
 /// A few recorded frames of each kind.
-pub fn heard() -> Vec<Vec<u8>> {
+pub fn recorded() -> Vec<Vec<u8>> {
     let mut kinds = BTreeMap::<u8, Vec<Vec<u8>>>::new();
     for (_, _, carried) in talk() {
         let (Carried::Datagram(frame) | Carried::Request(frame) | Carried::Reply(frame)) = carried;
         let frames = kinds.entry(frame[HEADER_BYTES - 1]).or_default();
         // Prefer late frames, which carry more content.
-        if frames.len() == HEARD_PER_KIND {
+        if frames.len() == RECORDED_PER_KIND {
             frames.remove(0);
         }
         frames.push(frame);
@@ -99,7 +117,7 @@ pub fn heard() -> Vec<Vec<u8>> {
 /// Golden and recorded frames.
 pub fn frames() -> Vec<Vec<u8>> {
     let mut frames = golden();
-    frames.extend(heard());
+    frames.extend(recorded());
     frames
 }
 
@@ -109,7 +127,7 @@ pub fn bodies() -> Vec<Vec<u8>> {
     frames().into_iter().map(body).collect()
 }
 
-/// For the target `stream`: every frame alone, as a question and as an answer, and all together.
+/// For the target `stream`: every frame alone, as a request and as a reply, and all together.
 pub fn streams() -> Vec<Vec<u8>> {
     let frames = frames();
     let stream = |choice: u8, frames: &[Vec<u8>]| {
@@ -127,9 +145,9 @@ pub fn streams() -> Vec<Vec<u8>> {
 /// For the target `core`: node 1's recorded input, and every frame through every opcode.
 pub fn scripts() -> Vec<Vec<u8>> {
     let traffic = talk();
-    let heard = traffic.iter().filter(|(_, to, _)| *to == 1);
-    let heard: Vec<_> = heard.collect();
-    let mut scripts: Vec<_> = heard.chunks(STEPS_PER_SCRIPT).map(script).collect();
+    let recorded = traffic.iter().filter(|(_, to, _)| *to == 1);
+    let recorded: Vec<_> = recorded.collect();
+    let mut scripts: Vec<_> = recorded.chunks(STEPS_PER_SCRIPT).map(script).collect();
     for frame in frames() {
         let mut script = vec![0];
         put_frame(&mut script, Step::Datagram, 2, &frame);
@@ -143,12 +161,16 @@ pub fn scripts() -> Vec<Vec<u8>> {
         scripts.push(script);
     }
     scripts.push(operations());
+    for opcode in OPCODES {
+        let command = commands::encode(opcode, 2, b"error");
+        scripts.push([vec![0, Step::Run as u8, 100, Step::Command as u8], command].concat());
+    }
     scripts
 }
 
-fn script(heard: &[&(u16, u16, Carried)]) -> Vec<u8> {
+fn script(recorded: &[&(u16, u16, Carried)]) -> Vec<u8> {
     let mut script = vec![0];
-    for (from, _, carried) in heard {
+    for (from, _, carried) in recorded {
         let from = from.to_be_bytes()[1];
         match carried {
             Carried::Datagram(frame) => put_frame(&mut script, Step::Datagram, from, frame),
@@ -160,11 +182,11 @@ fn script(heard: &[&(u16, u16, Carried)]) -> Vec<u8> {
     script
 }
 
-/// Everything that an operator does, one after the other.
+/// A script with every operator command.
 fn operations() -> Vec<u8> {
     let mut script = vec![0];
     for choice in 0..=47 {
-        // Leaving is the last thing that a node does.
+        // The leave comes last, because it disables the other commands.
         if choice % 8 != 5 {
             script.extend([Step::Operate as u8, choice]);
             put_piece(&mut script, b"n3");
@@ -180,9 +202,13 @@ fn operations() -> Vec<u8> {
 
 /// For the target `http`.
 pub fn requests() -> Vec<Vec<u8>> {
+    let bodies = BODIES
+        .iter()
+        .map(|body| format!("/\n\n{body}").into_bytes());
     REQUESTS
         .iter()
         .map(|text| text.as_bytes().to_vec())
+        .chain(bodies)
         .collect()
 }
 
@@ -213,7 +239,7 @@ pub fn names() -> Vec<Vec<u8>> {
     plain.chain(sized).chain(large).chain(later).collect()
 }
 
-/// For the target `settings`: the file of all defaults, and the same with every setting made.
+/// For the target `settings`: the default file, also with every setting uncommented, and samples.
 pub fn settings() -> Vec<Vec<u8>> {
     let default = default_file();
     let made: Vec<_> = default.lines().map(uncommented).collect();
@@ -230,7 +256,7 @@ fn uncommented(line: &str) -> &str {
     }
 }
 
-/// For the target `store`: a sound database, one with changes, and other files.
+/// For the target `store`: a valid database, damaged ones and other files.
 pub fn stores() -> Vec<Vec<u8>> {
     let change = |place: [u8; 3], piece: &[u8]| {
         let mut bytes = [&[2], &place[..]].concat();
@@ -247,7 +273,7 @@ pub fn stores() -> Vec<Vec<u8>> {
         // The first page: the schema.
         change([0, 0, 100], &[0x0d, 0xff, 0xff, 0xff, 0xff]),
         change([0, 0x10, 0], &[0x0a, 0, 0, 0, 200]),
-        [&[0], &super::store::sound()[..200]].concat(),
+        [&[0], &super::store::valid_database()[..200]].concat(),
         [
             &[1],
             b"\x37\x7f\x06\x82\x00\x2d\xe2\x18".as_slice(),
@@ -258,7 +284,7 @@ pub fn stores() -> Vec<Vec<u8>> {
     ]
 }
 
-/// For the target `keys`: files of keys, and rings.
+/// For the target `keys`: key files and keyrings.
 pub fn keys() -> Vec<Vec<u8>> {
     let key = |byte: u8| key_text(&super::cluster::key(byte)).to_string();
     let (one, two) = (key(1), key(2));
@@ -266,7 +292,7 @@ pub fn keys() -> Vec<Vec<u8>> {
     let file = RingFile::of(&temp.0);
     let ring = file.write(&super::cluster::ring());
     let ring = ring.and_then(|()| std::fs::read_to_string(file.path()));
-    let ring = ring.expect("the directory for temporary files works");
+    let ring = ring.expect("access a temporary file");
     let files = [
         (one.clone(), String::new()),
         (format!("# two\n{one}\n\n {two} \n"), String::new()),
@@ -284,7 +310,7 @@ pub fn keys() -> Vec<Vec<u8>> {
     files.into_iter().map(seed).collect()
 }
 
-/// For the target `credentials`: files of tokens, and what looks like certificates.
+/// For the target `credentials`: token files and truncated certificates.
 pub fn credentials() -> Vec<Vec<u8>> {
     let tokens = [
         "",
@@ -311,12 +337,17 @@ pub fn credentials() -> Vec<Vec<u8>> {
 }
 
 /// All targets with their seeds.
-pub fn all() -> [(&'static str, Vec<Vec<u8>>); 10] {
-    [
+pub fn all() -> Vec<(&'static str, Vec<Vec<u8>>)> {
+    vec![
         ("frame", frames()),
         ("body", bodies()),
         ("stream", streams()),
         ("core", scripts()),
+        ("peers", super::peers::seeds()),
+        ("patches", super::patches::seeds()),
+        ("services", super::services::seeds()),
+        #[cfg(feature = "locks")]
+        ("locks", super::locks::seeds()),
         ("http", requests()),
         ("names", names()),
         ("settings", settings()),

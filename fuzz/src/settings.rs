@@ -13,8 +13,8 @@ pub fn run(bytes: &[u8]) {
             assert!(settings.tags.len() <= rumord::member::METADATA_ENTRIES_MAX);
         }
         Err(error) => {
-            let said = error.to_string();
-            assert!(!said.chars().any(char::is_control), "{said:?}");
+            let message = error.to_string();
+            assert!(!message.chars().any(char::is_control), "{message:?}");
             assert_eq!(error.exit_code(), 78);
         }
     }

@@ -24,12 +24,12 @@ pub fn run(bytes: &[u8]) {
     let temp = TempDir::new();
     let (file, log) = match choices.byte() % 4 {
         0 => (choices.rest().to_vec(), None),
-        1 => (sound().to_vec(), Some(choices.rest().to_vec())),
+        1 => (valid_database().to_vec(), Some(choices.rest().to_vec())),
         _ => (changed(&mut choices), None),
     };
-    fs::write(temp.0.join(DATABASE), file).expect("the directory for temporary files works");
+    fs::write(temp.0.join(DATABASE), file).expect("access a temporary file");
     if let Some(log) = log {
-        fs::write(temp.0.join(format!("{DATABASE}-wal")), log).expect("it works");
+        fs::write(temp.0.join(format!("{DATABASE}-wal")), log).expect("write the log");
     }
     open(&temp.0);
 }
@@ -50,15 +50,15 @@ fn open(dir: &Path) {
             }
         }
         Err(error) => {
-            let said = error.to_string();
-            assert!(!said.chars().any(char::is_control), "{said:?}");
+            let message = error.to_string();
+            assert!(!message.chars().any(char::is_control), "{message:?}");
             assert_eq!(error.exit_code(), 78);
         }
     }
 }
 
 fn changed(choices: &mut Choices<'_>) -> Vec<u8> {
-    let mut file = sound().to_vec();
+    let mut file = valid_database().to_vec();
     for _ in 0..CHANGES_MAX {
         if choices.is_over() {
             break;
@@ -73,14 +73,14 @@ fn changed(choices: &mut Choices<'_>) -> Vec<u8> {
 }
 
 /// A valid database file.
-pub fn sound() -> &'static [u8] {
-    static SOUND: OnceLock<Vec<u8>> = OnceLock::new();
-    SOUND.get_or_init(|| {
+pub fn valid_database() -> &'static [u8] {
+    static VALID: OnceLock<Vec<u8>> = OnceLock::new();
+    VALID.get_or_init(|| {
         let temp = TempDir::new();
         let store = SqliteStore::open(&temp.0, "default", NOW, || 7);
-        let store = store.expect("an empty directory is taken");
+        let store = store.expect("create the store");
         store.close();
         drop(store);
-        fs::read(temp.0.join(DATABASE)).expect("it was written")
+        fs::read(temp.0.join(DATABASE)).expect("read the database")
     })
 }

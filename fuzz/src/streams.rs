@@ -8,9 +8,9 @@ use rumord::protocol::Bootstrap;
 use rumord::wire::STREAM_FRAME_BYTES_MAX;
 
 use super::machine::Machine;
-use super::script::who;
+use super::script::source;
 
-/// Frames of one stream; the rest is ignored.
+/// The maximum number of frames. Further input is ignored.
 const FRAMES_MAX: usize = 64;
 
 /// The first byte selects the source, and whether the frames are requests or replies.
@@ -33,7 +33,7 @@ pub fn run(bytes: &[u8]) {
         assert!(frame.len() <= STREAM_FRAME_BYTES_MAX);
         match answers {
             true => machine.reply(0, &frame),
-            false => drop(machine.request(who(choice), count > 0, &frame)),
+            false => drop(machine.request(source(choice), count > 0, &frame)),
         }
     }
     match answers {
@@ -48,7 +48,7 @@ fn next(sent: &mut &[u8]) -> Option<Vec<u8>> {
     let reading = pin!(read_stream_frame(sent));
     match reading.poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(read) => read.ok().flatten(),
-        Poll::Pending => panic!("all bytes are there, and yet it waits"),
+        Poll::Pending => panic!("reading from a slice must not block"),
     }
 }
 

@@ -19,7 +19,7 @@ impl TempDir {
             false => std::env::temp_dir(),
         };
         let dir = base.join(format!("rumord-fuzz-{}-{number}", std::process::id()));
-        fs::create_dir_all(&dir).expect("a directory can be made");
+        fs::create_dir_all(&dir).expect("create a temporary directory");
         TempDir(dir)
     }
 }

@@ -6,6 +6,7 @@
 
 mod error;
 mod format;
+mod fuzz;
 mod gateway;
 mod group;
 pub(crate) mod lease;
@@ -21,6 +22,7 @@ mod voter;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) use self::error::LockError;
+pub use self::fuzz::check_lock_messages;
 pub(crate) use self::gateway::Gateway;
 pub(crate) use self::gateway::overview::{GroupState, Overview, Role};
 pub(crate) use self::group::GroupId;

@@ -1,8 +1,8 @@
-//! The fuzzing entry point: runs every request parser on one input.
+//! The fuzzing entry point: runs the request parsers on one input.
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::{HeaderName, HeaderValue};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
 
 use super::access::Hosts;
 use super::compat::consul::ConsulQuery;
@@ -17,10 +17,13 @@ use super::routes::events::publish::{EventBody, payload};
 use super::routes::lifecycle::{self, JoinBody};
 use super::routes::maintenance::{self, MaintenanceBody};
 use super::routes::metadata::{TagsBody, expected};
+use super::routes::queries::QueryBody;
 use super::routes::registration::ServiceBody;
 use super::table::filter::Filter;
+use crate::daemon::checks::CheckSpec;
+use crate::daemon::consul_format::{self, Fields, Source};
 
-/// Runs every parser and returns the status of each rejection. The input has the request target on
+/// Runs the parsers and returns the status of each rejection. The input has the request target on
 /// its first line, then headers, a blank line and the body. Invalid header lines are skipped.
 #[doc(hidden)]
 #[must_use]
@@ -38,6 +41,9 @@ pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
     ];
     outcomes.extend(read_query(&request));
     outcomes.extend(read_body(body));
+    outcomes.extend(read_consul_body(body));
+    #[cfg(feature = "locks")]
+    outcomes.extend(read_lock_body(body));
     let refusals = outcomes.into_iter().filter_map(Result::err);
     refusals
         .map(|problem| problem.into_answer().status)
@@ -88,12 +94,43 @@ fn read_query(request: &Request) -> Vec<Result<(), Problem>> {
 
 fn read_body(body: &[u8]) -> Vec<Result<(), Problem>> {
     let event = |body: EventBody| payload(body.payload, body.payload_base64).map(drop);
+    let service = |body: ServiceBody| {
+        let spec = body.into_spec("web".into())?;
+        spec.validate(CheckSpec::validate).map_err(invalid)
+    };
     vec![
         parse::<TagsBody>(body).map(drop),
-        parse::<ServiceBody>(body).map(drop),
+        parse(body).and_then(service).map(drop),
+        parse::<QueryBody>(body).and_then(|body| body.into_query(true).map(drop)),
         parse::<EventBody>(body).and_then(event),
         parse::<JoinBody>(body).and_then(|body| lifecycle::check(&body.addresses)),
         parse::<MaintenanceBody>(body)
             .and_then(|body| maintenance::length(&body.length).map(|_| ())),
     ]
+}
+
+fn read_consul_body(body: &[u8]) -> [Result<(), Problem>; 2] {
+    let service = Fields::parse(body).and_then(|it| consul_format::service(it, Source::Api));
+    let check = Fields::parse(body).and_then(|it| consul_format::separate_check(it, Source::Api));
+    [service.map(drop), check.map(drop)].map(|result| result.map_err(invalid))
+}
+
+#[cfg(feature = "locks")]
+fn read_lock_body(body: &[u8]) -> [Result<(), Problem>; 2] {
+    use super::routes::locks::{LockRenewal, LockRequest};
+    use crate::daemon::locks::lease;
+
+    let fields = parse::<serde_json::Value>(body).unwrap_or_default();
+    let text = |name: &str| fields[name].as_str().unwrap_or_default();
+    let values = lease::parse_holder(text("holder"))
+        .and(lease::parse_value(text("value")))
+        .and(lease::parse_ttl(text("ttl")));
+    [
+        parse::<LockRequest>(body).and(values.map(drop).map_err(invalid)),
+        parse::<LockRenewal>(body).map(drop),
+    ]
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, detail)
 }

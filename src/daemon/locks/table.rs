@@ -66,7 +66,7 @@ pub(crate) enum Outcome {
     Lost,
     /// [`LOCKS_MAX`] locks are held.
     Full,
-    /// The table has not been opened.
+    /// The table has not been opened, or its tokens are exhausted.
     Closed,
 }
 
@@ -99,6 +99,7 @@ impl Table {
 
     pub(super) fn apply(&mut self, command: Command) -> Outcome {
         let sequence = match (self.sequence, &command) {
+            (Some(u64::MAX), _) => return Outcome::Closed,
             (Some(last), _) => last + 1,
             (None, Command::Open { base }) => *base,
             (None, _) => return Outcome::Closed,

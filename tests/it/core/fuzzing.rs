@@ -3,8 +3,14 @@
 //! hashicorp/memberlist#236, hashicorp/serf#339, hashicorp/memberlist#57, caio/foca#35: malformed
 //! compound, compressed or empty messages crashed the process.
 
+use std::collections::BTreeSet;
+
+use rumord::daemon::http::read_untrusted;
+use rumord::protocol::{Notification, WatchAction};
+use rumord::wire::{self, Carrier, HEADER_BYTES};
+
 use crate::cases::mutation::{Rng, mutated};
-use crate::cases::seeds;
+use crate::cases::{cluster, frames, patches, peers, seeds, services};
 
 /// The bytes under test, shown when the test fails with them.
 struct Shown<'a>(&'a [u8]);
@@ -36,12 +42,12 @@ fn play(run: fn(&[u8]), seeds: &[Vec<u8>], mutations: usize) {
 
 #[test]
 fn frames() {
-    play(crate::cases::frames::frame, &seeds::frames(), 50_000);
+    play(frames::frame, &seeds::frames(), 50_000);
 }
 
 #[test]
 fn bodies() {
-    play(crate::cases::frames::body, &seeds::bodies(), 50_000);
+    play(frames::body, &seeds::bodies(), 50_000);
 }
 
 #[test]
@@ -55,8 +61,40 @@ fn cores() {
 }
 
 #[test]
+fn running_clusters() {
+    play(peers::run, &peers::seeds(), 1000);
+}
+
+#[test]
+fn metadata_patches() {
+    play(patches::run, &patches::seeds(), 1500);
+}
+
+#[test]
+fn service_attributes() {
+    let seeds = services::seeds();
+    assert!(
+        seeds
+            .iter()
+            .all(|seed| !services::decode(seed).instances().is_empty())
+    );
+    play(services::run, &seeds, 10_000);
+}
+
+#[test]
+#[cfg(feature = "locks")]
+fn lock_messages() {
+    let seeds = crate::cases::locks::seeds();
+    for seed in &seeds {
+        let malformed = rumord::daemon::check_lock_messages(seed);
+        assert_eq!(malformed, 0, "{}", String::from_utf8_lossy(seed));
+    }
+    play(crate::cases::locks::run, &seeds, 20_000);
+}
+
+#[test]
 fn requests() {
-    play(crate::cases::http::run, &seeds::requests(), 20_000);
+    play(crate::cases::http::run, &seeds::requests(), 36_000);
 }
 
 #[test]
@@ -84,33 +122,59 @@ fn stores() {
     play(crate::cases::store::run, &seeds::stores(), 60);
 }
 
-/// Writes the seeds of every target into `fuzz/seeds`, a file for each, for a fuzzer to begin with.
+/// Writes the seeds of every target into `fuzz/seeds`, one file each.
 #[test]
 #[ignore = "writes files for cargo-fuzz"]
 fn write_seeds() {
     let base = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds");
     for (target, seeds) in seeds::all() {
         let dir = base.join(target);
-        std::fs::create_dir_all(&dir).expect("the repository can be written");
+        std::fs::create_dir_all(&dir).unwrap();
         for (number, seed) in seeds.iter().enumerate() {
             let file = dir.join(format!("{number:03}"));
-            std::fs::write(file, seed).expect("it can");
+            std::fs::write(file, seed).unwrap();
         }
         println!("{target}: {} seeds in {}", seeds.len(), dir.display());
     }
 }
 
-/// The seeds cover every message kind, and most of them decode.
 #[test]
-fn seeds_hold_every_kind_of_message() {
-    use rumord::wire::{self, Carrier, MessageKind};
-    let decode = |frame: &Vec<u8>| {
-        let message = wire::decode(crate::cases::cluster::tag(), frame, Carrier::Stream);
-        message.expect("a good frame").kind()
+fn seeds_cover_the_message_types_of_all_wire_versions() {
+    let kind = |frame: &Vec<u8>| {
+        wire::validate(cluster::tag(), frame, Carrier::Stream).unwrap();
+        frame[HEADER_BYTES - 1]
     };
-    let kinds: std::collections::BTreeSet<_> = seeds::frames().iter().map(decode).collect();
-    assert_eq!(kinds.len(), MessageKind::ALL.len());
-    let heard = seeds::heard();
-    let heard: std::collections::BTreeSet<_> = heard.iter().map(decode).collect();
-    assert!(heard.len() >= 12, "cores said only {heard:?}");
+    let kinds: BTreeSet<_> = seeds::frames().iter().map(kind).collect();
+    assert_eq!(Vec::from_iter(kinds), *frames::KINDS);
+    let recorded: BTreeSet<_> = seeds::recorded().iter().map(kind).collect();
+    assert!(recorded.len() >= 15, "recorded only {recorded:?}");
+}
+
+#[test]
+fn cluster_seeds_reach_the_features_of_wire_version_2() {
+    let feature = |notification| match notification {
+        Notification::AddressSet(Ok(_)) => Some("address"),
+        Notification::CoordinateMoved(_) => Some("coordinate"),
+        Notification::MetadataPatched => Some("patch"),
+        Notification::QueryFinished { .. } => Some("query"),
+        Notification::Watch(WatchAction::Confirm { .. }) => Some("watch"),
+        _ => None,
+    };
+    let seeds = peers::seeds();
+    let notifications = seeds
+        .iter()
+        .flat_map(|seed| peers::play(seed).notifications);
+    let reached: BTreeSet<_> = notifications.filter_map(feature).collect();
+    assert_eq!(
+        reached,
+        BTreeSet::from(["address", "coordinate", "patch", "query", "watch"])
+    );
+}
+
+#[test]
+fn every_body_seed_is_accepted_by_a_parser() {
+    let rejections = |body: &str| read_untrusted(format!("/\n\n{body}").as_bytes()).len();
+    for body in seeds::BODIES {
+        assert!(rejections(body) < rejections("invalid"), "{body}");
+    }
 }

@@ -42,7 +42,7 @@ pub(crate) fn routes() -> Vec<Route> {
 /// A request for a lock.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct LockRequest {
+pub(crate) struct LockRequest {
     /// A random id of 16 to 64 characters, new for each acquisition. Reads never show it.
     holder: String,
     /// The length of the lease, from `5s` to `5m`. The default is `15s`.
@@ -55,7 +55,7 @@ struct LockRequest {
 /// Identifies the lease to renew.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct LockRenewal {
+pub(crate) struct LockRenewal {
     holder: String,
     token: u64,
 }

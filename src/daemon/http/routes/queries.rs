@@ -183,7 +183,7 @@ async fn write(
 }
 
 impl QueryBody {
-    fn into_query(self, is_keyed: bool) -> Result<Query, Problem> {
+    pub(crate) fn into_query(self, is_keyed: bool) -> Result<Query, Problem> {
         let query = Query::new(self.name).with_payload(payload(self.payload, self.payload_base64)?);
         let mut query = self.nodes.into_iter().fold(query, Query::with_node);
         if let Some(text) = self.timeout {

@@ -298,7 +298,7 @@ pub(crate) fn report_doc() -> Operation {
 }
 
 impl ServiceBody {
-    fn into_spec(self, id: String) -> Result<ServiceSpec, Problem> {
+    pub(crate) fn into_spec(self, id: String) -> Result<ServiceSpec, Problem> {
         if let Some(other) = self.id.filter(|other| !other.eq_ignore_ascii_case(&id)) {
             return Err(bad_request(format!(
                 "the body has the id {other:?} but the path has {id:?}; use one ID"

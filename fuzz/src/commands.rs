@@ -1,0 +1,102 @@
+//! Decodes the commands that were added after `Input`.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rumord::member::{Attribute, Health, ServiceChange, ServiceInstance};
+use rumord::protocol::{Command, ExchangeId, WatchEnd};
+
+use super::choices::{Choices, put_piece};
+use super::cluster::{address, name};
+
+/// A command, chosen by a byte modulo the number of commands.
+#[derive(Clone, Copy)]
+#[repr(u8)]
+pub enum Opcode {
+    /// Registers the instance with the number, with the text as a tag.
+    Register,
+    /// Sets the health of the instance with the number, with the text as output.
+    SetHealth,
+    /// Removes the instance with the number.
+    Deregister,
+    /// Sets the voter attribute to the text.
+    SetAttribute,
+    /// Sends the text to all members. The number is the timeout in seconds.
+    Query,
+    /// Ignores its operands.
+    RefreshCoordinates,
+    /// Moves to the port with the number.
+    SetAddress,
+    /// Ends the watch with the number.
+    EndWatch,
+    /// Removes the member with the number.
+    ForceForget,
+}
+
+/// All commands, in the order of their bytes.
+pub const OPCODES: [Opcode; 9] = [
+    Opcode::Register,
+    Opcode::SetHealth,
+    Opcode::Deregister,
+    Opcode::SetAttribute,
+    Opcode::Query,
+    Opcode::RefreshCoordinates,
+    Opcode::SetAddress,
+    Opcode::EndWatch,
+    Opcode::ForceForget,
+];
+
+/// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
+pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_>)) {
+    let opcode = OPCODES[usize::from(script.byte()) % OPCODES.len()];
+    let (number, payload) = (script.byte(), script.piece());
+    let text = String::from_utf8_lossy(payload).into_owned();
+    let instance = instance(number);
+    match opcode {
+        Opcode::Register => {
+            let change = ServiceChange::Put(instance.with_tag(text));
+            execute(Command::ChangeServices(&[change]));
+        }
+        Opcode::SetHealth => execute(Command::ChangeServices(&[ServiceChange::SetHealth {
+            id: instance.id,
+            status: [Health::Passing, Health::Warning, Health::Critical][payload.len() % 3],
+            output: text,
+        }])),
+        Opcode::Deregister => execute(Command::ChangeServices(&[ServiceChange::Remove(
+            instance.id,
+        )])),
+        Opcode::SetAttribute => execute(Command::SetAttribute(Attribute::Voter, &text)),
+        Opcode::Query => execute(Command::Query {
+            name: "echo",
+            payload,
+            members: &[1, 2, 3, 4, 5].map(name),
+            timeout: Duration::from_secs(number.into()),
+        }),
+        Opcode::RefreshCoordinates => execute(Command::RefreshCoordinates),
+        Opcode::SetAddress => {
+            let moved = SocketAddr::new(address(node).ip(), number.into());
+            execute(Command::SetAddress(moved));
+        }
+        Opcode::EndWatch => execute(Command::WatchEnded {
+            exchange: ExchangeId(number.into()),
+            end: [WatchEnd::Refused, WatchEnd::Failed, WatchEnd::Closed][payload.len() % 3],
+        }),
+        Opcode::ForceForget => execute(Command::ForceForget(&name(number.into()))),
+    }
+}
+
+/// Encodes a command for [`read`].
+pub fn encode(opcode: Opcode, number: u8, text: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![opcode as u8, number];
+    put_piece(&mut bytes, text);
+    bytes
+}
+
+/// An instance that uses tags, metadata and a check.
+pub fn instance(number: u8) -> ServiceInstance {
+    ServiceInstance::new(format!("web{}", number % 4), 8000 + u16::from(number))
+        .with_id(format!("task-{number}"))
+        .with_tag(format!("urlprefix-/{number}"))
+        .with_meta("version", number.to_string())
+        .with_health(Health::Passing, "")
+}

@@ -1,0 +1,109 @@
+//! Fuzzes the attributes that carry a member's service instances and their health.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use miniz_oxide::{deflate, inflate};
+use rumord::member::{
+    Attribute, CHECKS_MAX, Check, Health, INSTANCES_MAX, Metadata, MetadataError, ServiceChange,
+    ServiceError, ServiceInstance, ServiceSet, Tags,
+};
+use rumord::protocol::{Bootstrap, Command, Effects, Notification};
+
+use super::choices::{Choices, put_piece};
+use super::cluster::{START, node};
+use super::commands::instance;
+
+/// Checks that whatever decodes is valid, and survives being registered and decoded again.
+pub fn run(bytes: &[u8]) {
+    let set = decode(bytes);
+    assert!(set.instances().len() <= INSTANCES_MAX);
+    let checks: usize = set.instances().iter().map(|it| it.checks.len()).sum();
+    assert!(checks + set.node_checks().len() <= CHECKS_MAX);
+    for instance in set.instances() {
+        assert_eq!(instance.validate(), Ok(()));
+        assert_eq!(set.instance(&instance.id), Some(instance));
+    }
+    let changes = registrations(&set);
+    match register(&changes) {
+        Ok(metadata) => assert_eq!(registrations(&metadata.service_set()), changes),
+        Err(ServiceError::Metadata(MetadataError::TooLarge(_) | MetadataError::TooMany(_))) => {}
+        Err(error) => panic!("decoded services were refused: {error}"),
+    }
+}
+
+/// The input has a mode, a chunk with the states, and the definitions. The mode selects whether
+/// those are uncompressed, compressed, or the attribute's text.
+pub fn decode(bytes: &[u8]) -> ServiceSet {
+    let mut choices = Choices::of(bytes);
+    let (mode, states, definitions) = (choices.byte(), choices.piece(), choices.rest());
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let definitions = match mode % 3 {
+        0 => BASE64.encode(deflate::compress_to_vec(definitions, 0)),
+        1 => BASE64.encode(definitions),
+        _ => text(definitions),
+    };
+    let mut metadata = register(&[]).expect("an empty change is valid");
+    metadata.tags = Tags::from([
+        (Attribute::Services.key().into(), definitions),
+        (Attribute::Health.key().into(), text(states)),
+    ]);
+    metadata.service_set()
+}
+
+/// The changes that create `set`, without check outputs, which the encoding may shorten.
+fn registrations(set: &ServiceSet) -> Vec<ServiceChange> {
+    let without_outputs = |checks: &[Check]| {
+        let mut checks = checks.to_vec();
+        checks.iter_mut().for_each(|check| check.output.clear());
+        checks
+    };
+    let put = |instance: &ServiceInstance| {
+        let mut instance = instance.clone();
+        instance.checks = without_outputs(&instance.checks);
+        ServiceChange::Put(instance)
+    };
+    let node_checks = ServiceChange::NodeChecks(without_outputs(set.node_checks()));
+    set.instances()
+        .iter()
+        .map(put)
+        .chain([node_checks])
+        .collect()
+}
+
+/// The metadata of a new node after `changes`.
+fn register(changes: &[ServiceChange]) -> Result<Metadata, ServiceError> {
+    let (mut node, mut effects) = (node(1, Bootstrap::Alone, Tags::new()), Effects::new());
+    node.handle_command(START, Command::ChangeServices(changes), &mut effects);
+    for notification in effects.notifications {
+        if let Notification::ServicesChanged(result) = notification {
+            result?;
+        }
+    }
+    Ok(Metadata::clone(
+        node.own_metadata().expect("a new node has metadata"),
+    ))
+}
+
+/// Valid attributes in every mode.
+pub fn seeds() -> Vec<Vec<u8>> {
+    let failing = instance(2).with_health(Health::Critical, "délai dépassé");
+    let changes = [
+        ServiceChange::Put(instance(1).with_address("db.example").with_weight(5)),
+        ServiceChange::NodeChecks(failing.checks.clone()),
+        ServiceChange::Put(failing.with_address("2001:db8::1")),
+    ];
+    let mut seeds = Vec::new();
+    for count in 1..=changes.len() {
+        let metadata = register(&changes[..count]).expect("the seeds are valid");
+        let [text, states] = [Attribute::Services, Attribute::Health]
+            .map(|it| metadata.attribute(it).expect("the attribute is set"));
+        let compressed = BASE64.decode(text).expect("decode base64");
+        let plain = inflate::decompress_to_vec(&compressed).expect("decompress");
+        for (mode, definitions) in (0..).zip([plain, compressed, text.into()]) {
+            let mut seed = vec![mode];
+            put_piece(&mut seed, states.as_bytes());
+            seeds.push([seed, definitions].concat());
+        }
+    }
+    seeds
+}

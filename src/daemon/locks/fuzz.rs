@@ -1,0 +1,100 @@
+//! The fuzzing entry point: decodes lock messages and applies their commands, without Raft.
+
+use std::collections::BTreeMap;
+
+use openraft::EntryPayload;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::format::{Entry, SnapshotMeta};
+use super::message::{Envelope, RaftRequest, Reply, Request};
+use super::table::{Command, Outcome, Table};
+
+/// Reads one request or reply per line, and returns the number of malformed lines.
+///
+/// # Panics
+/// A message does not round-trip, a lock has two holders, or a fencing token does not increase.
+#[doc(hidden)]
+pub fn check_lock_messages(lines: &[u8]) -> usize {
+    let (mut model, mut malformed) = (Model::default(), 0);
+    for line in lines.split(|&byte| byte == b'\n') {
+        match decode::<Envelope>(line) {
+            Some(envelope) => model.handle(envelope.request),
+            None => malformed += usize::from(decode::<(Reply, bool)>(line).is_none()),
+        }
+    }
+    malformed
+}
+
+fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let message = serde_json::from_slice(bytes).ok()?;
+    let encode = |message: &T| serde_json::to_vec(message).expect("a message must encode");
+    let again = serde_json::from_slice(&encode(&message)).expect("an encoded message must decode");
+    assert_eq!(encode(&message), encode(&again));
+    Some(message)
+}
+
+/// A table and the grants that it has reported.
+#[derive(Default)]
+struct Model {
+    table: Table,
+    /// The holder and token of each lock.
+    held: BTreeMap<String, (String, u64)>,
+    last_token: u64,
+}
+
+impl Model {
+    fn handle(&mut self, request: Request) {
+        assert!(!request.timeout().is_zero());
+        match request {
+            Request::Write(command) => self.apply(command),
+            Request::Raft(RaftRequest::Append { entries, .. }) => {
+                for entry in entries {
+                    if let EntryPayload::Normal(commands) = Entry::from(entry).payload {
+                        commands.into_iter().for_each(|command| self.apply(command));
+                    }
+                }
+            }
+            Request::Raft(RaftRequest::Snapshot { header, chunk, .. }) => {
+                drop((SnapshotMeta::from(header), decode::<Table>(&chunk)));
+            }
+            _ => {}
+        }
+    }
+
+    fn apply(&mut self, command: Command) {
+        match (self.table.apply(command.clone()), command) {
+            (Outcome::Granted(lock), Command::Acquire(claim)) => {
+                let grant = (claim.holder, lock.token);
+                match self.held.insert(claim.name, grant.clone()) {
+                    Some(earlier) => assert_eq!(earlier, grant, "a lock has two holders"),
+                    None => assert!(lock.token > self.last_token, "a token did not increase"),
+                }
+                self.last_token = self.last_token.max(lock.token);
+            }
+            (
+                Outcome::Granted(_),
+                Command::Renew {
+                    name,
+                    holder,
+                    token,
+                },
+            ) => {
+                assert_eq!(self.held.get(&name), Some(&(holder, token)));
+            }
+            (
+                Outcome::Done,
+                Command::Release {
+                    name,
+                    holder,
+                    token,
+                },
+            ) => {
+                assert_eq!(self.held.remove(&name), Some((holder, token)));
+            }
+            (Outcome::Done, Command::Expire { name, .. }) => drop(self.held.remove(&name)),
+            _ => {}
+        }
+        assert_eq!(self.table.locks().len(), self.held.len());
+    }
+}
