@@ -107,6 +107,8 @@ impl Coverage {
     pub(super) fn take_notification(&mut self, notification: &Notification) {
         match notification {
             Notification::QueryReplied { reply, .. } => self.count("query", reply.outcome.as_str()),
+            Notification::MetadataPatched => self.count("metadata", "patched"),
+            Notification::MetadataFetched => self.count("metadata", "fetched"),
             Notification::CoordinateMoved(_) => self.count("event", "coordinate-moved"),
             Notification::Watch(WatchAction::Accept { .. }) => self.count("event", "watched"),
             _ => {}
@@ -128,6 +130,7 @@ impl Coverage {
         listed.extend(Fault::WORDS.map(|word| ("fault", word)));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
         listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
+        listed.extend(["patched", "fetched"].map(|word| ("metadata", word)));
         let outcomes = ["responded", "no-handler", "timed-out", "unreachable"];
         listed.extend(outcomes.map(|word| ("query", word)));
         listed.extend(["coordinate-moved", "watched"].map(|word| ("event", word)));
