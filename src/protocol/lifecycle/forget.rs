@@ -344,7 +344,9 @@ impl Lifecycle {
             self.removals.insert(member, Stage::Confirmed);
             return;
         }
-        if cx.now.since(*since) >= CONFIRM_TIMEOUT {
+        // A later generation replaces the tombstone, and its record may not fit into a ping.
+        let has_returned = cx.table.get(member).is_some_and(|it| !it.is_forgotten());
+        if has_returned || cx.now.since(*since) >= CONFIRM_TIMEOUT {
             self.removals.remove(&member);
             return;
         }

@@ -1,7 +1,7 @@
 //! Permanent removal of members.
 
 use rumord::member::{Generation, NodeName, Status};
-use rumord::protocol::{Event, EventKind, Forgetting};
+use rumord::protocol::{Event, EventKind, Forgetting, MetadataChange};
 use rumord::time::Instant;
 use rumord_sim::engine::trace::Tracing;
 use rumord_sim::{Options, ProcessId, Restart, Start, World};
@@ -277,6 +277,20 @@ fn a_restart_brings_a_forgotten_member_back() {
         world.run_for(seconds(20.0));
         assert_each_said(&world, back, EventKind::MemberUp, 1, since);
     }
+}
+
+/// A paused member keeps the confirmation open. An invariant checks the size of every datagram.
+#[test]
+fn a_member_with_large_metadata_can_return_before_its_removal_is_confirmed() {
+    let (mut world, nodes) = settled(1, 5);
+    bury(&mut world, nodes[2]);
+    world.pause(nodes[4], seconds(4.0));
+    forget(&mut world, nodes[0], nodes[2]);
+    let back = world.restart(nodes[2], Restart::default());
+    let tags = [("large".into(), "x".repeat(5000))].into();
+    world.describe(back, &MetadataChange::Tags(tags));
+    world.run_for(seconds(15.0));
+    assert!(world.all_alive() && world.everyone_reads(back));
 }
 
 /// A node that reuses the forgotten generation, because of a wrong clock, is made to take a later
