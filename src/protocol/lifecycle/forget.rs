@@ -48,12 +48,13 @@ pub(super) enum Stage {
     Refused { generation: Generation, at: Instant },
     /// The tombstone is sent to each member until it acknowledges.
     Confirming {
+        generation: Generation,
         confirmed: SortedSet<NameHash>,
         cursor: NameHash,
         since: Instant,
     },
     /// All alive members have acknowledged.
-    Confirmed,
+    Confirmed(Generation),
 }
 
 /// The progress of forgetting a member, as seen by the node that was asked.
@@ -104,7 +105,7 @@ impl Lifecycle {
         };
         let alive = cx.table.size();
         match self.removals.get(&member) {
-            Some(Stage::Confirmed) => Forgetting::Spreading {
+            Some(Stage::Confirmed(_)) => Forgetting::Spreading {
                 known: alive,
                 alive,
             },
@@ -169,7 +170,7 @@ impl Lifecycle {
                 let brief = excused.then_some(cx.config.pause_tolerance);
                 *asked == generation && cx.now.since(*at) < brief.unwrap_or(REFUSED_FOR)
             }
-            Some(Stage::Confirming { .. } | Stage::Confirmed) | None => false,
+            Some(Stage::Confirming { .. } | Stage::Confirmed(_)) | None => false,
         }
     }
 
@@ -204,7 +205,7 @@ impl Lifecycle {
         if self.removals.len() < REMOVALS_MAX || self.removals.contains_key(&member) {
             return true;
         }
-        let over = |stage: &Stage| matches!(stage, Stage::Confirmed | Stage::Refused { .. });
+        let over = |stage: &Stage| matches!(stage, Stage::Confirmed(_) | Stage::Refused { .. });
         let finished = self.removals.iter().find(|(_, stage)| over(stage));
         let finished = finished.map(|(&member, _)| member);
         finished.is_some_and(|member| self.removals.remove(&member).is_some())
@@ -259,7 +260,7 @@ impl Lifecycle {
                 self.decide_forgetting(cx, piggyback, prober, membership, target, left);
             }
             Some(Stage::Confirming { .. }) => self.confirm_round(cx, prober, member),
-            Some(Stage::Refused { .. } | Stage::Confirmed) | None => {}
+            Some(Stage::Refused { .. } | Stage::Confirmed(_)) | None => {}
         }
     }
 
@@ -306,14 +307,21 @@ impl Lifecycle {
 
     /// Starts collecting acks for the tombstone, unless that is running or complete.
     fn start_confirming(&mut self, cx: &mut Context, member: NameHash) {
+        let Some(entry) = cx.table.get(member) else {
+            return;
+        };
+        let generation = entry.record.standing.generation;
+        // Acks for an earlier generation's tombstone do not count.
         let followed = matches!(
             self.removals.get(&member),
-            Some(Stage::Confirming { .. } | Stage::Confirmed)
+            Some(Stage::Confirming { generation: it, .. } | Stage::Confirmed(it))
+                if *it == generation
         );
         if followed || !self.make_room_for(member) {
             return;
         }
         let stage = Stage::Confirming {
+            generation,
             confirmed: SortedSet::new(),
             cursor: cx.local.hash,
             since: cx.now,
@@ -328,6 +336,7 @@ impl Lifecycle {
     /// the merge.
     fn confirm_round(&mut self, cx: &mut Context, prober: &mut Prober, member: NameHash) {
         let Some(Stage::Confirming {
+            generation,
             confirmed,
             cursor,
             since,
@@ -341,7 +350,8 @@ impl Lifecycle {
         let unconfirmed = around.filter(|member| !confirmed.contains(member));
         let round: Vec<NameHash> = unconfirmed.take(CONFIRM_BATCH).copied().collect();
         if round.is_empty() {
-            self.removals.insert(member, Stage::Confirmed);
+            let stage = Stage::Confirmed(*generation);
+            self.removals.insert(member, stage);
             return;
         }
         // A later generation replaces the tombstone, and its record may not fit into a ping.
@@ -360,11 +370,17 @@ impl Lifecycle {
 
     /// Records that `peer` has the tombstone of `member`.
     pub fn on_tombstone_ack(&mut self, cx: &mut Context, member: NameHash, peer: NameHash) {
-        if let Some(Stage::Confirming { confirmed, .. }) = self.removals.get_mut(&member) {
+        if let Some(Stage::Confirming {
+            generation,
+            confirmed,
+            ..
+        }) = self.removals.get_mut(&member)
+        {
             confirmed.insert(peer);
             let has_confirmed = |peer: &NameHash| confirmed.contains(peer);
             if cx.table.active().iter().all(has_confirmed) {
-                self.removals.insert(member, Stage::Confirmed);
+                let stage = Stage::Confirmed(*generation);
+                self.removals.insert(member, stage);
                 cx.timers.cancel(Timer::Forget(member));
             }
         }

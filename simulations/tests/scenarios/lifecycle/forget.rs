@@ -293,6 +293,20 @@ fn a_member_with_large_metadata_can_return_before_its_removal_is_confirmed() {
     assert!(world.all_alive() && world.everyone_reads(back));
 }
 
+#[test]
+fn each_removal_of_a_name_collects_its_own_acknowledgements() {
+    let (mut world, nodes) = settled(1, 5);
+    let mut member = nodes[2];
+    for _ in 0..2 {
+        bury(&mut world, member);
+        assert_eq!(forget(&mut world, nodes[0], member), knows(1, 4));
+        world.run_for(seconds(2.0));
+        assert_eq!(forget(&mut world, nodes[0], member), knows(4, 4));
+        member = world.restart(member, Restart::default());
+        assert!(world.run_until(seconds(2.0), World::all_alive).is_some());
+    }
+}
+
 /// A node that reuses the forgotten generation, because of a wrong clock, is made to take a later
 /// one.
 #[test]
