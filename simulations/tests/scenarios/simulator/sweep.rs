@@ -130,7 +130,7 @@ fn failed_seeds(trouble: &Option<String>) -> Vec<u64> {
 #[test]
 fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
     let broken = "heartbeats-revive-the-dead";
-    let command = ["swarm", "--seeds", "10..13", "--broken", broken];
+    let command = ["swarm", "--seeds", "2..13", "--broken", broken];
     let (whole, merged, parts) = (directory("b"), directory("b-merged"), directory("b-parts"));
     let expected = printed(&[&command[..], &["--out", text(&whole)]].concat());
     let failed = failed_seeds(&expected.1);
