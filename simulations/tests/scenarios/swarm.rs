@@ -27,7 +27,7 @@ fn assert_passes(plan: &Plan) {
 
 #[test]
 fn schedules_that_once_failed_pass() {
-    let found: [(u64, &[usize]); 4] = [
+    let found: [(u64, &[usize]); 5] = [
         // A node missed its join response and lost its join addresses, so it never became ready.
         (81042, &[11, 15]),
         (81153, &[10, 11, 12]),
@@ -35,6 +35,8 @@ fn schedules_that_once_failed_pass() {
         // isolated, sent it only ping-reqs, which are ignored from unknown members.
         (21991, &[1, 4, 7, 9]),
         (31601, &[5, 8]),
+        // The last two were isolated and shed every indirect probe, so they never met.
+        (3_600_159, &[]),
     ];
     for (seed, faults) in found {
         let kept = faults.iter().copied().collect();

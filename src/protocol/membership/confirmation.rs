@@ -284,6 +284,7 @@ impl Membership {
 
     /// Probes `member` through the `wanted` most suitable relays. Those beyond the witnesses that
     /// a verdict needs are at most auxiliary, as are all of them while nobody answers this node.
+    /// An isolated node still asks one per round, because that is how it finds other survivors.
     pub(super) fn ask_relays(
         &mut self,
         cx: &mut Context,
@@ -293,10 +294,13 @@ impl Membership {
         wanted: usize,
         priority: Priority,
     ) {
-        let connected = self.conditions(cx, member).reachable > 0;
+        let essential = match self.conditions(cx, member).reachable {
+            0 => usize::from(self.isolated),
+            _ => WITNESSES_FOR_DEATH,
+        };
         let relays = self.choose_relays(cx, member, wanted);
         for (index, relay) in relays.into_iter().enumerate() {
-            let priority = if connected && index < WITNESSES_FOR_DEATH {
+            let priority = if index < essential {
                 priority
             } else {
                 priority.min(Priority::Auxiliary)

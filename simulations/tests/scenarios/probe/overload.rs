@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rumord::protocol::EventKind;
+use rumord::protocol::{Config, EventKind};
 use rumord::time::Instant;
 use rumord_sim::engine::world::CpuId;
 use rumord_sim::net::bottleneck::Bottleneck;
@@ -204,5 +204,29 @@ fn a_partition_on_slow_links_causes_no_deaths_within_the_minority() {
                 "seed {seed}"
             );
         }
+    }
+}
+
+/// Back-off makes relays expensive, and pings to the crashed members must not use up their budget.
+#[test]
+fn two_survivors_that_back_off_find_each_other() {
+    for seed in 1..=30 {
+        let mut world = World::new(Options {
+            config: Config::local(),
+            link: Link {
+                latency: Latency::WAN,
+                ..Link::LAN
+            },
+            ..Options::seeded(seed)
+        });
+        let nodes = world.start_full(24);
+        world.run_for(seconds(30.0));
+        assert!(backing_off(&world) > 0, "seed {seed}");
+        let victims = &nodes[2..];
+        victims.iter().for_each(|&id| world.crash(id));
+        wait(&mut world, 90.0, |world| {
+            world.up().all(|it| !it.node.state().isolated)
+                && victims.iter().all(|&id| world.everyone_buries(id))
+        });
     }
 }
