@@ -59,7 +59,8 @@ impl NodeName {
             return Err(NameError::TooLong(bytes.len()));
         }
         check_characters(bytes)?;
-        let text: String = bytes.iter().map(|&byte| char::from(byte)).collect();
+        // The bytes are ASCII, so nothing is replaced or copied.
+        let text = String::from_utf8_lossy(bytes);
         Ok(NodeName {
             hash: hash(bytes),
             text: text.into(),

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::heartbeats::{HEARTBEATS_MAX, HeartbeatEntry, Heartbeats};
 use super::large::Announcement;
-use super::list::{List, Text};
+use super::list::{List, Text, decode_length};
 use super::message::{RecordUpdate, StatusUpdate};
 use super::reach::Ways;
 use super::values::{
@@ -267,18 +267,22 @@ type TagText = Text<METADATA_BYTES_MAX>;
 
 struct TagsOnWire(Tags);
 
-decode_as!(
-    TagsOnWire => List<(TagText, TagText), METADATA_ENTRIES_MAX>,
-    |pairs| {
+impl<C> Decode<C> for TagsOnWire {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, BincodeDecodeError> {
+        let count = decode_length(decoder)?;
+        if count > METADATA_ENTRIES_MAX {
+            return Err(BincodeDecodeError::Other("there are too many tags"));
+        }
         let mut tags = Tags::new();
-        for (key, value) in pairs.into_vec() {
-            if tags.insert(key.0, value.0).is_some() {
-                return Err("a tag key is given twice");
+        for _ in 0..count {
+            let (Text(key), Text(value)) = <(TagText, TagText)>::decode(decoder)?;
+            if tags.insert(key, value).is_some() {
+                return Err(BincodeDecodeError::Other("a tag key is given twice"));
             }
         }
         Ok(TagsOnWire(tags))
     }
-);
+}
 
 /// Status and the forgotten mark in one byte.
 struct Claim {

@@ -80,7 +80,7 @@ impl<T: Encode, const MAX: usize> Encode for List<T, MAX> {
 }
 
 /// Decodes a list's length prefix.
-fn decode_length<D: Decoder>(decoder: &mut D) -> Result<usize, DecodeError> {
+pub(super) fn decode_length<D: Decoder>(decoder: &mut D) -> Result<usize, DecodeError> {
     if let Some(&[few @ ..SINGLE_BYTE_END]) = decoder.reader().peek_read(1) {
         decoder.reader().consume(1);
         return Ok(few.into());

@@ -106,6 +106,8 @@ pub(super) struct Progress {
     pub(super) failures: u64,
     /// The last event written.
     pub(super) written: u64,
+    /// The id up to which the unsaved entries are known to need no prompt commit.
+    deferred: u64,
     /// The id up to which no deliveries remain to be queued. A rebuilt database receives the log
     /// again, and must not repeat them.
     pub(super) told: u64,
@@ -144,13 +146,20 @@ impl Shared {
 
     /// Whether the unsaved entries of `log` must be committed now instead of in the next batch.
     pub(super) fn must_save(&self, log: &EventLog) -> bool {
-        let (written, targets) = (self.progress().written, self.targets.load());
+        let Progress {
+            written, deferred, ..
+        } = *self.progress();
+        let (head, targets) = (log.head(), self.targets.load());
         let is_urgent = |what: &Logged| {
             // Tags are ignored, because they could change while the entry waits.
             let takes = |target: &Target| target.filter.takes_kind_and_name(&Subject::of(what));
             !what.is_routine() || targets.iter().any(takes)
         };
-        log.head() >= written + ROUTINE_BATCH || log.any_after(written, is_urgent)
+        if head >= written + ROUTINE_BATCH || log.any_after(written.max(deferred), is_urgent) {
+            return true;
+        }
+        self.progress().deferred = head;
+        false
     }
 
     /// Records that no deliveries remain to be queued up to the entry `id`.

@@ -328,6 +328,8 @@ impl Node {
 
     /// Waits until the node has stopped, its tasks have ended and its sockets are closed.
     pub async fn stopped(&self) {
+        // This first wait keeps the caller from waking at every change of the table.
+        self.commands.closed().await;
         let mut changes = self.changes.clone();
         while changes.changed().await.is_ok() {}
     }

@@ -300,8 +300,11 @@ impl Publisher {
         self.spare = Arc::into_inner(previous)
             .filter(|_| keep_previous)
             .map(|Snapshot { members, .. }| Rows { members, cursor });
-        // Notify last, so that watchers see the new snapshot.
-        self.converged.send_replace(core.has_converged());
+        // Notify last, so that watchers see the new snapshot. A busy cluster rarely converges,
+        // and its changes must not wake them.
+        let converged = core.has_converged();
+        self.converged
+            .send_if_modified(|shown| std::mem::replace(shown, converged) || converged);
         if sampled {
             self.sampling.finish();
         }

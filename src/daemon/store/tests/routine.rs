@@ -49,11 +49,12 @@ fn handler_for(service: &str) -> Target {
 
 #[test]
 fn routine_entries_wait_unless_a_handler_takes_them_or_the_batch_is_full() {
-    let shared = Shared::default();
-    shared.targets.store(vec![handler_for("db")].into());
     let must_save = |entries: Vec<Logged>| {
+        let shared = Shared::default();
+        shared.targets.store(vec![handler_for("db")].into());
         let log = EventLog::new(Generation(0), Vec::new(), None);
         for what in entries {
+            shared.must_save(&log);
             log.append(SystemTime::now(), what);
         }
         shared.must_save(&log)
