@@ -11,6 +11,8 @@ use super::{Trouble, files};
 
 /// The program version. Other versions may generate different runs from the same seeds.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The versions whose shards can be merged. Release 0.2.0 also wrote 0.1.0.
+const READABLE_VERSIONS: [&str; 2] = ["0.1.0", VERSION];
 /// The extension of shard files.
 const EXTENSION: &str = ".jsonl";
 
@@ -20,7 +22,8 @@ const EXTENSION: &str = ".jsonl";
 pub struct Header {
     /// The command's name.
     pub sweep: String,
-    version: String,
+    /// The version of the program that wrote the shard.
+    pub(super) version: String,
     /// The shard.
     pub shard: Shard,
     /// The arguments that affect results.
@@ -91,7 +94,7 @@ impl Part {
     /// Reads a shard file without parsing its results.
     ///
     /// # Errors
-    /// The file is unreadable, or was not written by this version of `sweep`.
+    /// The file is unreadable, or was not written by a known version of `sweep`.
     pub fn read(path: &Path) -> Result<Self, Trouble> {
         let text = files::read(path)?;
         let mut lines = text.lines().map(str::to_owned);
@@ -104,7 +107,7 @@ impl Part {
                 &format!("invalid sweep header ({what}); give files written by sweep"),
             )
         })?;
-        if header.version != VERSION {
+        if !READABLE_VERSIONS.contains(&header.version.as_str()) {
             let text = format!(
                 "written by version {}, but this is {VERSION}; merge with the one that wrote it",
                 header.version

@@ -197,6 +197,7 @@ fn shared_fields(part: &Part) -> Map<String, Value> {
     let header = &part.header;
     let mut shared_fields = header.arguments.as_object().cloned().unwrap_or_default();
     shared_fields.insert("command".to_owned(), json!(header.sweep));
+    shared_fields.insert("version".to_owned(), json!(header.version));
     shared_fields.insert("shards".to_owned(), json!(header.shard.count));
     shared_fields
 }
