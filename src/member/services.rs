@@ -8,7 +8,7 @@ pub(super) mod encoding;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use super::instance::within;
@@ -211,8 +211,6 @@ impl Metadata {
         } else {
             self.tags
                 .insert(definitions.into(), encoding::definitions(set)?);
-            self.tags.insert(states.into(), encoding::states(set, 0));
-            self.services.clear();
             self.summarise(set);
             self.tags
                 .insert(states.into(), encoding::states(set, self.spare_bytes()));
@@ -234,47 +232,44 @@ impl Metadata {
         (METADATA_BYTES_MAX - LEASE_REASON_BYTES_MAX).saturating_sub(self.content_bytes())
     }
 
-    /// Each name reserves room for its largest instance, so that a change of health never moves
-    /// another service into or out of a full summary.
+    /// Derives [`services`](Self::services) from the attributes. `None` if they are malformed.
+    pub(crate) fn with_summary(mut self) -> Option<Self> {
+        let set = ServiceSet::from_attributes(&self.tags)?;
+        let (key, states) = self.tags.remove_entry(Attribute::Health.key())?;
+        self.summarise(&set);
+        self.tags.insert(key, states);
+        self.services.sort();
+        Some(self)
+    }
+
+    /// Stores the summary, and the check states without their outputs. The receivers of a patch may
+    /// repeat this, so another result would make them fetch.
     fn summarise(&mut self, set: &ServiceSet) {
+        self.tags
+            .insert(Attribute::Health.key().into(), encoding::states(set, 0));
+        self.services.clear();
         let ip = self.address.ip();
-        let local = set.instances.iter().filter(|instance| {
-            let address = instance.socket_address(ip);
-            address.is_some_and(|address| address.ip() == ip)
+        let usable = set.instances.iter().filter(|instance| {
+            instance
+                .socket_address(ip)
+                .is_some_and(|address| address.ip() == ip)
+                && set.health(instance) != Health::Critical
         });
         let mut bytes = self.spare_bytes();
         let mut entries = METADATA_ENTRIES_TOTAL_MAX.saturating_sub(self.tags.len());
-        let mut slots = BTreeMap::<_, SummarySlot>::new();
-        for (instance, service) in local.filter_map(|it| Some((it, it.to_service()?))) {
-            let name = service.name.hash();
-            let reserved = match slots.get(&name) {
-                Some(slot) => (slot.bytes, slot.entries),
-                None if slots.len() < METADATA_ENTRIES_MAX => (0, 0),
-                None => continue,
-            };
-            let more_bytes = service.content_bytes().saturating_sub(reserved.0);
-            let more_entries = (1 + service.tags.len()).saturating_sub(reserved.1);
-            if more_bytes > bytes || more_entries > entries {
-                continue;
-            }
-            (bytes, entries) = (bytes - more_bytes, entries - more_entries);
-            let slot = slots.entry(name).or_default();
-            slot.bytes += more_bytes;
-            slot.entries += more_entries;
-            if set.health(instance) != Health::Critical {
-                slot.service.get_or_insert(service);
+        let mut names = BTreeSet::new();
+        for service in usable.filter_map(ServiceInstance::to_service) {
+            if service.content_bytes() <= bytes
+                && service.tags.len() < entries
+                && names.len() < METADATA_ENTRIES_MAX
+                && names.insert(service.name.hash())
+            {
+                bytes -= service.content_bytes();
+                entries -= 1 + service.tags.len();
+                self.services.push(service);
             }
         }
-        self.services = slots.into_values().filter_map(|it| it.service).collect();
     }
-}
-
-/// The room that one service name has in the summary, and the instance that fills it.
-#[derive(Default)]
-struct SummarySlot {
-    bytes: usize,
-    entries: usize,
-    service: Option<Service>,
 }
 
 /// Validates the `tags` and services of a node that has not started, and returns their wire form.

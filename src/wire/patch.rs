@@ -8,6 +8,8 @@ mod edits;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
@@ -21,40 +23,64 @@ use edits::Edits;
 const PATCH_BYTES_MAX: usize = 900;
 /// The maximum number of versions from which a patch can start.
 const STEPS_MAX: usize = 4;
-/// The maximum size of an intermediate result. It exceeds all valid metadata in either layout.
+/// The maximum size of an intermediate result. It exceeds all valid metadata in any layout.
 const RESULT_BYTES_MAX: usize = 640 * 1024;
 
-/// The bytes that a patch edits.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-enum Layout {
-    /// The metadata as it is sent.
-    Encoded,
-    /// The same without the service definitions, which follow uncompressed. A small change of the
-    /// definitions alters most of their compressed form.
-    Expanded,
+/// How the bytes that a patch edits differ from the metadata as it is sent. Each option costs the
+/// receiver time, and is used only when it saves bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
+struct Layout {
+    /// The service definitions are taken out and follow uncompressed. A small change of them alters
+    /// most of their compressed form.
+    expanded: bool,
+    /// The version 1 summary is left out, and the receiver derives it. One node check can alter all
+    /// of its entries.
+    derived: bool,
 }
 
 impl Layout {
-    fn write(self, metadata: &Metadata) -> Option<Vec<u8>> {
-        if self == Layout::Encoded {
-            return Some(codec::metadata_bytes(metadata));
+    fn between(base: &Metadata, target: &Metadata) -> Self {
+        let [Some(old), Some(new)] = [base, target].map(|it| it.attribute(Attribute::Services))
+        else {
+            return Layout::default();
+        };
+        let [before, after] = [base, target].map(|it| BTreeSet::from_iter(&it.services));
+        let changed = before.symmetric_difference(&after);
+        let names: BTreeSet<_> = changed.map(|service| &service.name).collect();
+        Layout {
+            expanded: old != new,
+            derived: names.len() > 1 && target.clone().with_summary().as_ref() == Some(target),
         }
-        let mut rest = metadata.clone();
-        let definitions = rest.tags.remove(Attribute::Services.key())?;
-        let mut bytes = codec::metadata_bytes(&rest);
-        bytes.extend(expand_definitions(&definitions)?);
+    }
+
+    fn write(self, metadata: &Metadata) -> Option<Vec<u8>> {
+        let (mut metadata, mut definitions) = (Cow::Borrowed(metadata), Vec::new());
+        if self.derived {
+            metadata.to_mut().services.clear();
+        }
+        if self.expanded {
+            let compressed = metadata.to_mut().tags.remove(Attribute::Services.key())?;
+            definitions = expand_definitions(&compressed)?;
+        }
+        let mut bytes = codec::metadata_bytes(&metadata);
+        bytes.append(&mut definitions);
         Some(bytes)
     }
 
     /// Reads a later version of `base`.
     fn read(self, bytes: &[u8], base: &Metadata) -> Option<Metadata> {
         let (mut metadata, rest) = codec::split_metadata(bytes, (base.generation, base.node_id))?;
-        if self == Layout::Encoded {
-            return rest.is_empty().then_some(metadata);
+        if self.expanded {
+            let key = Attribute::Services.key().into();
+            metadata.tags.insert(key, compress_definitions(rest));
+        } else if !rest.is_empty() {
+            return None;
         }
-        let key = Attribute::Services.key().into();
-        metadata.tags.insert(key, compress_definitions(rest));
-        Some(metadata)
+        if self.derived {
+            metadata.with_summary()
+        } else {
+            Some(metadata)
+        }
     }
 }
 
@@ -75,10 +101,7 @@ pub(crate) struct Patch {
 impl Patch {
     /// The patch from `base` to `target`, or `None` if they differ too much.
     pub fn between(base: &Metadata, target: &Metadata) -> Option<Self> {
-        let layout = match [base, target].map(|it| it.attribute(Attribute::Services)) {
-            [Some(old), Some(new)] if old != new => Layout::Expanded,
-            _ => Layout::Encoded,
-        };
+        let layout = Layout::between(base, target);
         let step = Step {
             base: base.version,
             edits: edits::diff(&layout.write(base)?, &layout.write(target)?)?,

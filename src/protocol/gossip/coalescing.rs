@@ -32,7 +32,7 @@ pub enum Pace {
     Immediate,
     /// The change is sent at once, up to the release rate.
     Prompt,
-    /// The change only adds capacity. It waits for the end of a burst, unless it is the first.
+    /// The change only adds instances. It waits for the end of a burst, unless it is the first.
     Batched,
 }
 

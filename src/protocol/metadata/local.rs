@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::member::tags::{is_tag_key, needs_escaping};
 use crate::member::{
-    Attribute, Check, Health, Metadata, MetadataError, NodeName, Record, Service, ServiceChange,
-    ServiceError, ServiceSet,
+    Attribute, Metadata, MetadataError, NodeName, Record, Service, ServiceChange, ServiceError,
+    ServiceSet,
 };
 use crate::protocol::context::Context;
 use crate::protocol::gossip::{Disseminator, Pace};
@@ -101,22 +101,14 @@ pub fn change_services(
     let mut set = current.service_set();
     let is_new = |change: &&ServiceChange| change.id().is_some_and(|id| set.instance(id).is_none());
     let first_if_new = changes.first().filter(is_new);
-    let drains = changes.iter().any(|change| may_drain(change, &set));
+    let released = cx.released.as_ref().map(|released| released.service_set());
+    let pace = pace_of(changes, released.as_ref().unwrap_or(&set));
     changes.iter().try_for_each(|change| set.apply(change))?;
     let mut metadata = (**current).clone();
     metadata.set_services(&set)?;
     let changed = metadata != **current;
     if changed {
         let lease_left = cx.lease_left(cx.local.hash);
-        // Checks that begin to pass during a burst of registrations are part of the burst.
-        let released = cx.released.as_ref().unwrap_or(current);
-        let registers =
-            released.attribute(Attribute::Services) != metadata.attribute(Attribute::Services);
-        let pace = if registers && !drains {
-            Pace::Batched
-        } else {
-            Pace::Prompt
-        };
         replace_local(cx, gossip, metadata, lease_left, pace)?;
     }
     Ok(match first_if_new {
@@ -127,22 +119,16 @@ pub fn change_services(
     })
 }
 
-/// Whether `change` can take traffic away from an instance in `set`.
-fn may_drain(change: &ServiceChange, set: &ServiceSet) -> bool {
-    let worst = |checks: &[Check]| {
-        let states = checks.iter().map(|check| check.status);
-        states.fold(Health::Passing, Health::max)
+/// Changes can wait if they concern only instances that peers have not been told about.
+fn pace_of(changes: &[ServiceChange], released: &ServiceSet) -> Pace {
+    let can_wait = |change: &ServiceChange| match change {
+        ServiceChange::NodeChecks(checks) => checks == released.node_checks(),
+        _ => change.id().and_then(|id| released.instance(id)).is_none(),
     };
-    match (change, change.id().and_then(|id| set.instance(id))) {
-        (ServiceChange::NodeChecks(checks), _) => worst(checks) > worst(set.node_checks()),
-        (_, None) => false,
-        (ServiceChange::Remove(_), Some(_)) => true,
-        (ServiceChange::SetHealth { status, .. }, Some(old)) => *status > worst(&old.checks),
-        (ServiceChange::Put(new), Some(old)) => {
-            let mut rechecked = old.clone();
-            rechecked.checks.clone_from(&new.checks);
-            rechecked != *new || worst(&new.checks) > worst(&old.checks)
-        }
+    if changes.iter().all(can_wait) {
+        Pace::Batched
+    } else {
+        Pace::Prompt
     }
 }
 

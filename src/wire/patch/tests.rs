@@ -46,7 +46,7 @@ fn an_attachment_has_a_fixed_layout() {
     )]
     .into();
     let extension = Extension::patches(&attachments);
-    let (entry, step) = ([1, 2, 1, 9, 1], [0, 1, 6, 2]);
+    let (entry, step) = ([1, 2, 1, 9, 1], [0, 0, 1, 6, 2]);
     let (copy, rest) = (
         [1, 7, 0, 0, 1, 0, 0, 13],
         [5, b'b', 0, 1, 2, 0, 0, 0, 0, 0, 0, 0],
@@ -72,6 +72,23 @@ fn one_change_makes_a_small_patch_at_any_size() {
             assert_eq!(patch.apply(&base, metadata_digest(&target)), Some(target));
         }
     }
+}
+
+/// Receivers compress and summarise for themselves. If this fails, released agents would count
+/// this build's patches as faulty and fetch instead.
+#[test]
+fn compression_and_summary_give_fixed_bytes() {
+    let digest = metadata_digest(&services(1, 300, &[3, 5]));
+    assert_eq!(
+        (digest.bytes, digest.hash),
+        (19_536, 4_873_482_383_526_495_664)
+    );
+}
+
+#[test]
+fn a_full_summary_has_room_for_every_healthy_service() {
+    let failing = Vec::from_iter(0..100);
+    assert_eq!(services(1, 300, &failing).services.len(), 200);
 }
 
 #[test]

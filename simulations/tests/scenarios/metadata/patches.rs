@@ -31,6 +31,11 @@ fn report(number: u16, status: Health) -> ServiceChange {
     }
 }
 
+fn node_check(status: Health) -> ServiceChange {
+    let instance = ServiceInstance::new("disk", 0).with_health(status, "full");
+    ServiceChange::NodeChecks(instance.checks)
+}
+
 /// A cluster in which one member has many instances.
 struct Fleet {
     world: World,
@@ -95,22 +100,34 @@ fn the_cost_of_a_change_does_not_grow_with_other_instances_and_tags() {
         tags.insert("t3".into(), zone.into());
         MetadataChange::Tags(tags)
     };
-    let prepared = |instances| {
+    let prepared = |instances, kind| {
         let mut fleet = Fleet::new(1, MEMBERS as usize, instances);
         fleet.world.describe(fleet.owner, &tags(instances, "a"));
         fleet.change(report(2, Health::Critical));
+        fleet.change(node_check(match kind {
+            "node recovery" => Health::Critical,
+            _ => Health::Passing,
+        }));
         fleet.world.run_for(seconds(15.0));
         fleet
     };
-    for kind in ["failure", "recovery", "tag"] {
+    for kind in [
+        "failure",
+        "recovery",
+        "node failure",
+        "node recovery",
+        "tag",
+    ] {
         let [few, many] = [10, 300].map(|instances| {
-            let mut fleet = prepared(instances);
+            let mut fleet = prepared(instances, kind);
             match kind {
                 "failure" => fleet.change(report(1, Health::Critical)),
                 "recovery" => fleet.change(report(2, Health::Passing)),
+                "node failure" => fleet.change(node_check(Health::Critical)),
+                "node recovery" => fleet.change(node_check(Health::Passing)),
                 _ => fleet.world.describe(fleet.owner, &tags(instances, "b")),
             }
-            let (busy, idle) = (fleet.traffic(), prepared(instances).traffic());
+            let (busy, idle) = (fleet.traffic(), prepared(instances, kind).traffic());
             assert!(busy.0 - idle.0 <= 3 * MEMBERS, "{kind}: {busy:?}, {idle:?}");
             (busy.1 - idle.1) / MEMBERS
         });
@@ -164,14 +181,18 @@ fn endless_registrations_are_released_periodically() {
 }
 
 #[test]
-fn nothing_that_drains_traffic_waits_for_a_burst() {
+fn no_change_of_a_known_instance_waits_for_a_burst() {
     let moved = ServiceInstance::new("web1", 81).with_id(id(1));
     for change in [
         report(1, Health::Critical),
         ServiceChange::Remove(id(1)),
         ServiceChange::Put(moved),
+        report(2, Health::Passing),
+        node_check(Health::Critical),
     ] {
         let mut fleet = Fleet::new(5, 20, 10);
+        fleet.change(report(2, Health::Critical));
+        fleet.world.run_for(seconds(1.0));
         (10..40).for_each(|number| fleet.change(register(number)));
         fleet.change(change);
         fleet.assert_known_within(0.03);

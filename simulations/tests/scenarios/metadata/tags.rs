@@ -87,6 +87,7 @@ fn tags_as_large_as_they_may_be_are_known_within_three_seconds() {
             let sent = world.total(|stats| stats.messages.get(key(Direction::Sent)));
             // After a lost announcement, anti-entropy can deliver the record first.
             let syncs = world.total(|stats| stats.exchanges) - earlier_syncs;
+            let syncs = if loss > 0.0 { syncs } else { 0 };
             assert!(sent + syncs >= 3 * 49, "{sent} pulls, {syncs} syncs");
             assert!(sent <= 3 * 49 * 2, "{sent} pulls of 147 needed");
         }
