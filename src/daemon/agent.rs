@@ -149,9 +149,7 @@ pub(crate) async fn run_configured(
     let listener = bind_http(settings.http).await?;
     let names = bind_dns(settings.dns).await?;
     warn_about_plaintext_tokens(&settings);
-    let telemetry = Arc::new(Telemetry::start().map_err(RunError::System)?);
-    let metrics = telemetry.metrics();
-    store.count_in(&metrics);
+    let (telemetry, metrics) = start_telemetry(&store)?;
     store.tell(settings.targets.clone());
     let options = Options {
         keyring,
@@ -355,6 +353,14 @@ fn serve_dns(
     let mut server = JoinSet::new();
     server.spawn(dns::serve(sockets, served));
     server
+}
+
+/// Starts the node's observer, and makes `store` report to the same metrics.
+fn start_telemetry(store: &SqliteStore) -> Result<(Arc<Telemetry>, Arc<Metrics>), RunError> {
+    let telemetry = Arc::new(Telemetry::start().map_err(RunError::System)?);
+    let metrics = telemetry.metrics();
+    store.count_in(&metrics);
+    Ok((telemetry, metrics))
 }
 
 /// Builds the node's options, except for the keyring and the observer.

@@ -16,6 +16,7 @@ mod fuzz;
 mod middleware;
 mod openapi;
 mod page;
+mod permits;
 mod problem;
 #[cfg(feature = "daemon")]
 mod response_cache;

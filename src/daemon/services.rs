@@ -26,7 +26,8 @@ mod saved;
 mod scheduler;
 #[cfg(feature = "daemon")]
 mod state;
-#[cfg(all(test, feature = "daemon"))]
+#[cfg(test)]
+#[cfg(feature = "daemon")]
 mod tests;
 mod views;
 

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::access::Hosts;
+use super::permits::Permits;
 use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
@@ -17,10 +18,6 @@ use crate::daemon::services::{Registry, Views};
 
 /// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Maximum blocking reads of locks. Unlike other blocking queries, they put load on the voters.
-#[cfg(feature = "locks")]
-const LOCK_READS_MAX: usize = 512;
 
 /// The parts of an agent that [`State`] has no field for.
 pub(crate) struct Subsystems {
@@ -93,6 +90,11 @@ async fn run(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
     let (stopper, stop) = watch::channel(());
+    let permits = Permits::new(
+        listener.blocked_reads_max(),
+        STREAMS_MAX,
+        Arc::clone(&state.metrics),
+    );
     let app = App {
         node: state.node,
         store: state.store,
@@ -110,10 +112,7 @@ async fn run(
         locks: subsystems.locks,
         tables: Arc::default(),
         responses: Arc::default(),
-        blocked: Arc::new(Semaphore::new(listener.blocked_reads_max())),
-        #[cfg(feature = "locks")]
-        lock_reads: Arc::new(Semaphore::new(LOCK_READS_MAX)),
-        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        permits: Arc::new(permits),
         working: Arc::default(),
         stop,
     };

@@ -5,9 +5,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{RwLock, Semaphore, watch};
+use tokio::sync::{RwLock, watch};
 
 use super::access::{Hosts, Writes};
+use super::permits::Permits;
 #[cfg(feature = "daemon")]
 use super::response_cache::ResponseCache;
 use super::table::cache::TableCache;
@@ -260,13 +261,7 @@ pub(crate) struct App {
     pub(crate) tables: Arc<TableCache>,
     #[cfg(feature = "daemon")]
     pub(crate) responses: Arc<ResponseCache>,
-    /// Permits for blocking queries.
-    pub(crate) blocked: Arc<Semaphore>,
-    /// Permits for those blocking queries that read a lock.
-    #[cfg(feature = "locks")]
-    pub(crate) lock_reads: Arc<Semaphore>,
-    /// Permits for event streams.
-    pub(crate) streams: Arc<Semaphore>,
+    pub(crate) permits: Arc<Permits>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
     /// Closed when the server stops.

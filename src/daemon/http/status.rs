@@ -5,11 +5,12 @@ use std::sync::Arc;
 use axum::response::Redirect;
 use axum::routing::get;
 use axum::{Json, Router};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::access::{Hosts, Writes};
 use super::openapi::document;
 use super::page;
+use super::permits::Permits;
 use super::problem::Problem;
 use super::route::Route;
 use super::routes::events::stream::STREAMS_MAX;
@@ -69,6 +70,7 @@ pub(in crate::daemon) fn router<S>(
     if let Some((_, last)) = prefix.rsplit_once('/') {
         router = router.route(prefix, get(Redirect::temporary(&format!("./{last}/"))));
     }
+    let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
     router.with_state(App {
         #[cfg(feature = "locks")]
         locks: None,
@@ -86,10 +88,7 @@ pub(in crate::daemon) fn router<S>(
         tables: Arc::default(),
         #[cfg(feature = "daemon")]
         responses: Arc::default(),
-        blocked: Arc::new(Semaphore::new(BLOCKED_READS_MAX)),
-        #[cfg(feature = "locks")]
-        lock_reads: Arc::new(Semaphore::new(0)),
-        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        permits: Arc::new(permits),
         working: Arc::default(),
         stop: closed_when_stopped(node),
     })

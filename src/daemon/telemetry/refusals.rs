@@ -27,10 +27,12 @@ pub(in crate::daemon) enum Refusal {
     WrongToken,
     /// A required client certificate is missing.
     NoCertificate,
+    /// Too many requests of this kind are in progress.
+    Busy,
 }
 
 impl Refusal {
-    const ALL: [Refusal; 9] = [
+    const ALL: [Refusal; 10] = [
         Refusal::Slow,
         Refusal::Share,
         Refusal::Handshake,
@@ -40,6 +42,7 @@ impl Refusal {
         Refusal::NoToken,
         Refusal::WrongToken,
         Refusal::NoCertificate,
+        Refusal::Busy,
     ];
 
     const fn as_str(self) -> &'static str {
@@ -53,6 +56,7 @@ impl Refusal {
             Refusal::NoToken => "no-token",
             Refusal::WrongToken => "wrong-token",
             Refusal::NoCertificate => "no-certificate",
+            Refusal::Busy => "busy",
         }
     }
 }

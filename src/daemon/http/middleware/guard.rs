@@ -11,17 +11,21 @@ use axum::Extension;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http_body::{Frame, SizeHint};
 
 use super::auth::authenticate;
 use crate::daemon::http::access::{Hosts, Writes, is_loopback};
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::{ConnectionState, Unread};
 use crate::daemon::http::state::App;
 use crate::daemon::telemetry::Refusal;
+
+/// The size from which a request head counts as large.
+const LARGE_HEAD_BYTES: usize = 4096;
 
 /// A request body that keeps its connection evictable until it has been read.
 struct Watched {
@@ -70,7 +74,32 @@ pub(crate) async fn admit(
             _unread: unread,
         }),
     });
-    next.run(request).await
+    if head_bytes(&request) <= LARGE_HEAD_BYTES {
+        return next.run(request).await;
+    }
+    let mut response = match app.permits.take(Pool::LargeHeads) {
+        Some(_permit) => next.run(request).await,
+        None => {
+            let detail = "too many requests with large headers; retry later or shorten them";
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).into_response()
+        }
+    };
+    // An idle connection would keep its enlarged buffer.
+    response
+        .headers_mut()
+        .insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+fn head_bytes(request: &Request) -> usize {
+    let target = request
+        .uri()
+        .path_and_query()
+        .map_or(0, |it| it.as_str().len());
+    let headers = request.headers().iter();
+    headers.fold(target, |sum, (name, value)| {
+        sum + name.as_str().len() + value.len()
+    })
 }
 
 /// Authorises and authenticates a write.

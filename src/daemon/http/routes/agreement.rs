@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::json::fingerprint;
@@ -98,9 +99,9 @@ async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Sna
         return Ok(app.sampled().await);
     }
     let _permit = app
-        .blocked
-        .try_acquire()
-        .map_err(|_| too_many_blocked("wait"))?;
+        .permits
+        .take(Pool::Blocked)
+        .ok_or_else(|| too_many_blocked("wait"))?;
     let agreed = async {
         if let Ok(mut converged) = app.node.await_agreement(wait, pause).await {
             // An error means that the node has stopped.

@@ -20,6 +20,7 @@ use self::stream::reason;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::json::{EventJson, GapJson, schema};
@@ -292,9 +293,9 @@ async fn wait_for_page(
         return Ok(page);
     }
     let _permit = app
-        .blocked
-        .try_acquire()
-        .map_err(|_| too_many_blocked("wait"))?;
+        .permits
+        .take(Pool::Blocked)
+        .ok_or_else(|| too_many_blocked("wait"))?;
     let grown = async {
         let mut changes = log.changes();
         while !is_ready(&page, limit) {

@@ -14,6 +14,7 @@ use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, stopped, too_many_blocked};
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
@@ -118,10 +119,10 @@ async fn read(State(app): State<App>, path: Name, query: Parameters) -> Result<R
         (None, Some(_)) => return Err(Problem::parameter("wait", "it requires token")),
         (Some(token), wait) => {
             let permit = app
-                .blocked
-                .try_acquire()
-                .and_then(|permit| Ok((permit, app.lock_reads.try_acquire()?)))
-                .map_err(|_| too_many_blocked("token"))?;
+                .permits
+                .take(Pool::Blocked)
+                .zip(app.permits.take(Pool::LockReads))
+                .ok_or_else(|| too_many_blocked("token"))?;
             (
                 token,
                 wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX),

@@ -14,6 +14,7 @@ use crate::daemon::http::extract::etag::is_not_modified;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
@@ -156,9 +157,9 @@ pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
 async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, Problem> {
     if after > 0 && app.node.snapshot().index == after {
         let _permit = app
-            .blocked
-            .try_acquire()
-            .map_err(|_| too_many_blocked("index"))?;
+            .permits
+            .take(Pool::Blocked)
+            .ok_or_else(|| too_many_blocked("index"))?;
         let mut changes = app.node.changes();
         let grown = async {
             while app.node.snapshot().index == after && changes.changed().await.is_ok() {}

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
@@ -66,8 +67,8 @@ struct PathJson<'a> {
 
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let _permit = app.blocked.try_acquire().map_err(|_| {
-        let detail = "too many blocking queries; retry later";
+    let _permit = app.permits.take(Pool::Diagnoses).ok_or_else(|| {
+        let detail = "too many connectivity tests are running; retry later";
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;
     let report = tokio::select! {
@@ -86,7 +87,7 @@ pub(crate) fn show_doc() -> Operation {
                       request tests up to 64 members, in rotation, and takes up to five seconds.",
         )
         .json::<PathsJson<'_>>(200, "The results.")
-        .error(503, "There are too many blocking queries.")
+        .error(503, "Too many tests are running.")
 }
 
 fn stopping() -> Problem {

@@ -22,6 +22,7 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::idempotency::key_of;
 use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
@@ -121,7 +122,7 @@ pub(crate) async fn send(
 ) -> Result<Response, Problem> {
     parameters.allow(&[])?;
     let query = body.into_query(key_of(&headers)?.is_some())?;
-    let permit = app.blocked.clone().try_acquire_owned().map_err(|_| {
+    let permit = app.permits.take(Pool::Blocked).ok_or_else(|| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "too many requests are waiting; retry later",

@@ -14,8 +14,9 @@ use tokio::time::{Instant, Sleep};
 use super::slots::{ConnectionState, Slot};
 use crate::daemon::telemetry::{Metrics, Refusal};
 
-/// Maximum open connections. A further one evicts an idle connection or waits.
-const CONNECTIONS_MAX: usize = 9216;
+/// Maximum open connections. A further one evicts an idle connection or waits. At about 16 KiB
+/// each, they fit into the memory limit of the Kubernetes manifests.
+const CONNECTIONS_MAX: usize = 5184;
 /// The connection limit of a process that may open only the customary 1,024 files.
 const CONNECTIONS_MIN: usize = 576;
 /// The least number of descriptors left for gossip, DNS, checks and the store.

@@ -317,6 +317,18 @@ async fn unrelated_changes_do_not_wake_a_blocking_query() {
 }
 
 #[tokio::test]
+async fn a_later_index_from_another_route_blocks_too() {
+    let api = serve().await;
+    api.get("/v1/catalog/service/db").await;
+    api.node.change(|shown| shown.index = 50);
+    let read = api.get("/v1/catalog/service/db?index=45&wait=10m");
+    tokio::select! {
+        answer = read => panic!("the query returned with status {}", answer.status),
+        () = blocked(&api) => {}
+    }
+}
+
+#[tokio::test]
 async fn a_node_that_stops_or_leaves_ends_blocking_queries() {
     let api = serve().await;
     let answer = while_blocked(&api, "/v1/health/state/any", || api.node.stop()).await;

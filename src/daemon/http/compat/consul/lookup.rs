@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::{Answer, ConsulQuery};
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::response_cache::Entry;
 use crate::daemon::http::routes::health::not_ready;
@@ -134,7 +135,7 @@ impl Lookup {
         ))
     }
 
-    /// Blocks if the client's index is that of the result or that of the whole table. Any other
+    /// Blocks if this node has given out the client's index since the result changed. Any other
     /// index, including one from another node or from before a restart, returns immediately.
     async fn wait(
         &self,
@@ -143,15 +144,19 @@ impl Lookup {
     ) -> Result<Current, Problem> {
         let current = self.current(scope, render).await?;
         let known = current.index;
-        if ![known, known.max(current.view.snapshot.index)].contains(&self.query.after) {
+        let latest = current
+            .view
+            .index(Scope::All)
+            .max(current.view.snapshot.index);
+        if !(known..=latest).contains(&self.query.after) {
             return Ok(current);
         }
         drop(current);
         let _permit = self
             .app
-            .blocked
-            .try_acquire()
-            .map_err(|_| too_many_blocked("index"))?;
+            .permits
+            .take(Pool::Blocked)
+            .ok_or_else(|| too_many_blocked("index"))?;
         let changed = async {
             // The result is read again after subscribing, so no change can fall between the two.
             let mut watcher = self.app.views.watch(scope);

@@ -16,6 +16,7 @@ use futures_core::Stream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
 use super::filter::EventFilter;
+use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::EventJson;
@@ -46,10 +47,10 @@ impl Stream for Chunks {
 
 /// A stream of the events after `after`.
 pub(crate) fn serve(app: &App, after: u64, filter: EventFilter) -> Result<Response, Problem> {
-    let permit = app.streams.clone().try_acquire_owned();
+    let permit = app.permits.take(Pool::Streams);
     // Streams count as blocking reads, so that connections remain for other requests.
-    let connection = app.blocked.clone().try_acquire_owned();
-    let (Ok(permit), Ok(connection)) = (permit, connection) else {
+    let connection = app.permits.take(Pool::Blocked);
+    let (Some(permit), Some(connection)) = (permit, connection) else {
         let detail = "too many event streams are open; close one, or read without streaming";
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
     };

@@ -187,3 +187,19 @@ fn thousands_of_queries_block_cheaply_while_other_clients_are_served() {
         }
     }
 }
+
+#[test]
+fn queries_with_large_heads_have_a_lower_limit() {
+    let agent = Agent::start("n1", &[]);
+    let name = "w".repeat(5000);
+    let index = Query::send(&agent, &name, 0).returns(0);
+    let queries = Vec::from_iter((0..513).map(|_| Query::send(&agent, &name, index)));
+    let refused = poll("a refusal", || queries.iter().find(|it| !it.is_blocked()));
+    let text = std::io::read_to_string(&refused.0).unwrap();
+    assert!(
+        text.contains(" 503 ") && text.contains("large headers"),
+        "{text}"
+    );
+    Query::send(&agent, "web", 0).returns(0);
+    assert_eq!(queries.iter().filter(|it| it.is_blocked()).count(), 512);
+}
