@@ -132,9 +132,8 @@ fn the_cost_of_a_change_does_not_grow_with_other_instances_and_tags() {
             (busy.1 - idle.1) / MEMBERS
         });
         println!("{kind}: {few} and {many} bytes per member at 10 and 300 instances");
-        // Each of the two copies may need two more edits of seven bytes, and three longer length
-        // prefixes. One byte per instance would add 580.
-        assert!(many <= few + 2 * (2 * 7 + 3 * 2) && many < 500, "{kind}");
+        // The length prefixes inside larger metadata may take a few more bytes.
+        assert!(many <= few + 8 && many < 500, "{kind}");
     }
 }
 
