@@ -1,0 +1,285 @@
+//! Agent processes for tests and benchmarks: started on free loopback ports, ended when dropped.
+
+use std::io::{self, BufRead, BufReader};
+use std::net::{SocketAddr, UdpSocket};
+use std::process::{self, ExitStatus, Output, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::http::Client;
+use crate::usage::{cpu_ms, field};
+use crate::{Answer, BOUND, Dir, Process, binary, poll};
+
+/// An agent that has not yet printed its `ready` line.
+pub struct Starting(Process);
+
+/// A running agent. It is killed when dropped.
+pub struct Agent {
+    process: Process,
+    /// Declared after the process, so that its files outlive it.
+    pub(crate) files: Option<Dir>,
+    /// The gossip address.
+    pub gossip: String,
+    /// The HTTP address.
+    pub http: String,
+    /// The DNS address; empty if DNS is off.
+    pub dns: String,
+}
+
+/// An address with no listener.
+pub const NOBODY: &str = "127.0.0.1:1";
+
+/// Port 0 on a unique loopback address. A restarted agent finds its ports free, and probes for a
+/// stopped agent never reach another test.
+pub fn own_address() -> SocketAddr {
+    static COUNT: AtomicU32 = AtomicU32::new(0);
+    // Each process gets a range of a thousand addresses.
+    let number = process::id() * 1000 + COUNT.fetch_add(1, Ordering::Relaxed);
+    let [_, high, low, host] = number.to_be_bytes();
+    // Tests may choose addresses below 127.64.0.0 themselves.
+    SocketAddr::from(([127, 64 + high % 128, low, host], 0))
+}
+
+impl Starting {
+    /// Starts an agent with further `arguments`.
+    pub fn spawn(name: &str, arguments: &[&str]) -> Self {
+        Self::spawn_by(&[], name, arguments)
+    }
+
+    /// Starts an agent under the command `wrapper`, or directly if that is empty.
+    pub fn spawn_by(wrapper: &[&str], name: &str, arguments: &[&str]) -> Self {
+        Self::spawn_program(&[wrapper, &[binary::path()]].concat(), name, arguments)
+    }
+
+    /// Starts an agent by appending `agent` and its flags to the command line `program`.
+    pub fn spawn_program(program: &[&str], name: &str, arguments: &[&str]) -> Self {
+        Self::launch(program, name, arguments, &["--http", "--bind"])
+    }
+
+    /// Like `spawn_by`, but gossip listens on all addresses. Only for use inside a namespace.
+    pub(crate) fn spawn_with_default_bind(
+        wrapper: &[&str],
+        name: &str,
+        arguments: &[&str],
+    ) -> Self {
+        Self::launch(
+            &[wrapper, &[binary::path()]].concat(),
+            name,
+            arguments,
+            &["--http"],
+        )
+    }
+
+    /// Each of `address_flags` that is missing from `arguments` gets a unique loopback address.
+    fn launch(program: &[&str], name: &str, arguments: &[&str], address_flags: &[&str]) -> Self {
+        let mut command = binary::isolated(program[0]);
+        command.args(&program[1..]);
+        command.args(["agent", "--name", name]);
+        // A settings file may set the log level.
+        if !arguments.contains(&"--log-level") && !arguments.contains(&"--config") {
+            command.args(["--log-level", "error"]);
+        }
+        let own = own_address().to_string();
+        for &flag in address_flags {
+            if !arguments.contains(&flag) {
+                command.args([flag, &own]);
+            }
+        }
+        command.args(arguments).stdout(Stdio::piped());
+        Starting(Process::spawn_logged(name, &mut command))
+    }
+
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
+        self.0.signal(signal);
+    }
+
+    /// Waits for the `ready` line.
+    pub fn ready(mut self) -> Agent {
+        let stdout = self.0.stdout.take().expect("stdout is piped");
+        let mut line = String::new();
+        BufReader::new(stdout)
+            .read_line(&mut line)
+            .expect("read the ready line");
+        assert!(line.starts_with("ready name="), "{line:?}");
+        let word = |key: &str| {
+            let mut words = line.split_whitespace();
+            words.find_map(|word| word.strip_prefix(key))
+        };
+        let field = |key: &str| {
+            let word = word(key);
+            word.unwrap_or_else(|| panic!("no {key} in {line:?}"))
+                .to_owned()
+        };
+        Agent {
+            dns: word("dns=").unwrap_or_default().to_owned(),
+            gossip: field("gossip="),
+            http: field("http="),
+            process: self.0,
+            files: None,
+        }
+    }
+}
+
+impl Agent {
+    /// Starts an agent and waits until it serves.
+    pub fn start(name: &str, arguments: &[&str]) -> Self {
+        Starting::spawn(name, arguments).ready()
+    }
+
+    /// Runs a client command against this agent, to completion.
+    pub fn command(&self, arguments: &[&str]) -> Output {
+        let url = format!("http://{}", self.http);
+        binary::run(&[arguments, &["--http", &url]].concat(), &[])
+    }
+
+    /// The process id.
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    /// The resident memory.
+    pub fn resident_kib(&self) -> u64 {
+        field(&format!("/proc/{}/status", self.pid()), "VmRSS:", 0) as u64
+    }
+
+    /// The peak resident memory.
+    pub fn peak_kib(&self) -> u64 {
+        field(&format!("/proc/{}/status", self.pid()), "VmHWM:", 0) as u64
+    }
+
+    /// The CPU time used so far.
+    pub fn processor_time(&self) -> Duration {
+        Duration::from_millis(cpu_ms(&self.process) as u64)
+    }
+
+    /// A new HTTP client, with a connection of its own.
+    pub fn client(&self) -> Client {
+        Client::new(&self.http)
+    }
+
+    /// `GET path`; `None` if the agent does not answer.
+    pub fn get(&self, path: &str) -> Option<Answer> {
+        self.client().get(path)
+    }
+
+    /// The JSON body of `GET path`, which must be answered.
+    #[track_caller]
+    pub fn json(&self, path: &str) -> Value {
+        self.get(path).expect(path).json()
+    }
+
+    /// `POST path` with a JSON body.
+    pub fn post(&self, path: &str, body: &str) -> Option<Answer> {
+        self.client().post(path, body)
+    }
+
+    /// `POST path` with a JSON body and an idempotency key.
+    pub fn post_once(&self, path: &str, body: &str, key: &str) -> Option<Answer> {
+        self.client().post_once(path, body, key)
+    }
+
+    /// `PUT path` with a JSON body.
+    pub fn put(&self, path: &str, body: &str) -> Option<Answer> {
+        self.client().put(path, body)
+    }
+
+    /// The table, once its index is above `index`.
+    pub fn members(&self, index: u64) -> Option<Value> {
+        let answer = self.get(&format!("/v1/members?index={index}&wait=10s"))?;
+        serde_json::from_str(&answer.body).ok()
+    }
+
+    /// Waits until the table satisfies `wanted`, and returns it.
+    #[track_caller]
+    pub fn wait_for(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        let start = Instant::now();
+        let mut index = 0;
+        let mut last = Value::Null;
+        while start.elapsed() < BOUND {
+            if let Some(table) = self.members(index) {
+                if wanted(&table) {
+                    return table;
+                }
+                index = table["index"].as_u64().unwrap_or(0);
+                last = table;
+            }
+        }
+        panic!("timed out waiting for {what} at {}: {last:#}", self.http);
+    }
+
+    /// Waits until `path` is answered with `status`.
+    #[track_caller]
+    pub fn wait_for_status(&self, path: &str, status: u16) -> Answer {
+        poll(path, || {
+            self.get(path).filter(|answer| answer.status == status)
+        })
+    }
+
+    /// The sum of all series of the metric `name` that carry every one of `labels`.
+    pub fn metric(&self, name: &str, labels: &[&str]) -> f64 {
+        let metrics = self.get("/metrics").expect("GET /metrics");
+        sum_metric(&metrics.body, name, labels)
+    }
+
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
+    }
+
+    /// Kills the agent with SIGKILL.
+    pub fn kill(&mut self) {
+        self.process.kill().expect("kill the agent");
+        self.process.wait().expect("reap the agent");
+    }
+
+    /// Waits for the agent to exit.
+    pub fn wait_for_end(&mut self) -> ExitStatus {
+        self.process.wait_for_end()
+    }
+
+    /// Sends bytes to its gossip port.
+    pub fn send_datagram(&self, payload: &[u8]) {
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+        socket
+            .send_to(payload, &self.gossip)
+            .expect("send a datagram");
+    }
+}
+
+/// Starts an agent with invalid settings, asserts exit code 78 and returns its stderr.
+pub fn unstartable(flags: &[&str]) -> String {
+    let mut command = binary::command();
+    command.args(["agent", "--name", "n", "--bind", "127.0.0.1:0"]);
+    command.args(["--http", "off", "--log-level", "error"]);
+    let mut process = Process::spawn(command.args(flags).stderr(Stdio::piped()));
+    let status = process.wait_for_end();
+    let stderr = process.stderr.take().expect("stderr is piped");
+    let error = io::read_to_string(stderr).expect("read stderr");
+    assert_eq!(status.code(), Some(78), "{error}");
+    error
+}
+
+/// The sum of all series of the metric `name` in `metrics` that carry every one of `labels`.
+pub fn sum_metric(metrics: &str, name: &str, labels: &[&str]) -> f64 {
+    let series =
+        |line: &&str| line.starts_with(name) && labels.iter().all(|label| line.contains(label));
+    let value = |line: &str| line.rsplit(' ').next()?.parse::<f64>().ok();
+    metrics.lines().filter(series).filter_map(value).sum()
+}
+
+/// How many members have `status`.
+pub fn count(table: &Value, status: &str) -> u64 {
+    table["counts"][status].as_u64().unwrap_or(0)
+}
+
+/// The member called `name`; null when it is not listed.
+pub fn member<'a>(table: &'a Value, name: &str) -> &'a Value {
+    let members = table["members"].as_array();
+    members
+        .and_then(|members| members.iter().find(|member| member["name"] == name))
+        .unwrap_or(&Value::Null)
+}

@@ -1,0 +1,42 @@
+//! The `rumord` binary under test.
+
+use std::env;
+use std::process::{Command, Output, Stdio};
+use std::sync::LazyLock;
+
+/// The path of the binary that Cargo built together with the running test or benchmark.
+pub fn path() -> &'static str {
+    static PATH: LazyLock<String> = LazyLock::new(|| {
+        // Older versions of Cargo set the variable only at compile time.
+        env::var("CARGO_BIN_EXE_rumord").unwrap_or_else(|_| {
+            let test = env::current_exe().expect("find the test executable");
+            let profile = test.ancestors().nth(2).expect("tests run from `deps`");
+            format!("{}/rumord", profile.display())
+        })
+    });
+    &PATH
+}
+
+/// A command for the binary, with no input and no inherited `RUMORD_` variables.
+pub fn command() -> Command {
+    isolated(path())
+}
+
+/// Runs the binary to completion, with additional environment `variables`.
+pub fn run(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
+    let mut command = command();
+    command.args(arguments).envs(variables.iter().copied());
+    command.output().expect("run rumord")
+}
+
+/// Like [`command`], for a wrapper or another build.
+pub(crate) fn isolated(program: &str) -> Command {
+    let mut command = Command::new(program);
+    for (variable, _) in env::vars_os() {
+        if variable.to_string_lossy().starts_with("RUMORD_") {
+            command.env_remove(variable);
+        }
+    }
+    command.stdin(Stdio::null());
+    command
+}

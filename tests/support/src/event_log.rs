@@ -1,0 +1,69 @@
+//! Reads an agent's event log over HTTP.
+
+use serde_json::Value;
+
+use crate::{Agent, poll};
+
+/// The events after `after`.
+pub fn events(agent: &Agent, after: u64) -> Vec<Value> {
+    let path = format!("/v1/events?limit=1000&after={after}");
+    let page = agent.json(&path);
+    page["events"]
+        .as_array()
+        .expect("`events` is a list")
+        .clone()
+}
+
+/// The kinds of the events after `after` about `name`.
+pub fn kinds(agent: &Agent, after: u64, name: &str) -> Vec<String> {
+    kinds_of(agent, after, |event| event["member"] == name)
+}
+
+fn kinds_of(agent: &Agent, after: u64, wanted: impl Fn(&Value) -> bool) -> Vec<String> {
+    let kind = |event: &Value| {
+        event["kind"]
+            .as_str()
+            .expect("`kind` is a string")
+            .to_owned()
+    };
+    let all = events(agent, after);
+    all.iter().filter(|event| wanted(event)).map(kind).collect()
+}
+
+/// Waits until the events after `after` about `name` are of these kinds. Suspicions and their
+/// refutations are ignored, because a busy machine can cause them at any time.
+#[track_caller]
+pub fn await_kinds(agent: &Agent, after: u64, name: &str, expected: &[&str]) {
+    let is_transient = |event: &Value| {
+        let refuted = event["kind"] == "member-updated" && event["from"] == "suspect";
+        event["kind"] == "member-suspect" || refuted
+    };
+    let wanted = |event: &Value| event["member"] == name && !is_transient(event);
+    poll(&format!("{expected:?} of {name}"), || {
+        (kinds_of(agent, after, wanted) == expected).then_some(())
+    });
+}
+
+/// The id of the latest entry.
+pub fn head(agent: &Agent) -> u64 {
+    let page = agent.json("/v1/events?limit=0");
+    page["head"].as_u64().expect("`head` is a number")
+}
+
+/// The user events in the whole log.
+pub fn user_events(agent: &Agent) -> Vec<Value> {
+    let (mut all, mut after) = (Vec::new(), 0);
+    loop {
+        let path = format!("/v1/events?limit=1000&kind=user&after={after}");
+        let page = agent.json(&path);
+        let events = page["events"]
+            .as_array()
+            .expect("`events` is a list")
+            .clone();
+        if events.is_empty() {
+            return all;
+        }
+        all.extend(events);
+        after = page["next"].as_u64().expect("`next` is a number");
+    }
+}

@@ -1,0 +1,33 @@
+//! Fixtures for rumord's tests and benchmarks: agent processes, clusters, clients and networks.
+//!
+//! Functions panic instead of returning errors. Processes and files are removed on drop.
+
+mod agent;
+pub mod binary;
+pub mod catch_up;
+mod cluster;
+mod dir;
+pub mod event_log;
+pub mod flags;
+pub mod flood;
+pub mod http;
+mod keys;
+pub mod lock_history;
+pub mod locks;
+pub mod namespace;
+#[cfg(target_os = "linux")]
+pub mod netns;
+pub mod process;
+pub mod terminal;
+pub mod tools;
+pub mod usage;
+mod wait;
+pub mod watches;
+
+pub use agent::{Agent, NOBODY, Starting, count, member, own_address, sum_metric, unstartable};
+pub use cluster::{Cluster, all_alive, three};
+pub use dir::Dir;
+pub use http::Answer;
+pub use keys::{key_file, keygen, write_keys};
+pub use process::Process;
+pub use wait::{BOUND, poll};
