@@ -21,6 +21,8 @@ pub mod dns;
 #[cfg(feature = "store")]
 mod embedded;
 #[cfg(feature = "store")]
+mod files;
+#[cfg(feature = "store")]
 pub mod handlers;
 #[cfg(feature = "status")]
 pub mod http;
@@ -37,6 +39,8 @@ mod services;
 pub mod settings;
 #[cfg(feature = "store")]
 pub mod store;
+#[cfg(feature = "daemon")]
+mod subprocess;
 #[cfg(feature = "metrics")]
 pub mod telemetry;
 
@@ -45,7 +49,7 @@ pub use self::embedded::{EmbeddedAgent, OpenError};
 #[cfg(feature = "locks")]
 pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
-pub(crate) use self::{agent::run_configured, process::children::reap_orphans};
+pub(crate) use self::{agent::run_configured, subprocess::reap_orphans};
 #[cfg(feature = "daemon")]
 pub use self::{
     agent::{RunError, run},

@@ -1,5 +1,7 @@
 //! Starts the standalone agent and runs it until shutdown.
 
+mod shutdown;
+
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -11,6 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
+use self::shutdown::Serving;
 use super::credentials::{CredentialError, Credentials};
 use super::dns;
 use super::handlers::Callers;
@@ -18,10 +21,9 @@ use super::http::{self, Membership, State, Writes};
 use super::keyring::{self, KeyringError, RingFile};
 use super::process::descriptors;
 use super::process::reload::{Reloader, Reread};
-use super::process::shutdown::Serving;
 use super::process::signals::{Hangups, Requests, StdinRole};
 use super::process::supervisor::{self, Supervisor};
-use super::ready::Ready;
+use super::process::ready::Ready;
 use super::services::{self, Registry, Restored, Views};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::store::{SqliteStore, StoreError};
@@ -246,7 +248,7 @@ impl Background<'_> {
 }
 
 /// A running HTTP server.
-pub(super) struct Server {
+struct Server {
     address: SocketAddr,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -271,7 +273,7 @@ impl Server {
     }
 
     /// Ends blocking queries and waits briefly for responses in progress.
-    pub(super) async fn stop(self) {
+    async fn stop(self) {
         let _ = self.stop.send(());
         if let Err(error) = self.task.await {
             tracing::error!(%error, "the HTTP server failed");

@@ -1,9 +1,7 @@
-//! The agent as a Unix process: signals, readiness, reload, shutdown and the service manager.
+//! The agent as a Unix process: signals, readiness, reload and the service manager.
 
-pub(super) mod children;
 pub(super) mod descriptors;
 pub mod ready;
 pub(super) mod reload;
-pub(super) mod shutdown;
 pub(super) mod signals;
 pub(super) mod supervisor;

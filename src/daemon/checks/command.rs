@@ -9,9 +9,8 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
 use super::outcome::OUTPUT_BYTES_MAX;
-use super::{Status, describe};
-use crate::daemon::process::children::{Child, KillOnDrop};
-use crate::daemon::process::supervisor::MANAGER_VARIABLES;
+use super::Status;
+use crate::daemon::subprocess::Child;
 
 /// How long to wait for the rest of the output. A process that has left the command's process
 /// group can keep the pipe open indefinitely.
@@ -19,19 +18,16 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs a program. Exit code 0 is passing, 1 is warning and anything else is critical.
 pub(super) async fn run(words: &[String]) -> Result<(Status, String), String> {
-    let (program, arguments) = words.split_first().ok_or("the command is empty")?;
-    let (mut child, mut pipe) =
-        spawn(program, arguments).map_err(|error| format!("cannot run {program:?} ({error})"))?;
-    let group = KillOnDrop(Some(child.pid()));
+    let (mut child, mut pipe) = Child::spawn(words, redirect).map_err(|error| error.to_string())?;
     let mut output = Vec::new();
     let exit = tokio::select! {
         exit = child.wait() => exit,
         () = read_output(&mut pipe, &mut output) => child.wait().await,
     };
-    drop(group);
+    drop(child);
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, read_output(&mut pipe, &mut output)).await;
 
-    let exit = exit.map_err(describe)?;
+    let exit = exit.map_err(|error| error.to_string())?;
     let status = match exit.code() {
         Some(0) => Status::Passing,
         Some(1) => Status::Warning,
@@ -43,21 +39,14 @@ pub(super) async fn run(words: &[String]) -> Result<(Status, String), String> {
     Ok((status, String::from_utf8_lossy(&output).into_owned()))
 }
 
-/// Starts the program in its own process group, with stdout and stderr on one pipe.
-fn spawn(program: &str, arguments: &[String]) -> io::Result<(Child, Receiver)> {
+/// Sends stdout and stderr to one pipe.
+fn redirect(command: &mut Command) -> io::Result<Receiver> {
     let (reader, writer) = io::pipe()?;
-    let reader = Receiver::from_owned_fd(reader.into())?;
-    let mut command = Command::new(program);
-    for variable in MANAGER_VARIABLES {
-        command.env_remove(variable);
-    }
     command
-        .args(arguments)
         .stdin(Stdio::null())
         .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .process_group(0);
-    Ok((Child::spawn(&mut command)?, reader))
+        .stderr(writer);
+    Receiver::from_owned_fd(reader.into())
 }
 
 /// Reads `pipe` to its end and keeps the first bytes.

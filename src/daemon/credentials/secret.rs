@@ -1,23 +1,22 @@
 //! Reads secrets from files, checks their permissions, and keeps them out of debug output.
 
 use std::fmt;
-use std::fs::{self, Metadata, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{Metadata, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use rustix::fs::OFlags;
 use zeroize::Zeroizing;
 
 use super::CredentialError;
+use crate::daemon::files::{OTHERS, own_user};
 
 /// Largest file with tokens or certificates, in bytes.
 pub(crate) const FILE_BYTES_MAX: usize = 1024 * 1024;
 /// Some editors start UTF-8 files with this.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-/// The permission bits of group and others.
-const OTHERS: u32 = 0o077;
-/// The same bits, except group read.
+/// The permission bits of group and others, except group read.
 const OTHERS_BUT_GROUP_READS: u32 = 0o037;
 
 /// A secret string, zeroed on drop.
@@ -84,52 +83,6 @@ pub(crate) fn read(
         bytes.drain(..BYTE_ORDER_MARK.len());
     }
     Ok(bytes)
-}
-
-/// Removes group and world access from a file that the agent itself maintains. Kubernetes adds
-/// group access to every file of a volume with `fsGroup`, and a restored backup has the mode of
-/// whatever copied it. Files of other users and symbolic links are left alone.
-pub(crate) fn restrict_permissions(path: &Path) {
-    let Ok(metadata) = fs::symlink_metadata(path) else {
-        return;
-    };
-    let mode = metadata.mode() & 0o777;
-    if !metadata.is_file() || metadata.uid() != own_user() || mode & OTHERS == 0 {
-        return;
-    }
-    let result = fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS));
-    let (path, found_mode) = (path.display(), format!("{mode:03o}"));
-    match result {
-        Ok(()) => tracing::info!(%path, %found_mode, "restricted a data file to its owner"),
-        Err(error) => {
-            tracing::warn!(%path, %found_mode, %error, "cannot restrict a data file to its owner");
-        }
-    }
-}
-
-/// Replaces a file atomically and durably, by way of `PATH.new`. Only its owner can read it.
-pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut new_path = path.as_os_str().to_owned();
-    new_path.push(".new");
-    // Do not reuse a leftover file, whose permissions are unknown.
-    match fs::remove_file(&new_path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&new_path)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&new_path, path)?;
-    path.parent()
-        .map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
-}
-
-fn own_user() -> u32 {
-    rustix::process::geteuid().as_raw()
 }
 
 /// The permission bits that a file of `owner` must not have for a process of `user`. Root may share

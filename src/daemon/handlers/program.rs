@@ -11,8 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
-use crate::daemon::process::children::{Child, KillOnDrop};
-use crate::daemon::process::supervisor::MANAGER_VARIABLES;
+use crate::daemon::subprocess::Child;
 
 /// How long to wait for the rest of a handler's output after it has exited. Its background jobs can
 /// keep the pipe open indefinitely.
@@ -54,19 +53,16 @@ pub(super) async fn run(
     capture: Capture,
     timeout: Duration,
 ) -> Result<Vec<u8>, String> {
-    let (program, arguments) = command.split_first().ok_or("the command is empty")?;
-    let mut command = Command::new(program);
-    command.args(arguments).envs(input.variables);
-    let (mut child, output, errors) =
-        spawn(command, capture).map_err(|error| format!("cannot run {program:?} ({error})"))?;
-    let mut group = KillOnDrop(Some(child.pid()));
+    let (mut child, (output, errors)) =
+        Child::spawn(command, |command| redirect(command.envs(input.variables), capture))
+        .map_err(|error| error.to_string())?;
     // Cancelled on return: the handler does not have to read its input.
     let mut writer = JoinSet::new();
-    writer.spawn(write_input(child.take_pipes().0, input.stdin));
+    writer.spawn(write_input(child.take_stdin(), input.stdin));
 
     let summary = match tokio::time::timeout(timeout, child.wait()).await {
         Ok(Ok(status)) if status.success() => {
-            group.0 = None;
+            child.detach();
             return match output {
                 Some(output) => output.whole().await,
                 None => Ok(Vec::new()),
@@ -76,17 +72,14 @@ pub(super) async fn run(
         Ok(Err(error)) => format!("cannot wait for the handler ({error})"),
         Err(_) => format!("timed out after {timeout:?} and was killed"),
     };
-    drop(group);
+    drop(child);
     let mut excerpt = errors.drain().await;
     keep_last(&mut excerpt, EXCERPT_BYTES_MAX);
     Err(with_excerpt(summary, &excerpt))
 }
 
-/// Returns the child, its captured output and its error output.
-fn spawn(mut command: Command, capture: Capture) -> io::Result<(Child, Option<Tail>, Tail)> {
-    for variable in MANAGER_VARIABLES {
-        command.env_remove(variable);
-    }
+/// Returns the captured output and the error output.
+fn redirect(command: &mut Command, capture: Capture) -> io::Result<(Option<Tail>, Tail)> {
     let (errors, stderr) = Tail::open(match capture {
         Capture::Merged(limit) => limit,
         Capture::Nothing | Capture::Stdout(_) => EXCERPT_BYTES_MAX,
@@ -101,9 +94,8 @@ fn spawn(mut command: Command, capture: Capture) -> io::Result<(Child, Option<Ta
     command
         .stdin(Stdio::piped())
         .stdout(stdout)
-        .stderr(stderr)
-        .process_group(0);
-    Ok((Child::spawn(&mut command)?, output, errors))
+        .stderr(stderr);
+    Ok((output, errors))
 }
 
 async fn write_input(stdin: Option<ChildStdin>, bytes: Vec<u8>) {

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::key_file::with_text;
 use super::{KeyringError, key_text, read_key};
-use crate::daemon::credentials::secret::{restrict_permissions, write_atomically};
+use crate::daemon::files::{PRIVATE, restrict_permissions, write_atomically};
 use crate::member::{KeyId, Keyring, KeyringEntry, NameHash, Stamp};
 
 /// File name in the data directory.
@@ -96,7 +96,7 @@ impl RingFile {
     /// Returns any I/O error. The file is never left partly written.
     pub fn write(&self, ring: &Keyring) -> io::Result<()> {
         let text = Zeroizing::new(serde_json::to_vec_pretty(&json(ring))?);
-        write_atomically(&self.path, &text)
+        write_atomically(&self.path, &text, PRIVATE)
     }
 }
 

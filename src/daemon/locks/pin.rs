@@ -1,15 +1,18 @@
 //! Remembers the first group that an agent used, so that it never switches to an unrelated one.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::error::LockError;
 use super::group::GroupId;
+use crate::daemon::files::write_atomically;
 
 const FILE_NAME: &str = "locks.group";
+/// The group's id is no secret.
+const FILE_MODE: u32 = 0o666;
 
 pub(super) struct GroupPin {
     file: Option<PathBuf>,
@@ -98,11 +101,5 @@ fn read(path: &Path) -> io::Result<Option<GroupId>> {
 }
 
 fn write(path: &Path, group: GroupId) -> io::Result<()> {
-    let temporary = path.with_extension("group.new");
-    let mut file = File::create(&temporary)?;
-    writeln!(file, "{group}")?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    path.parent()
-        .map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    write_atomically(path, format!("{group}\n").as_bytes(), FILE_MODE)
 }

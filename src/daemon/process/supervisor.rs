@@ -24,9 +24,6 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 const WATCHDOG_TIMEOUT: &str = "WATCHDOG_USEC";
 /// The variable with the pid that the watchdog monitors.
 const WATCHDOG_PROCESS: &str = "WATCHDOG_PID";
-/// Variables that child processes must not inherit.
-pub(in crate::daemon) const MANAGER_VARIABLES: [&str; 3] =
-    [SOCKET, WATCHDOG_TIMEOUT, WATCHDOG_PROCESS];
 /// Maximum queued state notifications. Only the most recent ones matter.
 const UNSENT_MAX: usize = 4;
 

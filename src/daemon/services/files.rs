@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::error::RegistryError;
 use super::saved::{FILE_NAME, Reports, Saved};
-use crate::daemon::credentials::secret;
+use crate::daemon::files::{PRIVATE, restrict_permissions, write_atomically};
 
 const REPORTS_FILE_NAME: &str = "services.reports.json";
 /// Rewriting a file of up to this size costs no more than amending it.
@@ -117,7 +117,7 @@ impl Files {
         let (dir, bytes) = (self.dir.clone(), serde_json::to_vec(contents));
         let task = tokio::task::spawn_blocking(move || -> io::Result<_> {
             let bytes = bytes?;
-            secret::write_atomically(&dir.join(name), &bytes)?;
+            write_atomically(&dir.join(name), &bytes, PRIVATE)?;
             if let Some(obsolete) = obsolete {
                 // The file is usually absent, and is ignored if it remains.
                 let _ = fs::remove_file(dir.join(obsolete));
@@ -137,7 +137,7 @@ fn digest(bytes: &[u8]) -> [u8; 32] {
 }
 
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    secret::restrict_permissions(path);
+    restrict_permissions(path);
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),

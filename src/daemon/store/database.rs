@@ -14,6 +14,7 @@ use super::call_rows;
 use super::files::{self, with_suffix};
 use super::rows::{self, Identity};
 use super::{StoreError, event_rows};
+use crate::daemon::files::{PRIVATE, rename_durably};
 use crate::node::Restored;
 
 /// File name in the data directory.
@@ -319,7 +320,7 @@ fn stage(path: &Path) -> rusqlite::Result<PathBuf> {
         .create(true)
         .truncate(true)
         .write(true)
-        .mode(0o600)
+        .mode(PRIVATE)
         .open(&staged)
         .map_err(io_failure)?;
     Ok(staged)
@@ -331,11 +332,7 @@ pub(super) fn install(staged: &Path, path: &Path) -> rusqlite::Result<Connection
     connection.pragma_update(None, "journal_mode", "wal")?;
     connection.close().map_err(|(_, error)| error)?;
     files::move_stale_wal(path).map_err(io_failure)?;
-    fs::rename(staged, path).map_err(io_failure)?;
-    let dir = path.parent().unwrap_or(Path::new("."));
-    File::open(dir)
-        .and_then(|dir| dir.sync_all())
-        .map_err(io_failure)?;
+    rename_durably(staged, path).map_err(io_failure)?;
     connect(path)
 }
 

@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
 
-use crate::daemon::credentials::secret;
-
 /// The device and inode numbers of the files that a connection has open.
 ///
 /// SQLite keeps committing to a deleted file without any error, so the writer compares these with
@@ -72,7 +70,7 @@ pub(super) fn move_stale_wal(path: &Path) -> io::Result<()> {
 /// Removes group and world access from the database's files.
 pub(super) fn restrict_permissions(path: &Path) {
     for file in all(path) {
-        secret::restrict_permissions(&file);
+        crate::daemon::files::restrict_permissions(&file);
     }
 }
 

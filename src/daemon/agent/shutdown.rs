@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::signals::{Request, Requests};
-use super::supervisor::Supervisor;
-use crate::daemon::agent::{RunError, Server};
+use crate::daemon::process::signals::{Request, Requests};
+use crate::daemon::process::supervisor::Supervisor;
+use super::{RunError, Server};
 use crate::daemon::services::Registry;
 use crate::daemon::store::SqliteStore;
 use crate::node::{Node, Readiness};
@@ -18,20 +18,20 @@ const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The services that stop with the node.
-pub(in crate::daemon) struct Serving {
-    pub(in crate::daemon) server: Option<Server>,
+pub(super) struct Serving {
+    pub(super) server: Option<Server>,
     /// The DNS server.
-    pub(in crate::daemon) names: Option<JoinSet<()>>,
-    pub(in crate::daemon) registry: Registry,
-    pub(in crate::daemon) store: Arc<SqliteStore>,
-    pub(in crate::daemon) supervisor: Arc<Supervisor>,
+    pub(super) names: Option<JoinSet<()>>,
+    pub(super) registry: Registry,
+    pub(super) store: Arc<SqliteStore>,
+    pub(super) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
-    pub(in crate::daemon) leave_timeout: Duration,
+    pub(super) leave_timeout: Duration,
 }
 
 impl Serving {
     /// Waits for a shutdown request, or for a leave over HTTP, and then shuts down.
-    pub(in crate::daemon) async fn until_shutdown(
+    pub(super) async fn until_shutdown(
         self,
         node: &Node,
         requests: &mut Requests,

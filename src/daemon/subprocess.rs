@@ -1,4 +1,4 @@
-//! Child processes, and the reaping of orphans when the agent is PID 1.
+//! Launches handlers and command checks, and reaps orphans when the agent is PID 1.
 //!
 //! In a container, the processes that a handler leaves behind become children of the agent and stay
 //! zombies until it waits for them. Waiting for any child can also collect a handler, so the reaper
@@ -11,8 +11,12 @@ use std::process::ExitStatus;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::process::{Pid, RawPid, Signal, WaitOptions, getpid, kill_process_group, wait};
-use tokio::process::{ChildStderr, ChildStdin, Command};
+use thiserror::Error;
+use tokio::process::{ChildStdin, Command};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// The service manager's variables, which are meant for the agent alone.
+const MANAGER_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 
 /// The pid of every live [`Child`], with its exit status if the reaper has collected it.
 type Statuses = BTreeMap<RawPid, Option<ExitStatus>>;
@@ -22,54 +26,78 @@ fn statuses() -> MutexGuard<'static, Statuses> {
     STATUSES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A child process whose exit status cannot be lost to [`reap_orphans`].
-pub(in crate::daemon) struct Child {
+/// The reason why a program did not start.
+#[derive(Debug, Error)]
+pub(super) enum SpawnError {
+    #[error("the command is empty")]
+    Empty,
+    #[error("cannot run {0:?} ({1})")]
+    Io(String, io::Error),
+}
+
+/// A child process that leads its own process group. Dropping it kills the group, unless it was
+/// [detached](Self::detach). Its exit status cannot be lost to [`reap_orphans`].
+pub(super) struct Child {
     process: tokio::process::Child,
     pid: Pid,
+    kill_on_drop: bool,
 }
 
 impl Child {
-    pub(in crate::daemon) fn spawn(command: &mut Command) -> io::Result<Self> {
+    /// Starts the program and arguments in `words`, without a shell. `configure` sets its variables
+    /// and standard streams, and returns the caller's ends of any pipes.
+    pub(super) fn spawn<T>(
+        words: &[String],
+        configure: impl FnOnce(&mut Command) -> io::Result<T>,
+    ) -> Result<(Self, T), SpawnError> {
+        let (program, arguments) = words.split_first().ok_or(SpawnError::Empty)?;
+        let failed = |error| SpawnError::Io(program.clone(), error);
+        let mut command = Command::new(program);
+        let pipes = configure(command.args(arguments).process_group(0)).map_err(failed)?;
+        for variable in MANAGER_VARIABLES {
+            command.env_remove(variable);
+        }
+        Ok((Self::register(command).map_err(failed)?, pipes))
+    }
+
+    fn register(mut command: Command) -> io::Result<Self> {
         // Hold the lock until the child is registered: it may exit immediately.
         let mut statuses = statuses();
         let process = command.spawn()?;
         let pid = process.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let pid = pid.ok_or_else(|| io::Error::other("the child has no process id"))?;
         statuses.insert(pid.as_raw_pid(), None);
-        Ok(Child { process, pid })
+        Ok(Child {
+            process,
+            pid,
+            kill_on_drop: true,
+        })
     }
 
-    pub(in crate::daemon) fn pid(&self) -> Pid {
-        self.pid
+    pub(super) fn take_stdin(&mut self) -> Option<ChildStdin> {
+        self.process.stdin.take()
     }
 
-    pub(in crate::daemon) fn take_pipes(&mut self) -> (Option<ChildStdin>, Option<ChildStderr>) {
-        (self.process.stdin.take(), self.process.stderr.take())
-    }
-
-    pub(in crate::daemon) async fn wait(&mut self) -> io::Result<ExitStatus> {
+    pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.process.wait().await.or_else(|error| {
             let saved = statuses().get(&self.pid.as_raw_pid()).copied();
             saved.flatten().ok_or(error)
         })
     }
+
+    /// Lets the rest of the process group keep running.
+    pub(super) fn detach(mut self) {
+        self.kill_on_drop = false;
+    }
 }
 
 impl Drop for Child {
     fn drop(&mut self) {
-        statuses().remove(&self.pid.as_raw_pid());
-    }
-}
-
-/// Kills a process group when dropped, unless it is set to `None` first.
-pub(in crate::daemon) struct KillOnDrop(pub(in crate::daemon) Option<Pid>);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        if let Some(group) = self.0 {
+        if self.kill_on_drop {
             // The group may already be empty.
-            let _ = kill_process_group(group, Signal::KILL);
+            let _ = kill_process_group(self.pid, Signal::KILL);
         }
+        statuses().remove(&self.pid.as_raw_pid());
     }
 }
 
