@@ -11,6 +11,8 @@ mod agent;
 #[cfg(feature = "daemon")]
 mod checks;
 #[cfg(feature = "daemon")]
+mod choice;
+#[cfg(feature = "daemon")]
 mod consul_format;
 #[cfg(feature = "store")]
 pub mod credentials;

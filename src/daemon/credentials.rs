@@ -8,6 +8,8 @@ pub(crate) mod secret;
 #[cfg(feature = "daemon")]
 mod server;
 #[cfg(feature = "daemon")]
+pub(super) mod server_files;
+#[cfg(feature = "daemon")]
 pub(crate) mod tls;
 #[cfg(feature = "daemon")]
 pub(crate) mod tokens;

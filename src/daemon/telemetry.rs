@@ -8,7 +8,7 @@ mod journal;
 #[cfg(feature = "locks")]
 mod locks;
 #[cfg(feature = "daemon")]
-mod logging;
+pub(super) mod logging;
 mod metrics;
 mod process;
 mod queries;

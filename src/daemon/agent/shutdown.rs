@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::{RunError, Server};
 use crate::daemon::process::signals::{Request, Requests};
 use crate::daemon::process::supervisor::Supervisor;
-use super::{RunError, Server};
 use crate::daemon::services::Registry;
 use crate::daemon::store::SqliteStore;
 use crate::node::{Node, Readiness};

@@ -8,8 +8,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 
-use super::outcome::OUTPUT_BYTES_MAX;
 use super::Status;
+use super::outcome::OUTPUT_BYTES_MAX;
 use crate::daemon::subprocess::Child;
 
 /// How long to wait for the rest of the output. A process that has left the command's process

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
 
+use super::server_files::HttpSecurity;
 use super::tokens::Tokens;
 use super::{CredentialError, tls};
-use crate::daemon::settings::HttpSecurity;
 
 /// The current tokens and TLS configuration. The default has neither.
 #[derive(Default)]

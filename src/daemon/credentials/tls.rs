@@ -12,7 +12,7 @@ use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
 use super::CredentialError;
 use super::secret::{Access, FILE_BYTES_MAX, read};
-use crate::daemon::settings::{HttpSecurity, TlsClientAuth};
+use super::server_files::{HttpSecurity, TlsClientAuth};
 
 /// The usual location of the system's CA certificates.
 const SYSTEM: &str = "/etc/ssl/certs";

@@ -53,9 +53,10 @@ pub(super) async fn run(
     capture: Capture,
     timeout: Duration,
 ) -> Result<Vec<u8>, String> {
-    let (mut child, (output, errors)) =
-        Child::spawn(command, |command| redirect(command.envs(input.variables), capture))
-        .map_err(|error| error.to_string())?;
+    let (mut child, (output, errors)) = Child::spawn(command, |command| {
+        redirect(command.envs(input.variables), capture)
+    })
+    .map_err(|error| error.to_string())?;
     // Cancelled on return: the handler does not have to read its input.
     let mut writer = JoinSet::new();
     writer.spawn(write_input(child.take_stdin(), input.stdin));
@@ -91,10 +92,7 @@ fn redirect(command: &mut Command, capture: Capture) -> io::Result<(Option<Tail>
         }
         Capture::Merged(_) => (Some(errors.clone()), stderr.try_clone()?.into()),
     };
-    command
-        .stdin(Stdio::piped())
-        .stdout(stdout)
-        .stderr(stderr);
+    command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr);
     Ok((output, errors))
 }
 

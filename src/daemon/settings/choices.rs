@@ -1,36 +1,11 @@
 //! Settings with a fixed set of values.
 
+use crate::daemon::choice::choice;
 use crate::protocol::Config;
 use crate::wire::SealingMode;
 
-/// Declares an enum together with the text form of each variant.
-macro_rules! choice {
-    (
-        $(#[$doc:meta])*
-        $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal,)+ }
-    ) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub enum $name { $($(#[$variant_doc])* $variant,)+ }
-
-        impl $name {
-            /// The text form of every variant.
-            pub const WORDS: &'static [&'static str] = &[$($word,)+];
-
-            /// The text form of this variant.
-            #[must_use]
-            pub const fn as_str(self) -> &'static str {
-                match self { $($name::$variant => $word,)+ }
-            }
-
-            /// Parses the exact text form of a variant.
-            #[must_use]
-            pub fn from_word(word: &str) -> Option<Self> {
-                match word { $($word => Some($name::$variant),)+ _ => None }
-            }
-        }
-    };
-}
+pub use crate::daemon::credentials::server_files::TlsClientAuth;
+pub use crate::daemon::telemetry::logging::LogFormat;
 
 choice! {
     /// A set of protocol defaults.
@@ -65,30 +40,6 @@ choice! {
         Send = "send",
         /// Send encrypted messages; reject plaintext.
         Require = "require",
-    }
-}
-
-choice! {
-    /// Whether TLS clients must present a certificate when a client CA is configured.
-    #[derive(Default)]
-    TlsClientAuth {
-        /// Reject connections without a client certificate.
-        #[default]
-        Required = "required",
-        /// Allow reads without a client certificate.
-        Optional = "optional",
-    }
-}
-
-choice! {
-    /// Log output format.
-    LogFormat {
-        /// Text on a terminal, otherwise JSON.
-        Auto = "auto",
-        /// Human-readable text.
-        Text = "text",
-        /// One JSON object per line.
-        Json = "json",
     }
 }
 

@@ -10,10 +10,22 @@ use tracing_subscriber::fmt::format::{DefaultFields, Format};
 
 use super::fields::EscapedFields;
 use super::writer::LineWriter;
-use crate::daemon::settings::LogFormat;
+use crate::daemon::choice::choice;
 
 /// The valid level names.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
+
+choice! {
+    /// Log output format.
+    LogFormat {
+        /// Text on a terminal, otherwise JSON.
+        Auto = "auto",
+        /// Human-readable text.
+        Text = "text",
+        /// One JSON object per line.
+        Json = "json",
+    }
+}
 
 /// An error from configuring logging.
 #[derive(Debug, Error)]
