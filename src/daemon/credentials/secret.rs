@@ -116,11 +116,10 @@ mod tests {
     /// A FIFO without a writer must not block startup or a reload.
     #[test]
     fn pipe_is_refused_for_a_reloadable_file() {
-        let name = format!("rumord-pipe-{}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("pipe");
         mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).expect("made");
         let error = read(&path, Access::Owner, 100).expect_err("a pipe");
-        fs::remove_file(&path).expect("removed");
         assert!(error.to_string().contains("not a regular file"), "{error}");
     }
 

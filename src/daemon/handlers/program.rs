@@ -195,15 +195,15 @@ mod tests {
     /// See hashicorp/serf#369.
     #[tokio::test]
     async fn timeout_kills_the_process_group() {
-        let dir = std::env::temp_dir().join(format!("rumord-handler-{}", std::process::id()));
+        let pid_file = tempfile::NamedTempFile::new().unwrap();
         let script = format!(
             "echo stuck >&2; sleep 1000 & echo $! > {}; wait",
-            dir.display()
+            pid_file.path().display()
         );
         // The timeout leaves time to start on a busy machine.
         let ended = run(&shell(&script), "{}", Duration::from_secs(5)).await;
         assert!(ended.is_err_and(|error| error.contains("was killed: stuck")));
-        let child = std::fs::read_to_string(&dir).expect("it began");
+        let child = std::fs::read_to_string(&pid_file).expect("it began");
         let child = child.trim().to_owned();
         let gone = || {
             let status = std::fs::read_to_string(format!("/proc/{child}/stat"));
@@ -217,7 +217,6 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         assert!(gone(), "process {child} lives");
-        let _ = std::fs::remove_file(dir);
     }
 
     #[tokio::test]

@@ -2,37 +2,17 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::sync::atomic::{AtomicU64, Ordering};
+
+use tempfile::{TempDir, tempdir};
 
 use super::*;
 use crate::member::{Key, KeyringChange, NameHash};
 
-/// A temporary directory, removed on drop.
-struct Dir(PathBuf);
-
-impl Dir {
-    fn new() -> Self {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("rumord-keyring-{}-{count}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        fs::create_dir_all(&path).expect("created");
-        Dir(path)
-    }
-
-    fn file(&self, text: &str, mode: u32) -> PathBuf {
-        let path = self.0.join("keys");
-        fs::write(&path, text).expect("written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("set");
-        path
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        // Cleanup is best effort.
-        let _ = fs::remove_dir_all(&self.0);
-    }
+fn key_file(dir: &TempDir, text: &str, mode: u32) -> PathBuf {
+    let path = dir.path().join("keys");
+    fs::write(&path, text).expect("written");
+    fs::set_permissions(&path, fs::Permissions::from_mode(mode)).expect("set");
+    path
 }
 
 fn random_key() -> Key {
@@ -51,9 +31,9 @@ fn read(path: &Path) -> Result<Keyring, String> {
 
 #[test]
 fn first_key_is_primary() {
-    let dir = Dir::new();
+    let dir = tempdir().unwrap();
     let (one, two) = (random_key(), random_key());
-    let ring = read(&dir.file(&lines(&[&two, &one]), 0o600)).expect("two keys");
+    let ring = read(&key_file(&dir, &lines(&[&two, &one]), 0o600)).expect("two keys");
     assert_eq!(ring.primary().0, two.id());
     assert_eq!(ring.keys().count(), 2);
     assert!(ring.is_of_file());
@@ -62,11 +42,11 @@ fn first_key_is_primary() {
 /// Each error names the file and the remedy, and none repeats what the file holds.
 #[test]
 fn unusable_files_are_refused() {
-    let dir = Dir::new();
+    let dir = tempdir().unwrap();
     let text = lines(&[&random_key()]);
     let secret = text.lines().last().expect("a key").to_owned();
     for mode in [0o640, 0o604, 0o660, 0o644] {
-        let error = read(&dir.file(&text, mode)).expect_err("others may read it");
+        let error = read(&key_file(&dir, &text, mode)).expect_err("others may read it");
         assert!(
             error.contains("chmod 600") && error.contains(&format!("{mode:o}")),
             "{error}"
@@ -85,23 +65,26 @@ fn unusable_files_are_refused() {
         ),
         (&format!("{secret}x\n"), "line 1 is not base64"),
     ] {
-        let error = read(&dir.file(text, 0o600)).expect_err(text);
+        let error = read(&key_file(&dir, text, 0o600)).expect_err(text);
         assert!(error.contains(expected), "{error}");
         assert!(
             error.contains("keys") && !error.contains(&secret[4..20]),
             "{error}"
         );
     }
-    let error = read(&dir.0.join("absent")).expect_err("no such file");
+    let error = read(&dir.path().join("absent")).expect_err("no such file");
     assert!(error.contains("absent: cannot be read"), "{error}");
-    let error = read(&dir.0).expect_err("a directory");
-    assert!(error.contains(dir.0.to_str().expect("ASCII")), "{error}");
+    let error = read(dir.path()).expect_err("a directory");
+    assert!(
+        error.contains(dir.path().to_str().expect("ASCII")),
+        "{error}"
+    );
 }
 
 #[test]
 fn saved_keyring_is_private_and_round_trips() {
-    let dir = Dir::new();
-    let kept = RingFile::of(&dir.0);
+    let dir = tempdir().unwrap();
+    let kept = RingFile::of(dir.path());
     assert_eq!(kept.read().expect("no file"), None);
     let (old, new) = (random_key(), random_key());
     let mut ring = Keyring::of_file(std::slice::from_ref(&old)).expect("one key");
@@ -148,14 +131,14 @@ fn saved_keyring_is_private_and_round_trips() {
 /// and #4163.
 #[test]
 fn different_primary_keys_are_an_error() {
-    let dir = Dir::new();
-    let kept = RingFile::of(&dir.0);
+    let dir = tempdir().unwrap();
+    let kept = RingFile::of(dir.path());
     let (old, new) = (random_key(), random_key());
     let mut ring = Keyring::of_file(std::slice::from_ref(&old)).expect("one key");
     let install = KeyringChange::Install(new.clone());
     ring.change(&install, NameHash::MIN).expect("room");
     kept.write(&ring).expect("written");
-    let same = dir.file(&lines(&[&old]), 0o600);
+    let same = key_file(&dir, &lines(&[&old]), 0o600);
     let loaded = load(Some(&same), Some(&kept)).expect("they agree");
     assert_eq!(
         loaded,
@@ -163,7 +146,7 @@ fn different_primary_keys_are_an_error() {
         "the ring holds more than the file"
     );
     assert_eq!(load(None, Some(&kept)).expect("a ring"), Some(ring));
-    let other = dir.file(&lines(&[&new, &old]), 0o600);
+    let other = key_file(&dir, &lines(&[&new, &old]), 0o600);
     let error = load(Some(&other), Some(&kept))
         .expect_err("they differ")
         .to_string();
@@ -188,8 +171,8 @@ fn a_key_is_named_by_its_id_or_by_itself() {
 
 #[test]
 fn key_file_may_have_a_byte_order_mark_and_crlf() {
-    let (dir, key) = (Dir::new(), random_key());
+    let (dir, key) = (tempdir().unwrap(), random_key());
     let text = format!("\u{feff}{}\r\n", *key_text(&key));
-    let ring = read(&dir.file(&text, 0o600)).expect("one key");
+    let ring = read(&key_file(&dir, &text, 0o600)).expect("one key");
     assert_eq!(ring.primary().0, key.id());
 }

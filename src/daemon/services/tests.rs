@@ -1,10 +1,10 @@
 //! What the registry publishes and writes for a change.
 
 use std::fs;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use serde_json::json;
+use tempfile::TempDir;
 
 use super::state::State;
 use super::*;
@@ -15,24 +15,21 @@ use crate::protocol::MetadataOutcome;
 
 /// A data directory, and the changes that its registries have published.
 struct Host {
-    dir: PathBuf,
+    dir: TempDir,
     published: Arc<Mutex<Vec<ServiceChange>>>,
 }
 
 impl Host {
-    fn new(name: &str) -> Self {
-        let dir =
-            std::env::temp_dir().join(format!("rumord-registry-{}-{name}", std::process::id()));
-        fs::create_dir(&dir).unwrap();
+    fn new() -> Self {
         Host {
-            dir,
+            dir: TempDir::new().unwrap(),
             published: Arc::default(),
         }
     }
 
     fn start(&self) -> Registry {
         let (restored, _) =
-            Restored::load(&Tags::new(), &Definitions::default(), Some(&self.dir)).unwrap();
+            Restored::load(&Tags::new(), &Definitions::default(), Some(self.dir.path())).unwrap();
         let published = Arc::clone(&self.published);
         Registry::new(restored, move |changes, _| {
             published.lock().unwrap().extend(changes);
@@ -62,13 +59,7 @@ impl Host {
     }
 
     fn file(&self) -> String {
-        fs::read_to_string(self.dir.join(FILE_NAME)).unwrap()
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.dir);
+        fs::read_to_string(self.dir.path().join(FILE_NAME)).unwrap()
     }
 }
 
@@ -108,7 +99,7 @@ async fn register(registry: &Registry, origins: &[Origin]) -> Vec<bool> {
 
 #[tokio::test]
 async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
-    let host = Host::new("report");
+    let host = Host::new();
     let registry = host.start_filled().await;
     assert_eq!(host.start().local().await.instances().len(), 30);
     let before = host.file();
@@ -125,11 +116,11 @@ async fn a_report_publishes_one_instance_and_is_durable_without_a_rewrite() {
 
 #[tokio::test]
 async fn a_rewrite_by_another_release_supersedes_the_reports_file() {
-    let host = Host::new("rewrite");
+    let host = Host::new();
     let registry = host.start_filled().await;
     registry.report("service:s7", failure()).await.unwrap();
     fs::write(
-        host.dir.join(FILE_NAME),
+        host.dir.path().join(FILE_NAME),
         host.file().replace("passing", "warning"),
     )
     .unwrap();
@@ -138,8 +129,8 @@ async fn a_rewrite_by_another_release_supersedes_the_reports_file() {
 
 #[tokio::test]
 async fn a_failed_save_refuses_only_the_edits_that_need_the_disk() {
-    let host = Host::new("failure");
-    fs::create_dir(host.dir.join("services.json.new")).unwrap();
+    let host = Host::new();
+    fs::create_dir(host.dir.path().join("services.json.new")).unwrap();
     let registry = host.start();
     let origins = [Origin::Persistent, Origin::Transient].repeat(3);
     assert_eq!(register(&registry, &origins).await, [false, true].repeat(3));

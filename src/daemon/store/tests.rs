@@ -3,7 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
+
+use tempfile::TempDir;
 
 use super::*;
 use crate::protocol::RELEASE_UNIX_SECONDS;
@@ -18,20 +19,15 @@ const NOW: u64 = RELEASE_UNIX_SECONDS + 1000;
 const DAY: u64 = 24 * 3600;
 
 /// A temporary directory, removed on drop.
-struct TestDir(PathBuf);
+struct TestDir(TempDir);
 
 impl TestDir {
     fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("rumord-store-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        fs::create_dir(&path).expect("a fresh directory");
-        TestDir(path)
+        TestDir(TempDir::new().expect("a temporary directory"))
     }
 
     fn data(&self) -> PathBuf {
-        self.0.join("data")
+        self.0.path().join("data")
     }
 
     fn file(&self) -> PathBuf {
@@ -73,13 +69,6 @@ impl TestDir {
         names.retain(|name| !name.ends_with("-wal") && !name.ends_with("-shm"));
         names.sort();
         names
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        // Best effort: a leftover directory harms no other test.
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

@@ -1,11 +1,11 @@
 //! The store under openraft's test suite, and with a full or damaged disk.
 
 use std::fs;
-use std::path::PathBuf;
 
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite, blank_ent, log_id};
 use openraft::{RaftSnapshotBuilder, StorageError};
+use tempfile::{TempDir, tempdir};
 
 use super::client::Client;
 use super::world::World;
@@ -15,29 +15,12 @@ use crate::daemon::locks::store::database::{Database, DatabaseError};
 use crate::daemon::locks::store::log::Log;
 use crate::daemon::locks::store::machine::Machine;
 
-struct Dir(PathBuf);
-
-impl Dir {
-    fn new() -> Self {
-        let path =
-            std::env::temp_dir().join(format!("rumord-locks-{:x}", getrandom::u64().unwrap()));
-        fs::create_dir(&path).unwrap();
-        Dir(path)
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 struct OnDisk;
 
-impl StoreBuilder<Types, Log, Machine, Dir> for OnDisk {
-    async fn build(&self) -> Result<(Dir, Log, Machine), StorageError<u64>> {
-        let dir = Dir::new();
-        let database = Database::open(&dir.0, 0).unwrap();
+impl StoreBuilder<Types, Log, Machine, TempDir> for OnDisk {
+    async fn build(&self) -> Result<(TempDir, Log, Machine), StorageError<u64>> {
+        let dir = tempdir().unwrap();
+        let database = Database::open(dir.path(), 0).unwrap();
         Ok((
             dir,
             Log::new(database.clone()),
@@ -65,11 +48,11 @@ async fn the_log_is_purged_only_after_the_snapshot_is_stored() {
 
 #[test]
 fn the_id_lasts_exactly_as_long_as_the_data() {
-    let dir = Dir::new();
-    let open = |fresh_id| Database::open(&dir.0, fresh_id).map(|database| database.voter);
+    let dir = tempdir().unwrap();
+    let open = |fresh_id| Database::open(dir.path(), fresh_id).map(|database| database.voter);
     assert_eq!([open(1).unwrap(), open(2).unwrap()], [1, 1]);
     // Opening waits until the previous connection has been closed.
-    let file = dir.0.join("locks.db");
+    let file = dir.path().join("locks.db");
     rusqlite::Connection::open(&file)
         .unwrap()
         .execute_batch("PRAGMA user_version = 2")
@@ -79,7 +62,7 @@ fn the_id_lasts_exactly_as_long_as_the_data() {
     bytes[4096..].fill(7);
     fs::write(&file, &bytes).unwrap();
     assert_eq!(open(4).unwrap(), 4);
-    assert!(dir.0.join("locks.db.damaged").exists());
+    assert!(dir.path().join("locks.db.damaged").exists());
 }
 
 #[tokio::test]
@@ -89,17 +72,20 @@ async fn a_voter_that_lost_the_end_of_its_wal_gets_a_new_id() {
     // The watermark is written before the next job starts.
     log.read_vote().await.unwrap();
     for (lost_bytes, expected_id) in [(0, 0), (1, 9)] {
-        let crashed = Dir::new();
+        let crashed = tempdir().unwrap();
         for file in ["locks.db", "locks.commits"] {
-            fs::copy(dir.0.join(file), crashed.0.join(file)).unwrap();
+            fs::copy(dir.path().join(file), crashed.path().join(file)).unwrap();
         }
-        let wal = fs::read(dir.0.join("locks.db-wal")).unwrap();
+        let wal = fs::read(dir.path().join("locks.db-wal")).unwrap();
         fs::write(
-            crashed.0.join("locks.db-wal"),
+            crashed.path().join("locks.db-wal"),
             &wal[..wal.len() - lost_bytes],
         )
         .unwrap();
-        assert_eq!(Database::open(&crashed.0, 9).unwrap().voter, expected_id);
+        assert_eq!(
+            Database::open(crashed.path(), 9).unwrap().voter,
+            expected_id
+        );
     }
 }
 
