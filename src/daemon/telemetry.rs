@@ -1,18 +1,16 @@
 //! Logging and Prometheus metrics.
 
 mod convergence;
+pub(super) mod counters;
 mod embedded;
 #[cfg(feature = "daemon")]
 mod fields;
 mod journal;
-#[cfg(feature = "locks")]
-mod locks;
+pub(super) mod locks;
 #[cfg(feature = "daemon")]
 pub(super) mod logging;
 mod metrics;
 mod process;
-mod queries;
-mod refusals;
 #[cfg(feature = "daemon")]
 mod writer;
 
@@ -20,13 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(in crate::daemon) use self::convergence::measure_convergence;
-#[cfg(feature = "locks")]
-pub(in crate::daemon) use self::locks::LockGauges;
 #[cfg(feature = "daemon")]
 pub use self::logging::{LogGuard, LogLevel, LoggingError, init as init_logging};
 pub use self::metrics::Metrics;
-pub(in crate::daemon) use self::queries::DnsOutcome;
-pub(in crate::daemon) use self::refusals::Refusal;
 
 use self::journal::Journal;
 use crate::node::Observer;

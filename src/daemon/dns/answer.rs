@@ -10,7 +10,7 @@ use super::message::{Reply, Written, refusal, set_truncated, write};
 use super::question::{Parsed, Question, read};
 use super::zone::Zone;
 use crate::daemon::services::catalog::Catalog;
-use crate::daemon::telemetry::DnsOutcome;
+use crate::daemon::telemetry::counters::DnsOutcome;
 
 /// Maximum UDP response size without EDNS (RFC 1035 2.3.4).
 const PLAIN_BYTES_MAX: u16 = 512;

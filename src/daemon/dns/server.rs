@@ -16,7 +16,8 @@ use super::datagrams::Datagrams;
 use super::zone::Zone;
 use crate::daemon::services::View;
 use crate::daemon::services::catalog::Catalog;
-use crate::daemon::telemetry::{DnsOutcome, Metrics};
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::DnsOutcome;
 
 /// Maximum TCP connections. Beyond this, the oldest is closed.
 const STREAMS_MAX: usize = 128;
@@ -81,7 +82,7 @@ impl Served {
         // If randomness is unavailable, the order is fixed.
         let seed = getrandom::u64().unwrap_or_default();
         let Answer { bytes, outcome } = answer(bytes, transport, &self.zone, catalog, seed);
-        self.metrics.asked(outcome);
+        self.metrics.counter(outcome).increment(1);
         bytes
     }
 }
@@ -102,7 +103,7 @@ async fn serve_udp(mut datagrams: Datagrams, served: &Served) {
         };
         // If the send buffer is full, drop the response; the client will retry.
         if let Err(error) = datagrams.answer(&answer, &client) {
-            served.metrics.asked(DnsOutcome::Unsent);
+            served.metrics.counter(DnsOutcome::Unsent).increment(1);
             tracing::debug!(%error, from = %client.from, "failed to send a DNS response");
         }
     }
@@ -143,7 +144,7 @@ async fn serve_connection(mut stream: TcpStream, served: Served) {
         };
         match timeout(TCP_TIMEOUT, send(&mut stream, &answer)).await {
             Ok(Ok(())) => {}
-            _ => return served.metrics.asked(DnsOutcome::Unsent),
+            _ => return served.metrics.counter(DnsOutcome::Unsent).increment(1),
         }
     }
 }

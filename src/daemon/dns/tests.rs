@@ -17,7 +17,7 @@ use crate::daemon::services::catalog::Catalog;
 use crate::daemon::services::catalog::tests::{
     LONG_NAME, give_long_name, isolate, offering, service,
 };
-use crate::daemon::telemetry::DnsOutcome;
+use crate::daemon::telemetry::counters::DnsOutcome;
 use crate::member::{Health, ServiceInstance, ServiceSet, Status, Tags, initial_metadata};
 use crate::node::{Readiness, Snapshot};
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::daemon::telemetry::{Metrics, Refusal};
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::Refusal;
 
 /// The kinds of requests that are limited.
 #[derive(Clone, Copy)]
@@ -41,7 +42,7 @@ impl Permits {
     pub(crate) fn take(&self, pool: Pool) -> Option<OwnedSemaphorePermit> {
         let permit = Arc::clone(&self.pools[pool as usize]).try_acquire_owned();
         permit
-            .inspect_err(|_| self.metrics.refused(Refusal::Busy))
+            .inspect_err(|_| self.metrics.counter(Refusal::Busy).increment(1))
             .ok()
     }
 }

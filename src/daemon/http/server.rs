@@ -26,7 +26,7 @@ use self::parse_errors::WithErrorBodies;
 use self::slots::{Admission, ConnectionState, Slot, Slots};
 use super::state::App;
 use crate::daemon::credentials::identity::principal_of;
-use crate::daemon::telemetry::Refusal;
+use crate::daemon::telemetry::counters::Refusal;
 use crate::node::Refusals;
 
 /// The TLS handshake timeout.
@@ -100,11 +100,11 @@ impl Server {
         match slots.admit(peer).await {
             Admission::Slot(slot) => Some(slot),
             Admission::AfterEviction(slot) => {
-                self.app.metrics.refused(Refusal::Slow);
+                self.app.metrics.counter(Refusal::Slow).increment(1);
                 Some(slot)
             }
             Admission::None => {
-                self.app.metrics.refused(Refusal::Share);
+                self.app.metrics.counter(Refusal::Share).increment(1);
                 None
             }
         }
@@ -142,9 +142,9 @@ impl Server {
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "a TLS handshake failed");
-                self.app.metrics.refused(Refusal::Handshake);
+                self.app.metrics.counter(Refusal::Handshake).increment(1);
             }
-            Err(_) => self.app.metrics.refused(Refusal::Handshake),
+            Err(_) => self.app.metrics.counter(Refusal::Handshake).increment(1),
         }
     }
 

@@ -15,7 +15,8 @@ use super::store::database::Database;
 use super::tcp::Tcp;
 use super::voter::{Tuning, Voter};
 use crate::daemon::settings::AgentConfig;
-use crate::daemon::telemetry::{LockGauges, Metrics};
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::locks::LockGauges;
 use crate::member::Attribute;
 use crate::node::Node;
 
@@ -54,10 +55,11 @@ impl Service {
             }
             Err(error) => {
                 tracing::error!(%error, "this agent cannot vote");
-                metrics.set_locks(LockGauges {
+                let gauges = LockGauges {
                     is_voter: true,
                     ..LockGauges::default()
-                });
+                };
+                metrics.recording(|| gauges.record());
             }
         }
         service
@@ -117,12 +119,13 @@ async fn monitor(gateway: Arc<Gateway>, voter: Arc<Voter>, metrics: Arc<Metrics>
         let Some(own) = voter.status() else { continue };
         let is_leader = own.leads && problem.is_none();
         let status = leader.unwrap_or(own);
-        metrics.set_locks(LockGauges {
+        let gauges = LockGauges {
             is_voter: status.membership.names.contains_key(&voter.id()),
             is_leader,
             has_quorum: problem.is_none(),
             held: status.locks,
-        });
+        };
+        metrics.recording(|| gauges.record());
         if is_leader && !was_leader {
             tracing::info!(group = %status.spec.id(), "this voter leads the lock group");
         }

@@ -12,7 +12,7 @@ pub(in crate::daemon) struct LockGauges {
 
 impl LockGauges {
     /// Sets the gauges in the current recorder.
-    pub(super) fn record(self) {
+    pub(in crate::daemon) fn record(self) {
         for (name, value, help) in [
             (
                 "rumord_lock_voter",

@@ -6,17 +6,18 @@
 
 mod describe;
 mod notifications;
+#[cfg(feature = "store")]
+mod store;
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use metrics::{Counter, Histogram, counter, gauge, histogram, with_local_recorder};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
 
-#[cfg(feature = "locks")]
+use super::counters::{Counters, Label};
 use super::locks::LockGauges;
 use super::process;
-use super::queries::Queries;
-use super::refusals::Refusals;
 use crate::daemon::json::{GAP_KIND, USER_KIND};
 use crate::member::Status;
 use crate::node::Snapshot;
@@ -56,7 +57,6 @@ const EXCHANGED: &str = "rumord_exchanged_records_total";
 const BUSY: &str = "rumord_busy_total";
 const EVENTS: &str = "rumord_events_total";
 const EVENTS_LOST: &str = "rumord_events_lost_total";
-const IDEMPOTENCY: &str = "rumord_idempotency_total";
 const IDEMPOTENCY_KEYS: &str = "rumord_idempotency_keys";
 const STORE_WORK: &str = "rumord_store_work_seconds";
 const STORE_COMMIT: &str = "rumord_store_commit_seconds";
@@ -88,88 +88,54 @@ const LATENESS_BUCKETS: [f64; 11] = [
 const COMMIT_BUCKETS: [f64; 12] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5,
 ];
-/// Outcome labels for requests with an idempotency key.
-const KEY_OUTCOMES: [&str; 7] = [
-    "executed",
-    "replayed",
-    "other-request",
-    "running",
-    "malformed",
-    "abandoned",
-    "full",
-];
 
 /// The metrics of one agent. Not the process-wide recorder, so that a program can hold several.
 pub struct Metrics {
-    recorder: PrometheusRecorder,
+    recorder: Arc<PrometheusRecorder>,
     probe_rtt: Histogram,
     detection: Histogram,
     convergence: Histogram,
     lateness: Histogram,
     mistake_suspect: Histogram,
     mistake_dead: Histogram,
-    store_work: Histogram,
-    store_commit: Histogram,
     /// One for each kind of event.
     events: Vec<(&'static str, Counter)>,
-    /// One for each of `KEY_OUTCOMES`.
-    keys: Vec<(&'static str, Counter)>,
-    pub(super) refusals: Refusals,
-    pub(super) queries: Queries,
+    counters: Counters,
 }
 
 impl Metrics {
     /// Creates the metrics with all counters at zero.
     #[must_use]
     pub fn new() -> Self {
-        let recorder = recorder();
-        let handles = with_local_recorder(&recorder, || {
+        let recorder = Arc::new(recorder());
+        let metrics = with_local_recorder(&*recorder, || {
             describe::all();
             notifications::register();
-            #[cfg(feature = "locks")]
             LockGauges::default().record();
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             set_calls((0, 0));
+            let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
             let kinds = EventKind::ALL.iter().map(|kind| kind.as_str());
             let kinds = kinds.chain([USER_KIND, GAP_KIND]);
             let events = kinds.map(|kind| (kind, counter!(EVENTS, "kind" => kind)));
-            let outcome = |outcome| (outcome, counter!(IDEMPOTENCY, "outcome" => outcome));
-            (
-                [histogram!(STORE_WORK), histogram!(STORE_COMMIT)],
-                KEY_OUTCOMES.map(outcome).to_vec(),
-                histogram!(PROBE_RTT),
-                [histogram!(DETECTION), histogram!(CONVERGENCE)],
-                histogram!(LATENESS),
-                [Status::Suspect, Status::Dead]
-                    .map(|status| histogram!(MISTAKE, "status" => status.as_str())),
-                events.collect::<Vec<_>>(),
-                (Refusals::new(), Queries::new()),
-            )
+            Metrics {
+                recorder: Arc::clone(&recorder),
+                probe_rtt: histogram!(PROBE_RTT),
+                detection: histogram!(DETECTION),
+                convergence: histogram!(CONVERGENCE),
+                lateness: histogram!(LATENESS),
+                mistake_suspect: histogram!(MISTAKE, "status" => Status::Suspect.as_str()),
+                mistake_dead: histogram!(MISTAKE, "status" => Status::Dead.as_str()),
+                events: events.collect(),
+                counters: Counters::new(),
+            }
         });
-        let (store, keys, probe_rtt, changes, lateness, mistakes, events, refusals) = handles;
-        let [detection, convergence] = changes;
-        let (refusals, queries) = refusals;
-        let [mistake_suspect, mistake_dead] = mistakes;
-        let [store_work, store_commit] = store;
         // A counter that is never touched would not be shown as 0.
-        for (_, counter) in events.iter().chain(&keys) {
+        for (_, counter) in &metrics.events {
             counter.absolute(0);
         }
-        Metrics {
-            recorder,
-            probe_rtt,
-            detection,
-            convergence,
-            lateness,
-            mistake_suspect,
-            mistake_dead,
-            store_work,
-            store_commit,
-            events,
-            keys,
-            refusals,
-            queries,
-        }
+        metrics.zero_counters();
+        metrics
     }
 
     /// Updates the metrics that are derived from protocol events.
@@ -211,13 +177,13 @@ impl Metrics {
 
     /// Updates the metrics of queries and coordinates.
     pub fn observe_notification(&self, notification: &Notification) {
-        with_local_recorder(&self.recorder, || notifications::record(notification));
+        self.recording(|| notifications::record(notification));
     }
 
     /// Renders all metrics in the Prometheus text format, as of `snapshot`.
     #[must_use]
     pub fn render(&self, snapshot: &Snapshot) -> String {
-        with_local_recorder(&self.recorder, || export(snapshot));
+        self.recording(|| export(snapshot));
         let mut text = self.recorder.handle().render();
         text.push_str(&process::render());
         text
@@ -228,47 +194,31 @@ impl Metrics {
         self.recorder.handle().run_upkeep();
     }
 
-    #[cfg(feature = "locks")]
-    pub(in crate::daemon) fn set_locks(&self, gauges: LockGauges) {
-        with_local_recorder(&self.recorder, || gauges.record());
+    /// Runs `record` with this agent's recorder as the current one.
+    pub(in crate::daemon) fn recording(&self, record: impl FnOnce()) {
+        with_local_recorder(&*self.recorder, record);
+    }
+
+    pub(in crate::daemon) fn counter(&self, label: impl Label) -> &Counter {
+        label.counter(&self.counters)
     }
 
     /// Counts an entry of the log.
     pub(in crate::daemon) fn logged(&self, kind: &str) {
-        count(&self.events, kind);
-    }
-
-    /// Counts how a request with an idempotency key ended.
-    pub(in crate::daemon) fn keyed(&self, outcome: &'static str) {
-        count(&self.keys, outcome);
-    }
-
-    /// Records the numbers of pending and parked deliveries.
-    pub(in crate::daemon) fn measured_calls(&self, (waiting, parked): (u64, u64)) {
-        with_local_recorder(&self.recorder, || set_calls((waiting, parked)));
+        if let Some((_, counter)) = self.events.iter().find(|(label, _)| *label == kind) {
+            counter.increment(1);
+        }
     }
 
     /// Records the time that the cluster took to converge.
     pub(in crate::daemon) fn converged(&self, after: Duration) {
         self.convergence.record(after.as_secs_f64());
     }
-
-    /// Records the statement time and commit time of a store transaction.
-    pub(in crate::daemon) fn committed(&self, work: Duration, commit: Duration) {
-        self.store_work.record(work.as_secs_f64());
-        self.store_commit.record(commit.as_secs_f64());
-    }
 }
 
 fn set_calls((waiting, parked): (u64, u64)) {
     gauge!(QUEUE_LENGTH, "queue" => "calls").set(waiting as f64);
     gauge!(QUEUE_LENGTH, "queue" => "parked-calls").set(parked as f64);
-}
-
-fn count(counters: &[(&'static str, Counter)], label: &str) {
-    if let Some((_, counter)) = counters.iter().find(|(counted, _)| *counted == label) {
-        counter.increment(1);
-    }
 }
 
 impl Default for Metrics {
@@ -400,6 +350,7 @@ fn export_detection(stats: &Stats) {
 mod tests {
     use super::*;
     use crate::daemon::http::tests::snapshot;
+    use crate::daemon::telemetry::counters::KeyOutcome;
     use crate::member::{Generation, Incarnation};
     use crate::protocol::{Evidence, MemberEvent};
 
@@ -520,9 +471,7 @@ mod tests {
         for kind in EventKind::ALL.iter().map(|kind| kind.as_str()) {
             metrics.logged(kind);
         }
-        KEY_OUTCOMES
-            .iter()
-            .for_each(|outcome| metrics.keyed(outcome));
+        metrics.counter(KeyOutcome::Full).increment(1);
         metrics.measured_calls((7, 8));
         metrics.converged(Duration::from_secs(1));
         metrics.committed(Duration::from_millis(1), Duration::from_millis(1));

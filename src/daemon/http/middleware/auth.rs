@@ -13,7 +13,7 @@ use crate::daemon::credentials::Credentials;
 use crate::daemon::credentials::tokens::Tokens;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::ConnectionState;
-use crate::daemon::telemetry::Refusal;
+use crate::daemon::telemetry::counters::Refusal;
 
 /// Challenges for a missing and an invalid token (RFC 6750).
 const CHALLENGE: &str = "Bearer realm=\"rumord\"";

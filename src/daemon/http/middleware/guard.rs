@@ -22,7 +22,7 @@ use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::{ConnectionState, Unread};
 use crate::daemon::http::state::App;
-use crate::daemon::telemetry::Refusal;
+use crate::daemon::telemetry::counters::Refusal;
 
 /// The size from which a request head counts as large.
 const LARGE_HEAD_BYTES: usize = 4096;
@@ -63,7 +63,7 @@ pub(crate) async fn admit(
     let _busy = state.busy();
     let unread = state.unread();
     if let Err(problem) = check_host(app.hosts, &request) {
-        app.metrics.refused(Refusal::Host);
+        app.metrics.counter(Refusal::Host).increment(1);
         return problem.into_response();
     }
     let request = request.map(|body| match body.is_end_stream() {
@@ -113,7 +113,7 @@ pub(crate) async fn admit_write(
     match checked {
         Ok(()) => next.run(request).await,
         Err((refusal, problem)) => {
-            app.metrics.refused(refusal);
+            app.metrics.counter(refusal).increment(1);
             problem.into_response()
         }
     }

@@ -17,6 +17,7 @@ use crate::daemon::http::extract::body::collect;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::store::{Answer, Keyed, Outcome, Token};
+use crate::daemon::telemetry::counters::KeyOutcome;
 
 /// The request header, and the response header that marks a replay.
 const KEY: &str = "idempotency-key";
@@ -67,7 +68,7 @@ pub(crate) async fn once(
         Ok(Some(key)) => key,
         Ok(None) => return next.run(request).await,
         Err(problem) => {
-            rule.app.metrics.keyed("malformed");
+            rule.app.metrics.counter(KeyOutcome::Malformed).increment(1);
             return problem.into_response();
         }
     };
@@ -124,13 +125,13 @@ async fn work(app: App, keyed: Keyed, token: Token, response: Response) -> Respo
         return to_response(answer, Attempt::First);
     };
     if is_final(parts.status) {
-        app.metrics.keyed("executed");
+        app.metrics.counter(KeyOutcome::Executed).increment(1);
         let answer = answer(parts.status, &parts.headers, &bytes);
         if !app.store.complete(keyed, token, answer).await {
             tracing::warn!("failed to store the response for an idempotency key");
         }
     } else {
-        app.metrics.keyed("abandoned");
+        app.metrics.counter(KeyOutcome::Abandoned).increment(1);
         app.store.abandon(keyed, token).await;
     }
     Response::from_parts(parts, Body::from(bytes))
@@ -177,23 +178,23 @@ pub(crate) fn respond(app: &App, outcome: Outcome) -> Response {
     let problem = match outcome {
         Outcome::Done(answer) => return to_response(answer, Attempt::First),
         Outcome::Replayed(answer) => {
-            app.metrics.keyed("replayed");
+            app.metrics.counter(KeyOutcome::Replayed).increment(1);
             return to_response(answer, Attempt::Replay);
         }
         Outcome::OtherRequest => {
-            app.metrics.keyed("other-request");
+            app.metrics.counter(KeyOutcome::OtherRequest).increment(1);
             let detail = "this idempotency key was used for another request with a different \
                           method, path or body; use a new key";
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, detail)
         }
         Outcome::Running => {
-            app.metrics.keyed("running");
+            app.metrics.counter(KeyOutcome::Running).increment(1);
             let detail = "the first request with this idempotency key is still in progress; \
                           retry it";
             Problem::new(StatusCode::CONFLICT, detail).with_retry_after(RUNNING_RETRY_SECONDS)
         }
         Outcome::Full => {
-            app.metrics.keyed("full");
+            app.metrics.counter(KeyOutcome::Full).increment(1);
             let detail = "the idempotency key store is full; retry later or omit the key";
             let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, detail);
             problem.with_retry_after(FULL_RETRY_SECONDS)

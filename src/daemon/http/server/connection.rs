@@ -12,7 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 
 use super::slots::{ConnectionState, Slot};
-use crate::daemon::telemetry::{Metrics, Refusal};
+use crate::daemon::telemetry::Metrics;
+use crate::daemon::telemetry::counters::Refusal;
 
 /// Maximum open connections. A further one evicts an idle connection or waits. At about 16 KiB
 /// each, they fit into the memory limit of the Kubernetes manifests.
@@ -163,7 +164,7 @@ impl AsyncRead for Connection {
             }
             Poll::Pending => {
                 if std::mem::take(&mut self.has_read) && self.slot.state().note_incomplete() {
-                    self.metrics.refused(Refusal::Slow);
+                    self.metrics.counter(Refusal::Slow).increment(1);
                 }
                 // Bytes that trickle in do not restart the clock.
                 self.poll_timeout(context)

@@ -18,6 +18,7 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::{delivery, schema};
 use crate::daemon::store::{Answer, Keyed, Outcome, Post, Verdict};
+use crate::daemon::telemetry::counters::KeyOutcome;
 use crate::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventError, EventName};
 use crate::node::{Draft, Place, Readiness};
 
@@ -85,7 +86,7 @@ pub(crate) async fn publish(
     }
     let outcome = app.store.post(post).await;
     match &outcome {
-        Outcome::Done(answer) if is_keyed => app.metrics.keyed(word(answer)),
+        Outcome::Done(answer) if is_keyed => app.metrics.counter(word(answer)).increment(1),
         Outcome::Full if !is_keyed => return busy().into_response(),
         _ => {}
     }
@@ -116,10 +117,10 @@ pub(crate) fn publish_doc() -> Operation {
 }
 
 /// The metric label for the outcome of a request with a key.
-fn word(answer: &Answer) -> &'static str {
+fn word(answer: &Answer) -> KeyOutcome {
     match StatusCode::from_u16(answer.status).is_ok_and(is_final) {
-        true => "executed",
-        false => "abandoned",
+        true => KeyOutcome::Executed,
+        false => KeyOutcome::Abandoned,
     }
 }
 
