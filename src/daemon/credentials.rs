@@ -2,8 +2,10 @@
 //!
 //! Each file is reloaded atomically: if it is invalid, its previous contents stay in use.
 
+pub(super) mod file;
 #[cfg(feature = "daemon")]
 pub(crate) mod identity;
+#[cfg(feature = "daemon")]
 pub(crate) mod secret;
 #[cfg(feature = "daemon")]
 mod server;
@@ -36,14 +38,6 @@ impl CredentialError {
             path: path.into(),
             line: None,
             problem: problem.into(),
-        }
-    }
-
-    /// Adds a 1-based line number.
-    pub(crate) fn at(self, line: usize) -> Self {
-        CredentialError {
-            line: Some(line),
-            ..self
         }
     }
 }

@@ -7,6 +7,7 @@
 //! neither other targets nor the protocol.
 
 mod call;
+#[cfg(feature = "daemon")]
 mod failure;
 #[cfg(feature = "daemon")]
 mod native;
@@ -26,15 +27,17 @@ mod target;
 #[cfg(feature = "daemon")]
 mod webhook;
 
-pub(crate) use call::Enqueue;
 pub use call::{Call, CallCursor, CallView, Calls, NextCall, Redriven, Settled};
 pub(super) use payload::Payload;
 #[cfg(feature = "daemon")]
 pub use runner::Callers;
 pub(crate) use serf_filter::SerfFilter;
-#[cfg(feature = "daemon")]
-pub(crate) use signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys};
-pub(crate) use target::QUERY_KIND;
 pub use target::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, Subject, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
+};
+#[cfg(feature = "daemon")]
+pub(crate) use {
+    runner::Enqueue,
+    signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys},
+    target::QUERY_KIND,
 };

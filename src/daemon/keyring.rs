@@ -1,6 +1,6 @@
 //! Loads gossip encryption keys from the operator's key file and from the saved keyring.
 
-mod key_file;
+pub(super) mod key_file;
 mod ring_file;
 
 use std::io;
@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use self::key_file::read_keys;
 use super::credentials::CredentialError;
 use crate::member::{KEYS_MAX, KeyId, Keyring};
 
 pub use crate::node::key_text::{KeyTextError, key_name, key_text, new_key, read_key};
-pub(in crate::daemon) use key_file::read_keys;
 pub use ring_file::RingFile;
 
 /// An error from loading gossip keys. No keys were changed.

@@ -28,10 +28,14 @@ mod key_rows;
 mod keyring_writer;
 mod keys;
 mod lock;
+#[cfg(feature = "status")]
+mod pages;
 mod parking;
 mod retention;
 mod routine_rows;
 mod rows;
+#[cfg(feature = "daemon")]
+mod standalone;
 mod writer;
 
 use std::fs::File;
@@ -55,8 +59,9 @@ use crate::node::{
 };
 
 pub use error::StoreError;
-pub(in crate::daemon) use history::Unreadable;
 pub use keys::{Answer, KEY_BYTES_MAX, KEYS_MAX, Keyed, Outcome, Post, Token, Verdict};
+#[cfg(feature = "status")]
+pub(in crate::daemon) use pages::Unreadable;
 
 use batch::{Incoming, Task, Waiting};
 use generation::next_generation;

@@ -11,7 +11,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
 use super::CredentialError;
-use super::secret::{Access, FILE_BYTES_MAX, read};
+use super::file::{Access, read};
+use super::secret::FILE_BYTES_MAX;
 use super::server_files::{HttpSecurity, TlsClientAuth};
 
 /// The usual location of the system's CA certificates.

@@ -8,7 +8,8 @@ use subtle::{ConditionallySelectable, ConstantTimeEq};
 use zeroize::Zeroizing;
 
 use super::CredentialError;
-use super::secret::{Access, FILE_BYTES_MAX, Secret, read};
+use super::file::{Access, read};
+use super::secret::{FILE_BYTES_MAX, Secret};
 use crate::member::NodeName;
 
 /// Longest token, in bytes.

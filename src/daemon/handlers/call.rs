@@ -108,9 +108,3 @@ pub trait Calls: Send + Sync + 'static {
     /// Returns a channel that changes when deliveries are added or redriven.
     fn calls_changed(&self) -> watch::Receiver<u64>;
 }
-
-/// An outbox that also takes deliveries that have no entry in the event log.
-pub(crate) trait Enqueue: Calls {
-    /// Queues `body` for `target`, and replies once it is durable. Its event id is 0.
-    fn enqueue(&self, target: &str, body: &str) -> oneshot::Receiver<()>;
-}

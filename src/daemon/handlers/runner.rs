@@ -4,20 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::failure::{Failure, Retry};
 use super::program::{self, Capture};
 use super::queries::QueryHandlers;
 use super::{
-    Action, Call, Calls, Enqueue, NextCall, Settled, Signing, SigningKeys, Target, native, serf,
-    webhook,
+    Action, Call, Calls, NextCall, Settled, Signing, SigningKeys, Target, native, serf, webhook,
 };
 use crate::node::Node;
 
 /// Delay before retrying after a store error.
 const STORE_PAUSE: Duration = Duration::from_secs(1);
+
+/// An outbox that also takes deliveries that have no entry in the event log.
+pub(crate) trait Enqueue: Calls {
+    /// Queues `body` for `target`, and replies once it is durable. Its event id is 0.
+    fn enqueue(&self, target: &str, body: &str) -> oneshot::Receiver<()>;
+}
 
 /// The delivery tasks. Dropping this stops them and kills running handlers, whose deliveries stay
 /// in the outbox for the next run.

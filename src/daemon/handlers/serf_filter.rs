@@ -1,5 +1,8 @@
 //! Serf's event filters, such as `member-join` or `user:deploy`.
 
+#[cfg(feature = "daemon")]
+mod kinds;
+
 /// Marks a Serf filter in [`Filter::kinds`](super::Filter::kinds).
 const PREFIX: &str = "serf:";
 const ANY: &str = "*";
@@ -23,11 +26,6 @@ pub(crate) struct SerfFilter<'a> {
 }
 
 impl<'a> SerfFilter<'a> {
-    pub(crate) const ALL: Self = SerfFilter {
-        event: ANY,
-        name: "",
-    };
-
     pub(crate) fn parse(text: &'a str) -> Result<Self, String> {
         match text.split_once(':') {
             Some((event @ ("user" | "query"), name)) => Ok(SerfFilter { event, name }),
@@ -42,17 +40,10 @@ impl<'a> SerfFilter<'a> {
         }
     }
 
-    /// The inverse of [`Self::to_kind`]. Returns `None` for one of rumord's own event kinds.
+    /// Parses an item of [`Filter::kinds`](super::Filter::kinds).
+    /// Returns `None` for one of rumord's own event kinds.
     pub(super) fn from_kind(kind: &'a str) -> Option<Self> {
         Self::parse(kind.strip_prefix(PREFIX)?).ok()
-    }
-
-    /// The filter as an item of [`Filter::kinds`](super::Filter::kinds).
-    pub(crate) fn to_kind(self) -> String {
-        match self.name {
-            "" => format!("{PREFIX}{}", self.event),
-            name => format!("{PREFIX}{}:{name}", self.event),
-        }
     }
 
     /// Names are case-sensitive, as in Serf.

@@ -12,7 +12,7 @@ use ring::hmac;
 use zeroize::Zeroizing;
 
 use crate::daemon::credentials::CredentialError;
-use crate::daemon::credentials::secret::{self, Access};
+use crate::daemon::credentials::file::{self, Access};
 
 /// The headers of a signed request.
 pub(crate) const SIGNATURE_HEADERS: [&str; 3] =
@@ -95,7 +95,7 @@ impl SigningKeys {
 }
 
 fn read_keys(path: &Path) -> Result<Vec<SigningKey>, CredentialError> {
-    let bytes = secret::read(path, Access::Owner, FILE_BYTES_MAX)?;
+    let bytes = file::read(path, Access::Owner, FILE_BYTES_MAX)?;
     let mut keys = Vec::new();
     for (number, line) in (1..).zip(String::from_utf8_lossy(&bytes).lines().map(str::trim)) {
         if !line.is_empty() && !line.starts_with('#') {

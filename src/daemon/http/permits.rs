@@ -22,18 +22,33 @@ pub(crate) enum Pool {
     LargeHeads,
 }
 
+impl Pool {
+    /// In the order of their declaration.
+    const ALL: [Pool; 5] = [
+        Pool::Blocked,
+        Pool::Streams,
+        Pool::LockReads,
+        Pool::Diagnoses,
+        Pool::LargeHeads,
+    ];
+}
+
 /// The permits of all pools.
 pub(crate) struct Permits {
-    pools: [Arc<Semaphore>; 5],
+    pools: [Arc<Semaphore>; Pool::ALL.len()],
     metrics: Arc<Metrics>,
 }
 
 impl Permits {
     pub(crate) fn new(blocked: usize, streams: usize, metrics: Arc<Metrics>) -> Self {
-        let (lock_reads, diagnoses, large_heads) = (512, 16, 512);
-        let sizes = [blocked, streams, lock_reads, diagnoses, large_heads];
+        let size = |pool| match pool {
+            Pool::Blocked => blocked,
+            Pool::Streams => streams,
+            Pool::LockReads | Pool::LargeHeads => 512,
+            Pool::Diagnoses => 16,
+        };
         Permits {
-            pools: sizes.map(|size| Arc::new(Semaphore::new(size))),
+            pools: Pool::ALL.map(|pool| Arc::new(Semaphore::new(size(pool)))),
             metrics,
         }
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use super::{KeyringError, read_key};
-use crate::daemon::credentials::secret::{Access, read};
+use crate::daemon::credentials::file::{Access, read};
 use crate::member::{Key, Keyring};
 
 /// Largest file that is read.

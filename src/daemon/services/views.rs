@@ -1,5 +1,8 @@
 //! Keeps the directory in step with the node's snapshots, and wakes the watchers of what changed.
 
+#[cfg(feature = "daemon")]
+mod watcher;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -35,14 +38,6 @@ struct State {
     has_stopped: bool,
 }
 
-/// A subscription to the changes of one scope.
-pub(crate) struct Watcher<'a> {
-    views: &'a Views,
-    scope: Scope,
-    /// `None` if the node had already stopped.
-    changes: Option<watch::Receiver<()>>,
-}
-
 impl Views {
     /// With `keep_suspects`, discovery treats suspect members as alive.
     pub(crate) fn new(keep_suspects: bool, cache: ServiceCache) -> Self {
@@ -69,7 +64,9 @@ impl Views {
             } else {
                 state.watchers.values().for_each(wake);
             }
-            self.used.notify_one();
+            if !state.has_stopped {
+                self.used.notify_one();
+            }
         }
         View {
             snapshot,
@@ -77,71 +74,8 @@ impl Views {
         }
     }
 
-    /// Applies every change from the first use of the directory until the node stops. This wakes
-    /// the watchers, and releases outdated metadata.
-    pub(crate) async fn follow(
-        &self,
-        load: impl Fn() -> Arc<Snapshot>,
-        subscribe: impl FnOnce() -> watch::Receiver<u64>,
-    ) {
-        self.used.notified().await;
-        let mut changes = subscribe();
-        changes.mark_changed();
-        while changes.changed().await.is_ok() {
-            self.latest(&load);
-        }
-        let mut state = self.lock();
-        state.has_stopped = true;
-        state.watchers.clear();
-    }
-
-    /// Subscribes to the changes of `scope` that later views show.
-    pub(crate) fn watch(&self, scope: Scope) -> Watcher<'_> {
-        let mut state = self.lock();
-        let changes =
-            (!state.has_stopped).then(|| state.watchers.entry(scope).or_default().subscribe());
-        Watcher {
-            views: self,
-            scope,
-            changes,
-        }
-    }
-
-    #[cfg(test)]
-    pub(in crate::daemon) fn watchers(&self) -> usize {
-        self.lock()
-            .watchers
-            .values()
-            .map(watch::Sender::receiver_count)
-            .sum()
-    }
-
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Watcher<'_> {
-    /// Waits until the scope changes or the catalog becomes unavailable. Returns `false` once the
-    /// node has stopped.
-    pub(crate) async fn changed(&mut self) -> bool {
-        match &mut self.changes {
-            Some(changes) => changes.changed().await.is_ok(),
-            None => false,
-        }
-    }
-}
-
-impl Drop for Watcher<'_> {
-    fn drop(&mut self) {
-        self.changes = None;
-        let watchers = &mut self.views.lock().watchers;
-        if watchers
-            .get(&self.scope)
-            .is_some_and(watch::Sender::is_closed)
-        {
-            watchers.remove(&self.scope);
-        }
     }
 }
 
@@ -150,11 +84,6 @@ impl View {
     pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &PackedServices)> {
         let members = self.snapshot.members.iter().zip(&self.directory.rows);
         members.map(|(member, row)| (member, &row.tags, &*row.services))
-    }
-
-    /// An index since which `scope` has not changed. It increases with every change of the scope.
-    pub(crate) fn index(&self, scope: Scope) -> u64 {
-        self.directory.index(scope)
     }
 }
 

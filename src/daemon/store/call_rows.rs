@@ -60,22 +60,6 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Queues a delivery that has no log entry. It gets a negative event id, because the column must be
-/// unique for each target, and that id is read as 0.
-pub(super) fn write_unlogged(
-    transaction: &Transaction<'_>,
-    target: &str,
-    body: &str,
-    now: SystemTime,
-) -> rusqlite::Result<()> {
-    transaction.execute(
-        "insert into call (target, event_id, body, due_ms, created_ms)
-         values (?1, min(0, coalesce((select min(event_id) from call), 0)) - 1, ?2, ?3, ?3)",
-        params![target, body, millis(now)],
-    )?;
-    Ok(())
-}
-
 /// Removes the deliveries for event `first` and later, which a failed commit may have left.
 pub(super) fn undo(transaction: &Transaction<'_>, first: u64) -> rusqlite::Result<()> {
     let first = first.cast_signed();

@@ -8,9 +8,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::batch::{Job, Task, Told, Waiting};
 use super::{SqliteStore, call_rows};
-use crate::daemon::handlers::{
-    CallCursor, CallView, Calls, Enqueue, NextCall, Redriven, Settled, Target,
-};
+use crate::daemon::handlers::{CallCursor, CallView, Calls, NextCall, Redriven, Settled, Target};
 
 impl SqliteStore {
     /// Sets the handlers and webhooks that receive events. Pending deliveries to others are parked.
@@ -26,7 +24,7 @@ impl SqliteStore {
     }
 
     /// Runs `work` in the next transaction and returns its result after the commit.
-    fn job<T: Send + 'static>(
+    pub(super) fn job<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Transaction<'_>, &[Target]) -> rusqlite::Result<T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
@@ -76,17 +74,6 @@ impl Calls for SqliteStore {
 
     fn calls_changed(&self) -> watch::Receiver<u64> {
         self.shared.calls.subscribe()
-    }
-}
-
-impl Enqueue for SqliteStore {
-    fn enqueue(&self, target: &str, body: &str) -> oneshot::Receiver<()> {
-        let (target, body) = (target.to_owned(), body.to_owned());
-        let shared = Arc::clone(&self.shared);
-        self.job(move |transaction, _| {
-            shared.wake_callers();
-            call_rows::write_unlogged(transaction, &target, &body, SystemTime::now())
-        })
     }
 }
 

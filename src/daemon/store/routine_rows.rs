@@ -59,21 +59,6 @@ pub(super) fn forget_before(transaction: &Transaction, oldest: u64) -> rusqlite:
     transaction.execute(sql, [oldest.cast_signed()]).map(drop)
 }
 
-/// Whether [`trim`] deleted all of `ids`.
-pub(super) fn was_trimmed(connection: &Connection, ids: &Range<u64>) -> rusqlite::Result<bool> {
-    let mut table =
-        connection.prepare("select 1 from sqlite_schema where name = 'event_trimmed'")?;
-    if !table.exists([])? {
-        return Ok(false);
-    }
-    let covered = connection.query_row(
-        "select first_id <= ?1 from event_trimmed where next_id >= ?2 order by next_id limit 1",
-        [ids.start.cast_signed(), ids.end.cast_signed()],
-        |row| row.get(0),
-    );
-    Ok(covered.optional()?.unwrap_or(false))
-}
-
 /// The id from which on there are at most `count` routine entries.
 pub(super) fn start_of_newest(connection: &Connection, count: usize) -> rusqlite::Result<u64> {
     let sql =

@@ -6,7 +6,8 @@
 
 use std::path::PathBuf;
 
-use crate::daemon::keyring::{KeyringError, read_keys};
+use crate::daemon::keyring::KeyringError;
+use crate::daemon::keyring::key_file::read_keys;
 use crate::daemon::settings::Settings;
 use crate::member::{KeyId, Keyring, KeyringChange};
 use crate::node::{KeysError, Node};

@@ -1,6 +1,6 @@
 //! The parts of the catalog whose changes are tracked separately.
 
-use crate::member::{NameHash, NodeName, keyed_hash};
+use crate::member::{NameHash, keyed_hash};
 
 /// Domain separator for the keyed hash.
 const SERVICE_HASH_DOMAIN: u64 = 0x7376_6373;
@@ -25,10 +25,5 @@ impl Scope {
     pub(crate) fn service(name: &str) -> Self {
         let name = name.trim_end_matches('/').to_ascii_lowercase();
         Scope::Service(keyed_hash(SERVICE_HASH_DOMAIN, name.as_bytes()))
-    }
-
-    /// The scope of the host with this name or full name.
-    pub(crate) fn host(name: &str) -> Self {
-        NodeName::shorten(name).map_or(Scope::Hosts, |name| Scope::Host(name.hash()))
     }
 }

@@ -1,0 +1,96 @@
+//! Blocking queries of the catalog.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::{Scope, View, Views};
+use crate::member::NodeName;
+use crate::node::Snapshot;
+
+/// A subscription to the changes of one scope.
+pub(crate) struct Watcher<'a> {
+    views: &'a Views,
+    scope: Scope,
+    /// `None` if the node had already stopped.
+    changes: Option<watch::Receiver<()>>,
+}
+
+impl Views {
+    /// Applies every change from the first use of the directory until the node stops. This wakes
+    /// the watchers, and releases outdated metadata.
+    pub(crate) async fn follow(
+        &self,
+        load: impl Fn() -> Arc<Snapshot>,
+        subscribe: impl FnOnce() -> watch::Receiver<u64>,
+    ) {
+        self.used.notified().await;
+        let mut changes = subscribe();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            self.latest(&load);
+        }
+        let mut state = self.lock();
+        state.has_stopped = true;
+        state.watchers.clear();
+    }
+
+    /// Subscribes to the changes of `scope` that later views show.
+    pub(crate) fn watch(&self, scope: Scope) -> Watcher<'_> {
+        let mut state = self.lock();
+        let changes =
+            (!state.has_stopped).then(|| state.watchers.entry(scope).or_default().subscribe());
+        Watcher {
+            views: self,
+            scope,
+            changes,
+        }
+    }
+
+    #[cfg(test)]
+    pub(in crate::daemon) fn watchers(&self) -> usize {
+        self.lock()
+            .watchers
+            .values()
+            .map(watch::Sender::receiver_count)
+            .sum()
+    }
+}
+
+impl Watcher<'_> {
+    /// Waits until the scope changes or the catalog becomes unavailable. Returns `false` once the
+    /// node has stopped.
+    pub(crate) async fn changed(&mut self) -> bool {
+        match &mut self.changes {
+            Some(changes) => changes.changed().await.is_ok(),
+            None => false,
+        }
+    }
+}
+
+impl Drop for Watcher<'_> {
+    fn drop(&mut self) {
+        self.changes = None;
+        let watchers = &mut self.views.lock().watchers;
+        if watchers
+            .get(&self.scope)
+            .is_some_and(watch::Sender::is_closed)
+        {
+            watchers.remove(&self.scope);
+        }
+    }
+}
+
+impl View {
+    /// An index since which `scope` has not changed. It increases with every change of the scope.
+    pub(crate) fn index(&self, scope: Scope) -> u64 {
+        self.directory.index(scope)
+    }
+}
+
+impl Scope {
+    /// The scope of the host with this name or full name.
+    pub(crate) fn host(name: &str) -> Self {
+        NodeName::shorten(name).map_or(Scope::Hosts, |name| Scope::Host(name.hash()))
+    }
+}
