@@ -2,22 +2,14 @@
 //!
 //! Run it with `cargo bench --bench catch_up`. The targets are 30 s and 64 MiB per agent.
 
-#[path = "../tests/support/agent.rs"]
-#[allow(dead_code, reason = "shared with the tests")]
-mod agent;
-#[path = "../tests/support/catch_up.rs"]
-mod catch_up;
-
-use std::path::Path;
+use support::{Dir, catch_up};
 
 const EVENTS: u64 = 200_000;
 const PAYLOAD_BYTES: usize = 100;
 
 fn main() {
-    let name = format!("catch-up-{}", std::process::id());
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let report = catch_up::run(&dir, EVENTS, PAYLOAD_BYTES);
-    std::fs::remove_dir_all(&dir).expect("the agents have stopped");
+    let dir = Dir::within(env!("CARGO_TARGET_TMPDIR"));
+    let report = catch_up::run(dir, EVENTS, PAYLOAD_BYTES);
     let [sender, bystander, member] = report.peak_mib;
     println!("{EVENTS} events of {PAYLOAD_BYTES} bytes");
     println!("catch-up     {:.1?}", report.catch_up);

@@ -4,24 +4,17 @@
 //! kept HTTP connection. A cycle is two commits in each: for etcd, a transaction that creates a key
 //! under an existing lease, and a delete. `etcd` must be on the PATH (Debian: etcd-server).
 
-#[path = "../tests/support/agent.rs"]
-#[allow(dead_code, reason = "shared with the tests")]
-mod agent;
-#[path = "../tests/support/locks.rs"]
-#[allow(dead_code, reason = "shared with the tests")]
-mod locks;
-
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-
-use self::agent::{Agent, BOUND, own_address, poll};
-use self::locks::{Api, await_role, voters};
+use support::locks::{Api, await_role, voters};
+use support::usage::field;
+use support::{BOUND, Cluster, Dir, Process, own_address, poll};
 
 const PHASE: Duration = Duration::from_secs(8);
 const HOLDER: &str = "benchmark-holder";
@@ -75,7 +68,7 @@ impl Group {
                 .collect();
             threads
                 .into_iter()
-                .flat_map(|thread| thread.join().expect("no panic"))
+                .flat_map(|thread| thread.join().expect("a client panicked"))
                 .collect()
         });
         times.sort();
@@ -89,7 +82,7 @@ impl Group {
         let pid = i32::try_from(self.members[self.leader].1)
             .ok()
             .and_then(Pid::from_raw);
-        kill_process(pid.expect("a process id"), Signal::KILL).expect("our child");
+        kill_process(pid.expect("a process id"), Signal::KILL).expect("kill the leader");
         let (killed, resumed) = (Instant::now(), OnceLock::new());
         thread::scope(|scope| {
             while resumed.get().is_none() && killed.elapsed() < BOUND / 4 {
@@ -107,10 +100,7 @@ impl Group {
 }
 
 fn resident_mib(pid: u32) -> f64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("a running process");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
-    kib.expect("VmRSS") / 1024.0
+    field(&format!("/proc/{pid}/status"), "VmRSS:", 0) / 1024.0
 }
 
 fn post(api: &Api, path: &str, body: &Value) -> Option<Value> {
@@ -118,21 +108,8 @@ fn post(api: &Api, path: &str, body: &Value) -> Option<Value> {
     (status == 200).then_some(body)
 }
 
-fn rumord(dir: &str) {
-    let plain = Agent::start("n4", &["--data-dir", &format!("{dir}/n4")]);
-    let agents = ["n1", "n2", "n3"].map(|name| {
-        Agent::start(
-            name,
-            &[
-                "--voter",
-                "--data-dir",
-                &format!("{dir}/{name}"),
-                "--join",
-                &plain.gossip,
-            ],
-        )
-    });
-    plain.wait_for("four members", |table| agent::count(table, "alive") == 4);
+fn rumord(dir: &Dir) {
+    let [agents @ .., plain] = Cluster::within(dir.clone(), &[]).voters(3).start::<4>();
     voters(&agents[0], &["init", "n1", "n2", "n3"]);
     for agent in &agents {
         Api::new(&agent.http).get("/v1/locks");
@@ -159,16 +136,7 @@ fn rumord(dir: &str) {
     );
 }
 
-struct Etcd(Child);
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn etcd(dir: &str) {
+fn etcd(dir: &Dir) {
     let Ok(version) = Command::new("etcd").arg("--version").output() else {
         return println!("etcd is not on the PATH; install etcd-server for the comparison");
     };
@@ -182,14 +150,14 @@ fn etcd(dir: &str) {
         let mut command = Command::new("etcd");
         command.stderr(Stdio::null()).args([
             format!("--name=e{index}"),
-            format!("--data-dir={dir}/e{index}"),
+            format!("--data-dir={}/e{index}", dir.path("etcd")),
             format!("--listen-client-urls=http://{client}"),
             format!("--advertise-client-urls=http://{client}"),
             format!("--listen-peer-urls=http://{peer}"),
             format!("--initial-advertise-peer-urls=http://{peer}"),
             format!("--initial-cluster={cluster}"),
         ]);
-        Etcd(command.spawn().expect("etcd starts"))
+        Process::spawn(&mut command)
     });
     let leads = |address: &String| {
         post(&Api::new(address), "/v3/maintenance/status", &json!({}))
@@ -212,7 +180,7 @@ fn etcd(dir: &str) {
     Group {
         members: clients
             .into_iter()
-            .zip(processes.iter().map(|etcd| etcd.0.id()))
+            .zip(processes.iter().map(|etcd| etcd.id()))
             .collect(),
         leader,
         cycle: |api, name| {
@@ -229,12 +197,7 @@ fn etcd(dir: &str) {
 }
 
 fn main() {
-    let dir = format!(
-        "{}/locks-{}",
-        env!("CARGO_TARGET_TMPDIR"),
-        std::process::id()
-    );
+    let dir = Dir::within(env!("CARGO_TARGET_TMPDIR"));
     rumord(&dir);
     etcd(&dir);
-    fs::remove_dir_all(dir).expect("all members have stopped");
 }

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{self, Child, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::Dir;
+use support::usage::Usage;
 
 use crate::program::{Change, Program, gossip_address};
-use crate::usage::Usage;
 
 /// Long enough for an anti-entropy round. Reaching it fails the benchmark.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -36,7 +37,7 @@ pub struct Cluster {
     program: Program,
     profile: String,
     timeout: Duration,
-    directory: PathBuf,
+    directory: Dir,
     agents: Vec<Child>,
     trial: usize,
     sender: Sender<Observation>,
@@ -52,8 +53,7 @@ impl Cluster {
         profile: &str,
         timeout: Duration,
     ) -> (Self, Duration) {
-        let directory = std::env::temp_dir().join(format!("rumord-bench-{}", process::id()));
-        fs::create_dir(&directory).expect("a temporary directory");
+        let directory = Dir::new();
         let (sender, observations) = mpsc::channel();
         let mut cluster = Cluster {
             program,
@@ -200,9 +200,10 @@ impl Cluster {
     }
 
     fn write_settings(&self, index: usize) -> PathBuf {
-        let path = self.directory.join(format!("n{index}.conf"));
-        fs::write(&path, self.program.settings(self.trial)).expect("a writable directory");
-        path
+        let settings = self.program.settings(self.trial);
+        self.directory
+            .write(&format!("n{index}.conf"), &settings)
+            .into()
     }
 
     /// Starts an agent, and a thread that timestamps its log lines.
@@ -236,7 +237,6 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.agents.iter_mut().for_each(stop);
-        let _ = fs::remove_dir_all(&self.directory);
     }
 }
 

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use std::{hint, thread};
 
 use rustix::process::{Pid, Signal, kill_process};
+use support::usage::{Usage, loopback_packets};
 
 use crate::program::Program;
-use crate::usage::{Usage, loopback_packets};
 
 /// The number of agents whose tables are polled, and the interval.
 const OBSERVERS: usize = 8;

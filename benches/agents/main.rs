@@ -11,22 +11,19 @@
 
 mod cluster;
 mod crowd;
-#[path = "../../tests/support/flags.rs"]
-mod flags;
-mod namespace;
 mod program;
 mod query;
 mod report;
-mod usage;
 
 use std::process::{self, Command};
 use std::time::Duration;
 
 use rumord::protocol::Config;
+use support::flags::{Flags, number};
+use support::namespace;
 
 use cluster::Cluster;
 use crowd::Scenario;
-use flags::{Flags, number};
 use program::Program;
 use report::Results;
 

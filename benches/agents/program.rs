@@ -7,6 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use support::binary;
+use support::http::Client;
 
 /// The time that an agent gets to list its members.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +73,7 @@ impl Program {
         let mut command;
         match self {
             Program::Rumord => {
-                command = Command::new(env!("CARGO_BIN_EXE_rumord"));
+                command = binary::command();
                 command.env_clear();
                 command.args(["agent", "--name", &name, "--http", &api]);
             }
@@ -93,9 +95,8 @@ impl Program {
         let api = api_address(observer);
         let body = match self {
             Program::Rumord => {
-                let request = ureq::get(format!("http://{api}/v1/members")).config();
-                let request = request.proxy(None).timeout_global(Some(QUERY_TIMEOUT));
-                request.build().call().ok()?.body_mut().read_to_vec().ok()?
+                let client = Client::with_timeout(&api, QUERY_TIMEOUT);
+                client.get("/v1/members")?.body.into_bytes()
             }
             Program::Serf => {
                 let arguments = ["members", "--format=json", "--rpc-addr", &api];

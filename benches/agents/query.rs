@@ -5,6 +5,8 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use support::binary;
+
 use crate::crowd::Crowd;
 use crate::program::{Program, api_address};
 
@@ -46,7 +48,7 @@ pub fn measure(program: Program, nodes: usize, profile: &str, queries: usize) ->
 
 fn response_times(program: Program, origin: usize) -> Vec<Duration> {
     let (path, api_flag) = match program {
-        Program::Rumord => (env!("CARGO_BIN_EXE_rumord"), "--http"),
+        Program::Rumord => (binary::path(), "--http"),
         Program::Serf => ("serf", "--rpc-addr"),
     };
     thread::sleep(Duration::from_millis(330));

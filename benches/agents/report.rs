@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use support::usage::Usage;
+
 use crate::crowd::{self, CrowdResults, Incident};
 use crate::query::{self, QueryResults};
-use crate::usage::Usage;
 
 /// The measurements of one cluster: a column of the table.
 pub struct Results {

@@ -9,11 +9,12 @@ use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use support::flags::Flags;
+use support::usage::{Usage, field};
+
 use crate::clients::Http;
 use crate::cluster::Cluster;
-use crate::flags::Flags;
 use crate::program::Program;
-use crate::usage::{Usage, field};
 use crate::verdicts::Verdicts;
 use crate::{CLIENTS, IDLE, SETTLING};
 use plan::{Instance, Plan, health_path};

@@ -7,8 +7,7 @@ use std::time::Duration;
 use domain::base::iana::{Rcode, Rtype};
 use domain::base::{Message, MessageBuilder, Name};
 use serde::de::IgnoredAny;
-
-use crate::agent::{BOUND, poll};
+use support::{BOUND, http, poll};
 
 /// The ports of agent 0. Other agents add their index.
 pub const HTTP_PORT: usize = 11_000;
@@ -32,8 +31,9 @@ pub struct Http {
 
 impl Http {
     pub fn new(index: usize) -> Self {
-        let config = ureq::Agent::config_builder()
-            .proxy(None)
+        let config = http::config()
+            .http_status_as_error(true)
+            .timeout_global(None)
             .timeout_recv_response(Some(WAIT_MAX + BOUND));
         Http {
             client: config.build().into(),

@@ -1,10 +1,9 @@
 //! Starts agents of either program on fixed loopback ports.
 
-use std::fs::{self, File};
-use std::io::{PipeWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
-use std::process::{self, Child, Command, Stdio};
+use std::io::PipeWriter;
+use std::process::{Child, Command, Stdio};
+
+use support::{Dir, key_file};
 
 use crate::clients::{DNS_PORT, HTTP_PORT, Http, address};
 use crate::program::Program;
@@ -27,7 +26,7 @@ pub struct Cluster {
     pub agents: Vec<Child>,
     setup: Setup,
     /// Holds the data directories and the key file.
-    dir: PathBuf,
+    dir: Dir,
 }
 
 impl Cluster {
@@ -38,25 +37,16 @@ impl Cluster {
     /// A cluster that is configured as in production and logs to `log`.
     pub fn production(program: &Program, log: PipeWriter) -> Self {
         let cluster = Self::create(program, Setup::Production(log), env!("CARGO_TARGET_TMPDIR"));
-        let path = cluster.dir.join("key");
-        let file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path);
-        file.and_then(|mut file| writeln!(file, "{KEY}"))
-            .expect("the key file is writable");
+        key_file(&cluster.dir, "key", &[KEY]);
         cluster
     }
 
     fn create(program: &Program, setup: Setup, parent: &str) -> Self {
-        let dir = PathBuf::from(format!("{parent}/rumord-discovery-{}", process::id()));
-        fs::create_dir_all(&dir).expect(parent);
         Cluster {
             program: program.clone(),
             agents: Vec::new(),
             setup,
-            dir,
+            dir: Dir::within(parent),
         }
     }
 
@@ -141,6 +131,5 @@ impl Drop for Cluster {
         for agent in &mut self.agents {
             let _ = agent.wait();
         }
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }

@@ -17,33 +17,23 @@
 //! | `--busy-seconds` | 15 | How long checks keep failing |
 //! | `--programs` | `rumord,consul` | What to measure; any other entry is the path of a rumord binary |
 
-#[path = "../../tests/support/agent.rs"]
-#[allow(dead_code, reason = "shared with the tests, which use more of it")]
-mod agent;
 mod busy;
 mod clients;
 mod cluster;
-#[path = "../../tests/support/flags.rs"]
-#[allow(dead_code, reason = "each benchmark uses some of it")]
-mod flags;
-#[path = "../agents/namespace.rs"]
-mod namespace;
 mod program;
-#[path = "../agents/usage.rs"]
-mod usage;
 mod verdicts;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use support::flags::Flags;
+use support::usage::Usage;
+use support::{BOUND, namespace, poll};
 
-use agent::{BOUND, poll};
 use clients::{Dns, Http};
 use cluster::Cluster;
-use flags::Flags;
 use program::Program;
-use usage::Usage;
 
 /// The instances of the queried service, and the instances per agent in the large cluster.
 const INSTANCES: usize = 100;

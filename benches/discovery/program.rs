@@ -4,8 +4,8 @@ use std::fmt;
 use std::path::{self, PathBuf};
 use std::process::{self, Command};
 
-use crate::agent::PROGRAM;
-use crate::flags::Flags;
+use support::binary;
+use support::flags::Flags;
 
 #[derive(Clone)]
 pub enum Program {
@@ -20,7 +20,7 @@ impl Program {
         let select = |name| {
             let program = match name {
                 "consul" => Program::Consul,
-                "rumord" => Program::Rumord(PROGRAM.into()),
+                "rumord" => Program::Rumord(binary::path().into()),
                 path => Program::Rumord(path::absolute(path).ok()?),
             };
             let status = program.command(0).arg("--version").status();
@@ -55,7 +55,7 @@ impl Program {
 impl fmt::Display for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Program::Rumord(path) if path.as_os_str() == PROGRAM => f.write_str("rumord"),
+            Program::Rumord(path) if path.as_os_str() == binary::path() => f.write_str("rumord"),
             Program::Rumord(path) => write!(f, "{}", path.display()),
             Program::Consul => f.write_str("Consul"),
         }

@@ -1,9 +1,9 @@
-//! One flood, and what the agents did meanwhile.
+//! One flood, and its effect on the agents.
 
 use std::time::Duration;
 
-use crate::agent::Agent;
-use crate::flood::{AgentSnapshot, Flood, p99, poll_during};
+use support::Agent;
+use support::flood::{AgentSnapshot, Flood, p99, poll_during};
 
 /// Growth of resident memory.
 const GROWTH_KIB_MAX: u64 = 2048;
@@ -28,7 +28,7 @@ pub struct Trial {
 impl Trial {
     /// Floods the first of `agents`.
     pub fn of(what: &'static str, agents: &[Agent; 3], mut flood: Flood) -> Self {
-        let shown = || agents.iter().map(AgentSnapshot::by).collect();
+        let shown = || agents.iter().map(AgentSnapshot::of).collect();
         let before = shown();
         let (took, answers) = poll_during(&agents[0], || flood.run());
         std::thread::sleep(AFTERWARDS);
@@ -69,7 +69,7 @@ impl Trial {
             if same { "unchanged" } else { "changed" }.into(),
             same,
         );
-        let [suspicions, deaths] = [0, 1].map(|n| self.total(|shown| shown.accused[n]));
+        let [suspicions, deaths] = [0, 1].map(|n| self.total(|shown| shown.verdicts[n]));
         bound("deaths", deaths.to_string(), deaths == 0);
         bound("suspicions, all refuted", suspicions.to_string(), true);
         let (from, to) = (self.before[0].resident_kib, self.after[0].resident_kib);

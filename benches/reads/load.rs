@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::agent::{Agent, BOUND};
+use support::{Agent, BOUND};
 
 /// Large enough for any response, including headers.
 const BUFFER_BYTES: usize = 1 << 20;

@@ -8,12 +8,6 @@
 //! The exit code is 1 unless 99.5 % of the rate is reached, p99 latency is within 10 ms and no
 //! member is suspected.
 
-#[path = "../../tests/support/agent.rs"]
-#[allow(dead_code, reason = "shared with the tests, which use more of it")]
-mod agent;
-#[path = "../../tests/support/flags.rs"]
-#[allow(dead_code, reason = "each benchmark uses some of it")]
-mod flags;
 mod load;
 
 use std::process::ExitCode;
@@ -21,10 +15,10 @@ use std::time::Duration;
 
 use rumord::member::{Generation, NodeId};
 use rumord::node::{Node, Options, start};
+use support::flags::Flags;
+use support::{Agent, count};
 use tokio::runtime::Runtime;
 
-use agent::{Agent, count};
-use flags::Flags;
 use load::{Load, Outcome};
 
 /// Maximum p99 latency.

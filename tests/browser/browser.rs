@@ -6,8 +6,8 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde_json::{Value, json};
+use support::poll;
 
-use crate::agent::poll;
 use crate::driver::Driver;
 
 /// WebDriver key codes.

@@ -2,7 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::agent::{Agent, count, member};
+use support::{Agent, count, member};
+
 use crate::browser::Browser;
 
 /// The maximum delay between the API and the page showing a death.

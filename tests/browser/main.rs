@@ -1,11 +1,10 @@
-//! The page at `/` in a real browser: chromium, steered through chromedriver.
+//! The web page in Chromium, controlled through chromedriver.
 //!
-//! Needs the Debian packages chromium and chromium-driver. Without them the tests are skipped, and
-//! say so; with `RUMORD_REQUIRE_TOOLS=1` they fail.
+//! Needs the Debian packages chromium and chromium-driver. Without them the tests are skipped;
+//! with `RUMORD_REQUIRE_TOOLS=1` they fail.
 
-#[path = "../support/agent.rs"]
-#[allow(dead_code, reason = "shared with other tests, which use other parts")]
-mod agent;
+#![cfg(test)]
+
 mod browser;
 mod cluster;
 mod colours;

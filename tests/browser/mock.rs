@@ -7,8 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-
-use crate::agent::Agent;
+use support::Agent;
 
 /// The timestamp used in all mock data.
 pub const AT: &str = "2026-11-30T15:20:04.512Z";

@@ -1,6 +1,7 @@
 //! The services card, against a real agent.
 
-use crate::agent::Agent;
+use support::Agent;
+
 use crate::browser::Browser;
 
 #[test]

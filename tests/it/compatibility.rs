@@ -14,9 +14,7 @@ mod services;
 mod stored_data;
 
 use serde_json::Value;
-
-use crate::agent::Agent;
-use crate::tools;
+use support::{Agent, tools};
 
 /// A released version.
 #[derive(Clone, Copy, Debug)]
@@ -60,5 +58,5 @@ fn released_programs() -> impl Iterator<Item = String> {
 
 fn get_json(agent: &Agent, path: &str) -> Value {
     let response = agent.wait_for_status(path, 200);
-    serde_json::from_str(&response.body).expect("the response is JSON")
+    response.json()
 }

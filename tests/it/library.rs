@@ -4,6 +4,7 @@ mod consumer;
 mod embedded_agent;
 mod embedding;
 mod examples;
+mod fixtures;
 #[cfg(feature = "follower")]
 mod follower;
 mod local_member;

@@ -1,7 +1,6 @@
 //! The `--bind` and `--advertise` settings.
 
 use std::net::{TcpStream, UdpSocket};
-use std::process::Command;
 use std::time::Duration;
 
 use rumord::member::{Generation, NodeName, Version};
@@ -9,11 +8,10 @@ use rumord::wire::{
     self, ClusterTag, Gossip, Message, PeriodPhase, Ping, ProbeSeq, Sender, Target,
 };
 use serde_json::Value;
+use support::netns::{Host, Lab, v4, v6};
+use support::{binary, member, poll};
 
-use crate::agent::{member, poll};
 use crate::cluster::{all_alive, nobody_dies};
-use crate::host::Host;
-use crate::lab::{Lab, v4, v6};
 
 fn own(host: &Host) -> Value {
     serde_json::from_str(&host.get("/v1/self").body).expect("JSON")
@@ -22,7 +20,7 @@ fn own(host: &Host) -> Value {
 /// Runs an agent that must fail to start. Returns its exit code and stderr.
 fn refusal(host: &Host, arguments: &[&str]) -> (Option<i32>, String) {
     let output = host.inside(|| {
-        Command::new(env!("CARGO_BIN_EXE_rumord"))
+        binary::command()
             .args(["agent", "--name", "n1", "--http", "off"])
             .args(arguments)
             .output()

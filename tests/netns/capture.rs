@@ -7,12 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use socket2::{Domain, Protocol, Socket, Type};
-
-use crate::agent::{BOUND, count, member};
-use crate::chaos::keys::{new_key, write_keys};
-use crate::dir::Dir;
-use crate::host::Host;
-use crate::lab::{Lab, Namespace, v4};
+use support::netns::{Host, Lab, Namespace, v4};
+use support::{BOUND, Dir, count, keygen, member, write_keys};
 
 /// `ETH_P_ALL` in network byte order.
 const ALL_PROTOCOLS: i32 = (3_u16.to_be()) as i32;
@@ -143,8 +139,8 @@ pub fn without_a_key_everything_is_seen() {
 /// hashicorp/consul#15325: operators could not verify that gossip was encrypted.
 pub fn with_a_key_nothing_is_seen() {
     let dir = Dir::new();
-    let (file, key) = (dir.path("keys"), new_key());
-    write_keys(&[&key], &file);
+    let (file, key) = (dir.path("keys"), keygen());
+    write_keys(&file, &[&key]);
     let captured = gossip_secrets(&["--key-file", &file]);
     // The data did cross the network.
     assert!(captured.len() > PADDING_BYTES * 2, "{}", captured.len());

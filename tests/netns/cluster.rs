@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::agent::count;
-use crate::lab::{Lab, v4};
+use support::count;
+use support::netns::{Lab, v4};
 
 /// Longer than failure detection takes.
 const SETTLE_TIME: Duration = Duration::from_secs(8);

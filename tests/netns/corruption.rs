@@ -3,9 +3,10 @@
 use std::net::UdpSocket;
 use std::time::Instant;
 
-use crate::agent::{BOUND, member, poll};
+use support::netns::v4;
+use support::{BOUND, member, poll};
+
 use crate::cluster::{all_alive, cluster};
-use crate::lab::v4;
 
 /// Tag updates from n1 to n2 are diverted, and delivered with one bit of the tag value flipped.
 pub fn a_flipped_bit_never_reaches_the_member_table() {

@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::agent::count;
+use support::count;
+use support::netns::{on_all, status, v4};
+
 use crate::cluster::{all_alive, cluster};
-use crate::host::status;
-use crate::lab::{on_all, v4};
 
 /// Recovery deadline on a busy machine; far shorter than the partitions.
 const HEALED_WITHIN: Duration = Duration::from_secs(10);

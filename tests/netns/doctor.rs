@@ -4,11 +4,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use support::netns::{Host, Lab, v4};
+use support::poll;
 
-use crate::agent::poll;
 use crate::cluster::cluster;
-use crate::host::Host;
-use crate::lab::{Lab, v4};
 use crate::reachability::block;
 
 /// A generous timeout for a busy machine.

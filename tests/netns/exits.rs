@@ -5,15 +5,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
+use support::netns::{Host, Lab, status, v4};
+use support::watches::{accepted_watches, await_watches, knows_exit};
+use support::{Agent, Cluster, poll};
 
-use crate::agent::{Agent, poll};
-use crate::chaos::keys::{new_key, write_keys};
 use crate::cluster::all_alive;
-use crate::dir::Dir;
-use crate::host::{Host, status};
-use crate::lab::{Lab, v4};
 use crate::proxy::Proxy;
-use crate::watches::{accepted_watches, await_watches, knows_exit};
 
 /// The length of a fault: enough for a suspicion, and well below the pause tolerance.
 const FAULT: Duration = Duration::from_millis(1500);
@@ -21,27 +18,22 @@ const TCP_RESET: &str = "tcp dport 7480 tcp flags & rst == 0 reject with tcp res
 const DROP_FIN: &str = "tcp sport 7480 tcp flags & fin == fin drop";
 
 /// Three observers and the target `n4`.
-struct Cluster<'a> {
+struct Setup {
     lab: Lab,
-    flags: &'a [&'a str],
+    cluster: Cluster,
 }
 
 /// Runs `test` with and without encryption. The target is not yet started.
-fn plain_and_encrypted(test: fn(Cluster<'_>)) {
-    let dir = Dir::new();
-    let keys = dir.path("keys");
-    write_keys(&[&new_key()], &keys);
-    let run = |flags: &[&str]| {
-        let mut cluster = Cluster {
-            lab: Lab::new(4),
-            flags,
-        };
-        (1..=3).for_each(|number| cluster.start(number));
-        test(cluster);
+fn plain_and_encrypted(test: fn(Setup)) {
+    let run = |cluster| {
+        let lab = Lab::new(4);
+        let mut setup = Setup { lab, cluster };
+        (1..=3).for_each(|number| setup.start(number));
+        test(setup);
     };
     thread::scope(|scope| {
-        scope.spawn(|| run(&[]));
-        run(&["--key-file", &keys]);
+        scope.spawn(|| run(Cluster::new(&[])));
+        run(Cluster::new(&[]).encrypted());
     });
 }
 
@@ -49,11 +41,11 @@ fn gossip_address(number: usize) -> SocketAddr {
     (v4(number), 7480).into()
 }
 
-impl Cluster<'_> {
+impl Setup {
     fn start(&mut self, number: usize) {
         let (bind, seed) = (gossip_address(number).to_string(), v4(1).to_string());
-        let flags = [self.flags, &["--bind", &bind, "--join", &seed]].concat();
-        self.lab.hosts[number - 1].start(&format!("n{number}"), &flags);
+        let flags = ["--bind", &bind, "--join", &seed];
+        self.lab.hosts[number - 1].launch(&self.cluster, number - 1, &flags);
     }
 
     fn start_target(&mut self) {
@@ -121,9 +113,9 @@ fn limit_descriptors(host: &Host, limit: Option<u64>) {
 }
 
 pub fn rejects_and_stalls_are_not_exits() {
-    plain_and_encrypted(|mut cluster| {
-        cluster.start_target();
-        let target = cluster.target();
+    plain_and_encrypted(|mut setup| {
+        setup.start_target();
+        let target = setup.target();
         let reject = |code: &str| format!("iifname eth0 reject with icmpx type {code}");
         let both = format!("{TCP_RESET}\n{}", reject("port-unreachable"));
         let silence = "iifname eth0 drop".to_owned();
@@ -134,93 +126,93 @@ pub fn rejects_and_stalls_are_not_exits() {
             silence,
         ] {
             target.filter(&rules);
-            cluster.assert_no_exit(&rules);
+            setup.assert_no_exit(&rules);
             target.clear_filter();
-            cluster.await_recovery();
+            setup.await_recovery();
         }
 
-        cluster.signal(Signal::STOP);
-        cluster.assert_no_exit("SIGSTOP");
-        cluster.signal(Signal::CONT);
-        cluster.await_recovery();
+        setup.signal(Signal::STOP);
+        setup.assert_no_exit("SIGSTOP");
+        setup.signal(Signal::CONT);
+        setup.await_recovery();
 
         limit_descriptors(target, Some(0));
-        cluster.assert_no_exit("no descriptors");
+        setup.assert_no_exit("no descriptors");
         limit_descriptors(target, None);
 
         // A firewall that has lost its state resets a watch at the next keepalive.
-        cluster.observers().for_each(|host| {
+        setup.observers().for_each(|host| {
             host.filter("tcp sport 7480 tcp flags & rst == 0 reject with tcp reset")
         });
         target.filter(TCP_RESET);
         poll("the keepalives", || {
-            cluster.assert_no_exit("TCP resets");
+            setup.assert_no_exit("TCP resets");
             target.ask(accepted_watches).is_empty().then_some(())
         });
-        cluster.signal(Signal::STOP);
-        cluster.assert_no_exit("TCP resets and SIGSTOP");
-        cluster.signal(Signal::CONT);
-        cluster.lab.on_all(Host::clear_filter);
-        cluster.await_recovery();
-        cluster.assert_no_deaths();
+        setup.signal(Signal::STOP);
+        setup.assert_no_exit("TCP resets and SIGSTOP");
+        setup.signal(Signal::CONT);
+        setup.lab.on_all(Host::clear_filter);
+        setup.await_recovery();
+        setup.assert_no_deaths();
     });
 }
 
 pub fn a_kill_is_found_even_if_its_signs_are_lost() {
-    plain_and_encrypted(|mut cluster| {
-        cluster.start_target();
-        cluster.observers().for_each(|host| host.filter(DROP_FIN));
-        cluster.kill_target();
-        cluster.observers().for_each(Host::clear_filter);
-        cluster.await_exit();
+    plain_and_encrypted(|mut setup| {
+        setup.start_target();
+        setup.observers().for_each(|host| host.filter(DROP_FIN));
+        setup.kill_target();
+        setup.observers().for_each(Host::clear_filter);
+        setup.await_exit();
 
-        cluster.start_target();
-        cluster.observers().for_each(|host| host.filter(DROP_FIN));
-        cluster.kill_target();
-        cluster.await_ordinary_death("every FIN is lost");
-        cluster.observers().for_each(Host::clear_filter);
+        setup.start_target();
+        setup.observers().for_each(|host| host.filter(DROP_FIN));
+        setup.kill_target();
+        setup.await_ordinary_death("every FIN is lost");
+        setup.observers().for_each(Host::clear_filter);
 
-        cluster.start_target();
-        cluster
+        setup.start_target();
+        setup
             .observers()
             .for_each(|host| limit_descriptors(host, Some(0)));
-        cluster.kill_target();
+        setup.kill_target();
         thread::sleep(2 * FAULT);
-        cluster
+        setup
             .observers()
             .for_each(|host| limit_descriptors(host, None));
-        cluster.await_ordinary_death("the observers have no descriptors");
+        setup.await_ordinary_death("the observers have no descriptors");
     });
 }
 
 pub fn a_proxy_causes_at_most_a_refuted_suspicion() {
-    plain_and_encrypted(|mut cluster| {
-        let start_proxy = |cluster: &Cluster<'_>| Proxy::start(cluster.target(), gossip_address(4));
-        let proxy = start_proxy(&cluster);
-        cluster.start_target();
-        cluster.signal(Signal::STOP);
+    plain_and_encrypted(|mut setup| {
+        let start_proxy = |setup: &Setup| Proxy::start(setup.target(), gossip_address(4));
+        let proxy = start_proxy(&setup);
+        setup.start_target();
+        setup.signal(Signal::STOP);
         proxy.kill();
-        cluster.await_exit();
-        cluster.signal(Signal::CONT);
-        all_alive(&cluster.lab);
-        cluster.assert_no_deaths();
+        setup.await_exit();
+        setup.signal(Signal::CONT);
+        all_alive(&setup.lab);
+        setup.assert_no_deaths();
 
         // Each fault gets a new generation, because watchers distrust repeated signs.
-        cluster.kill_target();
-        let proxy = start_proxy(&cluster);
-        cluster.start_target();
+        setup.kill_target();
+        let proxy = start_proxy(&setup);
+        setup.start_target();
         proxy.kill();
-        cluster.assert_no_exit("the proxy was killed");
+        setup.assert_no_exit("the proxy was killed");
 
-        cluster.kill_target();
-        let proxy = start_proxy(&cluster);
-        cluster.start_target();
-        cluster.kill_target();
-        cluster.await_ordinary_death("the proxy still accepts connections");
+        setup.kill_target();
+        let proxy = start_proxy(&setup);
+        setup.start_target();
+        setup.kill_target();
+        setup.await_ordinary_death("the proxy still accepts connections");
 
-        cluster.start_target();
+        setup.start_target();
         proxy.disconnect();
-        cluster.assert_no_exit("an idle timeout");
-        cluster.await_recovery();
+        setup.assert_no_exit("an idle timeout");
+        setup.await_recovery();
     });
 }

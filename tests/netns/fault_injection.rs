@@ -4,11 +4,11 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use support::netns::{Host, Lab, v4};
+
 use crate::chaos::network::Network;
 use crate::chaos::relay::{GOSSIP, Relay, Running};
 use crate::chaos::scenario::Kind;
-use crate::host::Host;
-use crate::lab::{Lab, v4};
 
 /// Datagrams per case. They fit the receive buffer even with duplicates.
 const DATAGRAMS: u16 = 200;

@@ -4,11 +4,10 @@
 use std::net::{IpAddr, SocketAddr};
 
 use rumord::node::{AddressSpec, Node};
+use support::netns::{Host, Lab, status, v4, v6};
+use support::{member, poll};
 
-use crate::agent::{member, poll};
 use crate::cluster::{all_alive, nobody_dies};
-use crate::host::{Host, status};
-use crate::lab::{Lab, v4, v6};
 
 const HOSTS: usize = 3;
 const LAN: &str = "addr add 192.168.1.#/24 dev eth0\n";

@@ -1,14 +1,5 @@
 //! Locks under partitions, pauses, kills and a wiped voter.
 
-#[path = "../support/lock_history.rs"]
-#[allow(
-    dead_code,
-    reason = "shared with the simulation, which also records expiries"
-)]
-mod history;
-#[path = "../support/locks.rs"]
-mod support;
-
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,13 +7,10 @@ use std::{fs, thread};
 
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
-
-use self::history::{Answer, Call, History, View};
-use self::support::{Api, Wrapper, await_role, voters};
-use crate::agent::poll;
-use crate::chaos::keys::{new_key, write_keys};
-use crate::dir::Dir;
-use crate::lab::{Lab, v4};
+use support::lock_history::{Answer, Call, History, View};
+use support::locks::{Api, Wrapper, await_role, voters};
+use support::netns::{Lab, v4};
+use support::{Cluster, poll};
 
 /// Every host has its own loopback interface.
 const HTTP: &str = "127.0.0.1:7481";
@@ -30,41 +18,29 @@ const ISOLATE: &str = "iifname != \"lo\" drop";
 const LOCK: &str = "/v1/locks/job";
 
 /// The voters `n1` to `n3` and the ordinary agent `n4`.
-struct Cluster {
+struct Setup {
     lab: Lab,
-    dir: Dir,
+    cluster: Cluster,
 }
 
-impl Cluster {
+impl Setup {
     fn new() -> Self {
-        let mut cluster = Cluster {
+        let mut setup = Setup {
             lab: Lab::new(4),
-            dir: Dir::new(),
+            cluster: Cluster::new(&[]).voters(3).encrypted(),
         };
-        write_keys(&[&new_key()], &cluster.dir.path("keys"));
-        (0..4).rev().for_each(|index| cluster.start(index));
-        cluster.lab.hosts[3].ask(|agent| voters(agent, &["init", "n1", "n2", "n3"]));
-        cluster
+        (0..4).rev().for_each(|index| setup.start(index));
+        setup.lab.hosts[3].ask(|agent| voters(agent, &["init", "n1", "n2", "n3"]));
+        setup
     }
 
     fn start(&mut self, index: usize) {
-        let name = format!("n{}", index + 1);
-        let (data, keys) = (self.dir.path(&name), self.dir.path("keys"));
         let (bind, seed) = (v4(index + 1).to_string(), v4(4).to_string());
-        let mut flags = vec![
-            "--data-dir",
-            &data,
-            "--key-file",
-            &keys,
-            "--bind",
-            &bind,
-            "--http",
-            HTTP,
-        ];
+        let mut flags = vec!["--bind", &bind, "--http", HTTP];
         if index < 3 {
-            flags.extend(["--voter", "--join", &seed]);
+            flags.extend(["--join", &seed]);
         }
-        self.lab.hosts[index].start(&name, &flags);
+        self.lab.hosts[index].launch(&self.cluster, index, &flags);
     }
 
     fn with_role(&self, role: &str) -> usize {
@@ -72,7 +48,7 @@ impl Cluster {
     }
 
     fn lock(&self, index: usize, name: &str, script: &str) -> Wrapper {
-        let script = format!("cd '{}'; {script}", self.dir.path(""));
+        let script = format!("cd '{}'; {script}", self.cluster.dir.path(""));
         self.lab.hosts[index].inside(|| Wrapper::start(HTTP, &[name, "--ttl", "12s"], &script))
     }
 }
@@ -142,10 +118,10 @@ fn compete(history: &History, grants: &Weak<AtomicU64>) {
 }
 
 pub fn histories_under_faults_are_linearizable() {
-    let mut cluster = Cluster::new();
+    let mut setup = Setup::new();
     let (history, grants) = (Arc::new(History::default()), Arc::new(AtomicU64::new(0)));
     // A thread stays in the namespace in which it was started.
-    let clients = cluster.lab.on_all(|host| {
+    let clients = setup.lab.on_all(|host| {
         let (history, grants) = (Arc::clone(&history), Arc::downgrade(&grants));
         host.inside(|| thread::spawn(move || compete(&history, &grants)))
     });
@@ -156,29 +132,29 @@ pub fn histories_under_faults_are_linearizable() {
         });
     };
     progress();
-    let leader = &cluster.lab.hosts[cluster.with_role("leader")];
+    let leader = &setup.lab.hosts[setup.with_role("leader")];
     leader.filter(ISOLATE);
     progress();
     leader.clear_filter();
     progress();
-    let leader = &cluster.lab.hosts[cluster.with_role("leader")];
+    let leader = &setup.lab.hosts[setup.with_role("leader")];
     leader.ask(|agent| agent.signal(Signal::STOP));
     progress();
     leader.ask(|agent| agent.signal(Signal::CONT));
     progress();
 
-    let leader = cluster.with_role("leader");
+    let leader = setup.with_role("leader");
     let name = format!("n{}", leader + 1);
-    cluster.lab.hosts[leader].kill();
+    setup.lab.hosts[leader].kill();
     progress();
-    fs::remove_file(cluster.dir.path(&format!("{name}/locks.db"))).expect("our file");
-    cluster.start(leader);
-    assert_eq!(cluster.with_role("spare"), leader);
-    cluster.lab.hosts[3].ask(|agent| voters(agent, &["replace", &name, &name]));
+    fs::remove_file(setup.cluster.dir.path(&format!("{name}/locks.db"))).expect("our file");
+    setup.start(leader);
+    assert_eq!(setup.with_role("spare"), leader);
+    setup.lab.hosts[3].ask(|agent| voters(agent, &["replace", &name, &name]));
     progress();
-    (0..3).for_each(|index| cluster.lab.hosts[index].kill());
-    cluster.start(leader);
-    cluster.start((leader + 1) % 3);
+    (0..3).for_each(|index| setup.lab.hosts[index].kill());
+    setup.start(leader);
+    setup.start((leader + 1) % 3);
     progress();
 
     drop(grants);
@@ -189,20 +165,20 @@ pub fn histories_under_faults_are_linearizable() {
 }
 
 pub fn commands_never_overlap_and_a_frozen_holder_is_fenced() {
-    let cluster = Cluster::new();
+    let setup = Setup::new();
     thread::scope(|scope| {
-        scope.spawn(|| fence_a_frozen_holder(&cluster));
-        hand_over(&cluster);
+        scope.spawn(|| fence_a_frozen_holder(&setup));
+        hand_over(&setup);
     });
 }
 
 /// Each command logs its token until it is killed, so an overlap would leave the log unsorted.
-fn hand_over(cluster: &Cluster) {
+fn hand_over(setup: &Setup) {
     let script = "trap '' TERM; log() { echo $RUMORD_LOCK_TOKEN >>log; }; log; echo $$; \
                   for i in $(seq 3000); do log; sleep 0.05; done";
-    let leader = cluster.with_role("leader");
+    let leader = setup.with_role("leader");
     let succeed = |previous: &str| {
-        let mut next = cluster.lock(3, "job", script);
+        let mut next = setup.lock(3, "job", script);
         let pid = next.line();
         assert!(
             fs::metadata(format!("/proc/{previous}")).is_err(),
@@ -210,9 +186,9 @@ fn hand_over(cluster: &Cluster) {
         );
         (next, pid)
     };
-    let mut first = cluster.lock(leader, "job", script);
+    let mut first = setup.lock(leader, "job", script);
     let pid = first.line();
-    cluster.lab.hosts[leader].filter(ISOLATE);
+    setup.lab.hosts[leader].filter(ISOLATE);
     let (second, pid) = succeed(&pid);
     assert_eq!(first.exit_code(), Some(69));
     second.signal(Signal::STOP);
@@ -220,28 +196,28 @@ fn hand_over(cluster: &Cluster) {
     third.signal(Signal::USR1);
     third.exit_code();
 
-    let log = fs::read_to_string(cluster.dir.path("log")).expect("a log");
+    let log = fs::read_to_string(setup.cluster.dir.path("log")).expect("a log");
     let mut tokens: Vec<&str> = log.lines().collect();
     tokens.dedup();
     assert!(tokens.len() == 3 && tokens.is_sorted(), "{tokens:?}");
 }
 
 /// The file `fence` stands for a resource that rejects tokens below the largest one it has seen.
-fn fence_a_frozen_holder(cluster: &Cluster) {
+fn fence_a_frozen_holder(setup: &Setup) {
     let script = "echo $PPID; while read _; do \
                   if [ $RUMORD_LOCK_TOKEN -lt $(cat fence) ]; then echo rejected; \
                   else echo $RUMORD_LOCK_TOKEN >fence; echo accepted; fi; done";
-    fs::write(cluster.dir.path("fence"), "0").expect("our directory");
+    fs::write(setup.cluster.dir.path("fence"), "0").expect("our directory");
     let write = |holder: &mut Wrapper| {
         holder.write_line("");
         holder.line()
     };
-    let mut frozen = cluster.lock(3, "counter", script);
+    let mut frozen = setup.lock(3, "counter", script);
     let guard = frozen.pids()[0];
     assert_eq!(write(&mut frozen), "accepted");
     frozen.signal(Signal::STOP);
     kill_process(guard, Signal::STOP).expect("our process");
-    let mut next = cluster.lock(3, "counter", script);
+    let mut next = setup.lock(3, "counter", script);
     next.line();
     assert_eq!(
         [write(&mut next), write(&mut frozen)],

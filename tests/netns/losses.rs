@@ -4,10 +4,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use support::netns::{Host, status, v4};
 
 use crate::cluster::{all_alive, cluster, nobody_dies};
-use crate::host::{Host, status};
-use crate::lab::v4;
 
 /// Fault duration; several times the detection time.
 const FAULT: Duration = Duration::from_secs(40);

@@ -5,24 +5,18 @@
 //! The tests run as root, or else in a user namespace of their own. They need `ip` (Debian package
 //! iproute2) and `nft` (nftables), and are skipped without them unless `RUMORD_REQUIRE_TOOLS=1`.
 
+#![cfg(test)]
 #![cfg(target_os = "linux")]
 
 mod addresses;
-#[path = "../support/agent.rs"]
-#[allow(dead_code, reason = "shared with other tests, which use other parts")]
-mod agent;
 mod capture;
-#[path = "chaos/chaos.rs"]
 mod chaos;
 mod cluster;
 mod corruption;
 mod cuts;
-mod dir;
 mod doctor;
 mod exits;
 mod fault_injection;
-mod host;
-mod lab;
 mod layouts;
 #[cfg(feature = "locks")]
 mod locks;
@@ -36,9 +30,6 @@ mod runner;
 mod scenario_files;
 mod stalls;
 mod start_order;
-mod tools;
-#[path = "../support/watches.rs"]
-mod watches;
 
 use runner::Case;
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::host::Host;
+use support::netns::Host;
 
 const A: u16 = 1;
 const AAAA: u16 = 28;

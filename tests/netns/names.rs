@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::agent::{count, member, poll};
+use support::netns::{Lab, v4, v6};
+use support::{Dir, count, member, poll};
+
 use crate::cluster::{alive, all_alive};
-use crate::dir::Dir;
-use crate::lab::{Lab, v4, v6};
 use crate::name_server::{NameServer, Record};
 
 const SEEDS: &str = "members.example.org";

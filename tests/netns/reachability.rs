@@ -4,11 +4,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use support::netns::{Host, Lab, v4};
+use support::poll;
 
-use crate::agent::poll;
 use crate::cluster::{all_alive, cluster, nobody_dies};
-use crate::host::Host;
-use crate::lab::{Lab, v4};
 
 /// Deadline for listing a broken UDP path, and for clearing a repaired one.
 const LISTED_WITHIN: Duration = Duration::from_secs(60);

@@ -3,12 +3,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::agent::member;
+use support::netns::{Lab, status, v4};
+use support::{Dir, member};
+
 use crate::chaos::outages::TOLERATED;
 use crate::cluster::{all_alive, calm, nobody_dies};
-use crate::dir::Dir;
-use crate::host::status;
-use crate::lab::{Lab, v4};
 use crate::name_server::NameServer;
 
 /// Parameters of a full restart.

@@ -1,10 +1,10 @@
 //! Runs the tests concurrently, or reports them as skipped where namespaces are unavailable.
 
-use std::process::ExitCode;
+use std::fs::{self, File};
+use std::process::{Command, ExitCode};
 
-use libtest_mimic::{Arguments, Completion, Trial};
-
-use crate::tools;
+use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use support::{Dir, netns, tools};
 
 /// Default number of concurrent tests. They mostly wait, so the CPU count is irrelevant.
 const THREADS: usize = 6;
@@ -26,16 +26,17 @@ pub fn run(quick: Vec<Case>, slow: Vec<Case>) -> ExitCode {
     arguments
         .test_threads
         .get_or_insert(if runs_slow { SLOW_THREADS } else { THREADS });
-    let prepared = tools::prepare();
-    let required = std::env::var_os("RUMORD_REQUIRE_TOOLS").is_some_and(|value| value == "1");
+    let prepared = netns::prepare();
+    let captures = !arguments.nocapture;
     let trial = |case: Case| {
         let prepared = prepared.clone();
-        Trial::ignorable_test(case.name, move || match prepared {
+        Trial::ignorable_test(case.name.clone(), move || match prepared {
+            Ok(()) if captures => run_captured(&case.name),
             Ok(()) => {
                 (case.run)();
                 Ok(Completion::Completed)
             }
-            Err(reason) if required => Err(reason.into()),
+            Err(reason) if tools::are_required() => Err(reason.into()),
             Err(reason) => Ok(Completion::ignored_with(format!("skipped: {reason}"))),
         })
     };
@@ -44,4 +45,21 @@ pub fn run(quick: Vec<Case>, slow: Vec<Case>) -> ExitCode {
         .map(|case| trial(case).with_ignored_flag(true));
     let trials = slow.chain(quick.into_iter().map(trial)).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
+}
+
+/// Runs one test in a child process, because this harness cannot capture output. The error is
+/// everything that the test and its agents printed.
+fn run_captured(name: &str) -> Result<Completion, Failed> {
+    let dir = Dir::new();
+    let output = File::create(dir.path("output"))?;
+    let status = Command::new(std::env::current_exe()?)
+        .args(["--exact", name, "--include-ignored", "--nocapture"])
+        .stdout(output.try_clone()?)
+        .stderr(output)
+        .status()?;
+    let output = String::from_utf8_lossy(&fs::read(dir.path("output"))?).into_owned();
+    match status.success() && output.contains("1 passed") {
+        true => Ok(Completion::Completed),
+        false => Err(output.into()),
+    }
 }

@@ -1,6 +1,8 @@
 //! Runs the files in `scenarios/`, and one generated scenario.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+
+use support::tools;
 
 use crate::chaos::plan;
 use crate::chaos::play::play;
@@ -12,12 +14,12 @@ const RNG_SEED: u64 = 1;
 
 /// One test per scenario file.
 pub fn cases() -> Vec<Case> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/netns/scenarios");
+    let directory = tools::repository("tests/netns/scenarios");
     let entries = std::fs::read_dir(&directory).expect("the scenarios are there");
     let files = entries.map(|entry| entry.expect("the directory is ours").path());
     let mut files: Vec<PathBuf> = files.collect();
     files.sort();
-    assert!(!files.is_empty(), "no scenario in {}", directory.display());
+    assert!(!files.is_empty(), "no scenario in {directory}");
     files.into_iter().map(of_file).collect()
 }
 

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::count;
+use support::netns::{Host, Lab, status};
 
-use crate::agent::count;
 use crate::chaos::outages::TOLERATED;
 use crate::cluster::{calm, cluster};
-use crate::host::{Host, status};
-use crate::lab::Lab;
 
 const AGENTS: usize = 20;
 /// Pauses of each length.

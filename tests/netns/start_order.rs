@@ -3,8 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
+use support::netns::{Lab, v4};
+
 use crate::cluster::all_alive;
-use crate::lab::{Lab, v4};
 
 const ORDERS: [[usize; 3]; 6] = [
     [1, 2, 3],

@@ -6,8 +6,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
-
-use crate::flags::Flags;
+use support::flags::Flags;
 
 const INSTANCES_PER_SERVICE: usize = 10;
 

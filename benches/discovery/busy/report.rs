@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use support::usage::Usage;
+
 use super::CHANGE_LIMIT;
 use super::plan::Plan;
-use crate::usage::Usage;
 
 /// What the whole cluster spent on one phase.
 pub struct Cost {

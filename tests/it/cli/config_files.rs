@@ -2,22 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::process::Output;
 
-use crate::agent::Agent;
-use crate::support::Dir;
 use rumord::daemon::settings::{self, Kind, Profile, check_file, default_file};
-
-/// Runs `rumord` with none of its variables set, except `variables`.
-fn rumord(args: &[&str], variables: &[(&str, &str)]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
-    for key in settings::keys() {
-        command.env_remove(key.variable());
-    }
-    let command = command.args(args).envs(variables.iter().copied());
-    command.output().expect("the binary was built and runs")
-}
+use support::tools::repository;
+use support::{Agent, Dir, binary};
 
 /// Asserts that `output` is a failure with `code`, and returns what was written to stderr.
 fn failure(output: &Output, code: i32) -> String {
@@ -35,9 +24,7 @@ fn bad_configuration(output: &Output) -> String {
 }
 
 fn shipped(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("config")
-        .join(name)
+    repository(&format!("config/{name}")).into()
 }
 
 fn shipped_files() -> Vec<PathBuf> {
@@ -53,31 +40,26 @@ fn shipped_files() -> Vec<PathBuf> {
 }
 
 /// A settings file that is removed at the end of its test.
-struct TestFile(PathBuf);
+struct TestFile {
+    path: String,
+    _dir: Dir,
+}
 
 impl TestFile {
     fn new(text: &str) -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("rumord-settings-{}-{number}.toml", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        fs::write(&path, text).expect("written");
-        TestFile(path)
+        let dir = Dir::new();
+        TestFile {
+            path: dir.write("rumord.toml", text),
+            _dir: dir,
+        }
     }
 
     fn path(&self) -> &str {
-        self.0.to_str().expect("the path is UTF-8")
+        &self.path
     }
 
     fn check(&self) -> Output {
-        rumord(&["config", "check", self.path()], &[])
-    }
-}
-
-impl Drop for TestFile {
-    fn drop(&mut self) {
-        // Best effort: a leftover file harms no other test.
-        let _ = fs::remove_file(&self.0);
+        binary::run(&["config", "check", self.path()], &[])
     }
 }
 
@@ -141,7 +123,7 @@ fn generated_settings_reference_is_current() {
 fn generated_default_file_is_current() {
     let text = default_file();
     assert_generated(&shipped("lan.toml"), &text);
-    let printed = rumord(&["config", "default"], &[]);
+    let printed = binary::run(&["config", "default"], &[]);
     assert!(printed.status.success());
     assert_eq!(String::from_utf8_lossy(&printed.stdout), text);
 }
@@ -152,7 +134,7 @@ fn every_shipped_file_is_ok() {
     assert!(files.len() >= 3, "{files:?}");
     for file in files {
         let path = file.to_str().expect("the path is UTF-8");
-        let output = rumord(&["config", "check", path], &[]);
+        let output = binary::run(&["config", "check", path], &[]);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(
             String::from_utf8_lossy(&output.stdout),
@@ -166,7 +148,7 @@ fn every_shipped_file_is_ok() {
 #[test]
 fn every_key_appears_in_lan_toml_and_in_the_help() {
     let text = fs::read_to_string(shipped("lan.toml")).expect("readable");
-    let help = rumord(&["agent", "--help"], &[]);
+    let help = binary::run(&["agent", "--help"], &[]);
     let help = String::from_utf8_lossy(&help.stdout);
     for key in settings::keys() {
         // The value of an on/off flag is optional.
@@ -253,7 +235,7 @@ fn an_invalid_file_exits_78_with_its_line() {
             message.starts_with(&expected),
             "{message}\nexpected {expected}"
         );
-        let agent = rumord(&["agent", "--config", file.path()], &[]);
+        let agent = binary::run(&["agent", "--config", file.path()], &[]);
         assert_eq!(
             bad_configuration(&agent),
             message,
@@ -268,7 +250,7 @@ fn a_missing_file_exits_78() {
         ["config", "check", "/nowhere.toml"],
         ["agent", "--config", "/nowhere.toml"],
     ] {
-        let message = bad_configuration(&rumord(&args, &[]));
+        let message = bad_configuration(&binary::run(&args, &[]));
         assert!(
             message.starts_with("rumord: /nowhere.toml: cannot be read"),
             "{message}"
@@ -286,7 +268,7 @@ fn an_invalid_variable_exits_78() {
         ("RUMORD_RELAYS", "17"),
     ];
     for (variable, text) in cases {
-        let message = bad_configuration(&rumord(&["agent"], &[(variable, text)]));
+        let message = bad_configuration(&binary::run(&["agent"], &[(variable, text)]));
         assert!(
             message.starts_with(&format!("rumord: {variable}: ")),
             "{message}"
@@ -306,7 +288,7 @@ fn an_invalid_flag_exits_2() {
         ["--no-such-flag", ""],
     ];
     for [flag, text] in cases {
-        let message = failure(&rumord(&["agent", flag, text], &[]), 2);
+        let message = failure(&binary::run(&["agent", flag, text], &[]), 2);
         assert!(message.contains(flag), "{message}");
     }
 }
@@ -317,15 +299,15 @@ fn flag_wins_over_variable_over_file_over_default() {
     let file = TestFile::new("relays = 17\n");
     let config = ["agent", "--config", file.path()];
     let variable = [("RUMORD_RELAYS", "18")];
-    let message = bad_configuration(&rumord(&config, &[]));
+    let message = bad_configuration(&binary::run(&config, &[]));
     assert!(
         message.contains(":1: relays = 17 "),
         "over the default: {message}"
     );
-    let message = bad_configuration(&rumord(&config, &variable));
+    let message = bad_configuration(&binary::run(&config, &variable));
     assert!(message.contains("RUMORD_RELAYS: relays = 18 "), "{message}");
     let with_flag = [&config[..], &["--relays", "19"]].concat();
-    let message = failure(&rumord(&with_flag, &variable), 2);
+    let message = failure(&binary::run(&with_flag, &variable), 2);
     assert!(message.contains("--relays: relays = 19 "), "{message}");
 }
 
@@ -336,8 +318,8 @@ fn the_variable_names_the_file_too_and_the_flag_wins() {
         TestFile::new("relays = 18\n"),
     );
     let variable = [("RUMORD_CONFIG", one.path())];
-    assert!(bad_configuration(&rumord(&["agent"], &variable)).contains("relays = 17"));
-    let flag = rumord(&["agent", "--config", other.path()], &variable);
+    assert!(bad_configuration(&binary::run(&["agent"], &variable)).contains("relays = 17"));
+    let flag = binary::run(&["agent", "--config", other.path()], &variable);
     assert!(bad_configuration(&flag).contains("relays = 18"));
 }
 
@@ -363,9 +345,9 @@ fn files_and_directories_are_merged_in_order() {
         ("10.toml.bak", "ignored".into()),
         (".#10.toml", "ignored".into()),
     ] {
-        fs::write(dir.data(name), text).expect("written");
+        fs::write(dir.path(name), text).expect("written");
     }
-    let settings = check_file(dir.data("")).expect("valid");
+    let settings = check_file(dir.path("")).expect("valid");
     assert_eq!(settings.protocol.relays, 5);
     assert_eq!(settings.join, ["a", "b", "c"]);
     assert_eq!(settings.targets.len(), 2);
@@ -373,18 +355,18 @@ fn files_and_directories_are_merged_in_order() {
     let last = TestFile::new("tags.x = 2\nlog_level = 'error'");
     let flags = [
         "--config",
-        &dir.data(""),
+        &dir.path(""),
         "--config",
         last.path(),
         "--join",
-        crate::agent::NOBODY,
+        support::NOBODY,
     ];
     let agent = Agent::start("n1", &flags);
     let tags = || agent.members(0).expect("listed")["members"][0]["tags"].clone();
     assert_eq!(tags(), serde_json::json!({"x": "2", "zone": "b"}));
-    fs::write(dir.data("30.toml"), "tags.zone = 'c'").expect("written");
+    fs::write(dir.path("30.toml"), "tags.zone = 'c'").expect("written");
     agent.signal(rustix::process::Signal::HUP);
-    crate::agent::poll("the new file", || (tags()["zone"] == "c").then_some(()));
+    support::poll("the new file", || (tags()["zone"] == "c").then_some(()));
 }
 
 #[test]
@@ -394,7 +376,7 @@ fn check_warns_of_missing_files_and_a_cancelled_profile() {
         "profile = 'wan'\n[[handler]]\nname = 'a'\ncommand = ['/nowhere/program']\n\
          [[handler]]\nname = 'b'\ncommand = ['sh']",
     );
-    let output = rumord(&["config", "check", first.path(), second.path()], &[]);
+    let output = binary::run(&["config", "check", first.path(), second.path()], &[]);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stderr}");
     assert_eq!(stderr.matches("rumord: warning: ").count(), 3, "{stderr}");

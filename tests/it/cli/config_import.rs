@@ -3,17 +3,15 @@
 use std::process::Output;
 
 use rumord::daemon::settings::{Profile, check_text};
-
-use crate::agent::PROGRAM;
-use crate::support::Dir;
-use crate::tools::{clean, run};
+use support::tools::{clean, run};
+use support::{Dir, binary};
 
 fn import(files: &[&str]) -> (Output, String) {
     let dir = Dir::new();
     for (number, text) in files.iter().enumerate() {
-        std::fs::write(dir.data(&format!("{number}.json")), text).expect("written");
+        std::fs::write(dir.path(&format!("{number}.json")), text).expect("written");
     }
-    let output = run(PROGRAM, &["config", "import", &dir.data("")], "");
+    let output = run(binary::path(), &["config", "import", &dir.path("")], "");
     let notes = String::from_utf8_lossy(&output.stderr).into_owned();
     (output, notes)
 }

@@ -4,23 +4,10 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
-
-use crate::agent::poll;
-use crate::support::Dir;
-
-/// A cluster that ends with the test.
-struct Cluster(Child);
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        // Its nodes end when their parent does.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use rustix::process::Signal;
+use support::{Dir, Process, binary, http, poll};
 
 /// Installs a fake `xdg-open` in `dir` that records its argument.
 fn write_opener(dir: &Path) {
@@ -33,18 +20,18 @@ fn write_opener(dir: &Path) {
 #[test]
 fn one_command_starts_a_cluster_and_opens_its_page() {
     let dir = Dir::new();
-    let folder = dir.data("path");
+    let folder = dir.path("path");
     let folder = Path::new(&folder);
     fs::create_dir_all(folder).expect("the folder is writable");
     write_opener(folder);
     let path = std::env::var("PATH").unwrap_or_default();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
+    let mut command = binary::command();
     command
         .args(["dev", "--nodes", "2", "--http", "127.0.0.1:0", "--open"])
         .env("PATH", format!("{}:{path}", folder.display()))
         .stdout(Stdio::piped());
-    let mut cluster = Cluster(command.spawn().expect("the program runs"));
-    let stdout = cluster.0.stdout.take().expect("it is piped");
+    let mut cluster = Process::spawn_logged("dev", &mut command);
+    let stdout = cluster.stdout.take().expect("it is piped");
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let page = lines.find_map(|line| line.strip_prefix("see it live: ").map(str::to_owned));
     let page = page.expect("it names the page");
@@ -52,14 +39,18 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
     let opened = folder.join("xdg-open.opened");
     let opened = poll("a browser", || fs::read_to_string(&opened).ok());
     assert_eq!(opened, page);
-    let mut answer = ureq::get(&page).call().expect("the page is there");
+    let mut answer = http::config()
+        .build()
+        .new_agent()
+        .get(&page)
+        .call()
+        .expect("the page is there");
     let html = answer.body_mut().read_to_string().expect("text");
     assert!(html.starts_with("<!doctype html>"), "{html}");
 
-    let pid = i32::try_from(cluster.0.id()).ok().and_then(Pid::from_raw);
-    kill_process(pid.expect("a process number"), Signal::INT).expect("it is ours and runs");
+    cluster.signal(Signal::INT);
     assert_eq!(lines.last().as_deref(), Some("all nodes have left"));
-    let status = poll("its end", || cluster.0.try_wait().expect("it is ours"));
+    let status = cluster.wait_for_end();
     assert!(status.success(), "{status}");
 }
 
@@ -67,9 +58,9 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
 #[test]
 fn voters_are_set_up_and_their_data_is_removed() {
     let dir = Dir::new();
-    let temporary = dir.data("tmp");
+    let temporary = dir.path("tmp");
     fs::create_dir_all(&temporary).expect("the folder is writable");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
+    let mut command = binary::command();
     command
         .args([
             "dev",
@@ -82,8 +73,8 @@ fn voters_are_set_up_and_their_data_is_removed() {
         ])
         .env("TMPDIR", &temporary)
         .stdout(Stdio::piped());
-    let mut cluster = Cluster(command.spawn().expect("the program runs"));
-    let stdout = cluster.0.stdout.take().expect("it is piped");
+    let mut cluster = Process::spawn_logged("dev", &mut command);
+    let stdout = cluster.stdout.take().expect("it is piped");
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let hint = lines
         .find(|line| line.contains("rumord lock"))
@@ -92,11 +83,11 @@ fn voters_are_set_up_and_their_data_is_removed() {
         .split(' ')
         .find(|word| word.starts_with("http"))
         .expect("an address");
-    let mut wrapper = crate::lock_support::Wrapper::start(url, &["demo"], "echo $RUMORD_LOCK_NAME");
+    let mut wrapper = support::locks::Wrapper::start(url, &["demo"], "echo $RUMORD_LOCK_NAME");
     assert_eq!(wrapper.line(), "demo");
     assert_eq!(wrapper.exit_code(), Some(0));
 
-    kill_process(Pid::from_child(&cluster.0), Signal::INT).expect("it is ours and runs");
-    poll("its end", || cluster.0.try_wait().expect("it is ours"));
+    cluster.signal(Signal::INT);
+    cluster.wait_for_end();
     assert_eq!(fs::read_dir(&temporary).expect("it remains").count(), 0);
 }

@@ -3,10 +3,7 @@
 
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::agent::{Agent, Starting, count, member, poll};
-use crate::support::{Dir, key_file, keygen};
-use crate::tools;
+use support::{Agent, Cluster, Dir, Starting, all_alive, key_file, keygen, member, poll, tools};
 
 /// What the doctor of an agent says, and its exit code.
 fn doctor(agent: &Agent) -> (Option<i32>, Value) {
@@ -50,20 +47,9 @@ fn await_well(agent: &Agent) -> Value {
     })
 }
 
-fn await_alive(agents: &[&Agent]) {
-    for agent in agents {
-        agent.wait_for("all alive", |table| {
-            count(table, "alive") == agents.len() as u64
-        });
-    }
-}
-
 #[test]
 fn where_all_is_well_every_line_says_so() {
-    let n1 = Agent::start("n1", &[]);
-    let join = ["--join", n1.gossip.as_str()];
-    let (n2, n3) = (Agent::start("n2", &join), Agent::start("n3", &join));
-    await_alive(&[&n1, &n2, &n3]);
+    let [n1, n2, n3] = Cluster::new(&[]).start();
     for agent in [&n1, &n2, &n3] {
         assert_eq!(await_well(agent)["ok"], true);
     }
@@ -129,11 +115,7 @@ fn an_advertised_port_that_nobody_reaches_is_named() {
 
 /// Two agents that bear with one that is silent for so long.
 fn two(pause_tolerance: &str) -> [Agent; 2] {
-    let tolerance = ["--pause-tolerance", pause_tolerance];
-    let n1 = Agent::start("n1", &tolerance);
-    let n2 = Agent::start("n2", &[&tolerance[..], &["--join", &n1.gossip]].concat());
-    await_alive(&[&n1, &n2]);
-    [n1, n2]
+    Cluster::new(&["--pause-tolerance", pause_tolerance]).start()
 }
 
 #[test]
@@ -166,7 +148,7 @@ fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     let n2 = Agent::start("n2", &join);
     let ahead = tools::with_fake_clock("FAKETIME=+5m");
     let mut n3 = Starting::spawn_by(&ahead, "n3", &join).ready();
-    await_alive(&[&n1, &n2, &n3]);
+    all_alive([&n1, &n2, &n3]);
     for agent in [&n1, &n2] {
         let said = await_found(agent, ["clock", "n3", "clock"]);
         assert!(said.contains(" s ahead of this node's"), "{said}");

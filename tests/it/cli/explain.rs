@@ -1,15 +1,14 @@
 //! `rumord explain` and the evidence behind it.
 
 use serde_json::Value;
-
-use crate::agent::{Agent, count, member, poll};
-use crate::support::events;
+use support::event_log::events;
+use support::{Agent, member, poll, three};
 
 fn explain(agent: &Agent, name: &str) -> Value {
     let answer = agent.get(&format!("/v1/members/{name}/explain"));
     let answer = answer.expect("it serves");
     assert_eq!(answer.status, 200, "{}", answer.body);
-    serde_json::from_str(&answer.body).expect("JSON")
+    answer.json()
 }
 
 fn items<'a>(of: &'a Value, field: &str) -> &'a [Value] {
@@ -66,14 +65,7 @@ fn assert_complete(evidence: &Value, died: &str) {
 /// with no record of the reporter, the failed transport, or the local node's health.
 #[test]
 fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
-    let profile = ["--profile", "local"];
-    let first = Agent::start("n1", &profile);
-    let join = [&profile[..], &["--join", first.gossip.as_str()]].concat();
-    let second = Agent::start("n2", &join);
-    let mut third = Agent::start("n3", &join);
-    for agent in [&first, &second, &third] {
-        agent.wait_for("three alive", |table| count(table, "alive") == 3);
-    }
+    let [first, second, mut third] = three("local");
     let alive = poll("n2 alive, and no case against it", || {
         let explained = explain(&first, "n2");
         (explained["status"] == "alive" && explained["case"].is_null()).then_some(explained)

@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 
-use crate::agent::{Agent, count, own_address, poll};
+use support::{Agent, binary, count, own_address, poll};
 
 fn rumord(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
+    let mut command = binary::command();
     command.args(arguments);
     command
 }

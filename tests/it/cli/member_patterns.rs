@@ -1,7 +1,7 @@
 //! Regular expressions in `rumord members`.
 
-use crate::agent::Agent;
-use crate::tools::clean;
+use support::Agent;
+use support::tools::clean;
 
 #[test]
 fn patterns_match_whole_values_and_plain_tags_stay_exact() {

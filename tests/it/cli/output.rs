@@ -4,18 +4,12 @@ use std::io::pipe;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-
-use crate::agent::Agent;
+use support::{Agent, binary};
 
 fn rumord(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
-    command.args(arguments).stdin(Stdio::null());
-    for variable in [
-        "NO_COLOR",
-        "CLICOLOR_FORCE",
-        "RUMORD_HTTP",
-        "RUMORD_TOKEN_FILE",
-    ] {
+    let mut command = binary::command();
+    command.args(arguments);
+    for variable in ["NO_COLOR", "CLICOLOR_FORCE"] {
         command.env_remove(variable);
     }
     command

@@ -1,13 +1,12 @@
 //! `rumord query` and its route, with an embedded node as the responder.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use rumord::node::Node;
 use serde_json::{Value, json};
+use support::{Agent, binary, count, own_address};
 use tokio::runtime::Runtime;
-
-use crate::agent::{Agent, PROGRAM, count, own_address};
 
 /// Starts the members `web` and `db`, each with a tag and a service of its name.
 fn join_nodes(runtime: &Runtime, agent: &Agent) -> [Node; 2] {
@@ -30,7 +29,7 @@ fn responses_are_printed_as_they_arrive_and_failures_are_named() {
     let (runtime, agent) = (Runtime::new().unwrap(), Agent::start("n1", &[]));
     let nodes = join_nodes(&runtime, &agent);
     let [mut web, mut db] = nodes.each_ref().map(|node| node.responder("load"));
-    let mut command = Command::new(PROGRAM)
+    let mut command = binary::command()
         .args([
             "query",
             "load",

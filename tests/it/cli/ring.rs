@@ -1,8 +1,7 @@
 //! `rumord ring` against real agents.
 
 use serde_json::Value;
-
-use crate::agent::{Agent, poll};
+use support::{Agent, poll};
 
 fn owners(agent: &Agent, key: &str) -> Vec<String> {
     let output = agent.command(&[

@@ -1,9 +1,7 @@
 //! `rumord rtt` and nearest-first ordering against real agents.
 
 use serde_json::Value;
-
-use crate::agent::poll;
-use crate::support::three;
+use support::{poll, three};
 
 #[test]
 fn round_trips_are_estimated_between_any_two_members() {

@@ -1,10 +1,8 @@
 //! `rumord top` in tmux, against real agents.
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::agent::{Agent, count};
-use crate::support::Dir;
-use crate::terminal::{self, Terminal};
+use support::terminal::{self, Terminal};
+use support::{Agent, Dir, binary, count};
 
 /// The lines of the screen about `member`.
 fn row(screen: &str, member: &str) -> String {
@@ -15,7 +13,7 @@ fn row(screen: &str, member: &str) -> String {
 
 /// Runs `top`, then prints the terminal modes that it left behind.
 fn script(http: &str, pid_file: &str) -> String {
-    let program = env!("CARGO_BIN_EXE_rumord");
+    let program = binary::path();
     let top = format!("echo $$ > {pid_file}; exec {program} top --http http://{http}");
     format!("sh -c '{top}'; echo \"ended with $?\"; stty -a; exec cat")
 }
@@ -28,7 +26,7 @@ fn is_restored(screen: &str) -> bool {
 #[test]
 fn top_shows_a_failure_and_restores_the_terminal() {
     let dir = Dir::new();
-    let pid_file = dir.data("pid");
+    let pid_file = dir.path("pid");
     let mut n1 = Agent::start("n1", &["--profile", "local"]);
     let join = ["--profile", "local", "--join", n1.gossip.as_str()];
     let (n2, mut n3) = (Agent::start("n2", &join), Agent::start("n3", &join));
@@ -89,7 +87,7 @@ fn top_shows_a_failure_and_restores_the_terminal() {
 #[test]
 fn a_signal_or_an_unreachable_agent_leaves_the_terminal_usable() {
     let dir = Dir::new();
-    let pid_file = dir.data("pid");
+    let pid_file = dir.path("pid");
     let n1 = Agent::start("n1", &[]);
     let http = n1.http.clone();
     let Some(terminal) = Terminal::open(&script(&http, &pid_file), (100, 30)) else {

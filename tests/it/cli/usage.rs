@@ -1,21 +1,9 @@
 //! Exit codes and messages of the program where no cluster is needed.
 
 use std::net::{TcpListener, UdpSocket};
-use std::process::{Command, Output};
+use std::process::Output;
 
-use crate::agent::NOBODY;
-
-/// Runs the program with none of the surrounding settings.
-fn rumord(arguments: &[&str], environment: &[(&str, &str)]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("RUMORD_") {
-            command.env_remove(name);
-        }
-    }
-    command.args(arguments).envs(environment.iter().copied());
-    command.output().expect("the program runs")
-}
+use support::{NOBODY, binary};
 
 /// Checks the exit code and that stderr is one line that holds `words`.
 fn assert_fails(output: &Output, code: i32, words: &[&str]) {
@@ -48,16 +36,16 @@ fn every_client_command_reports_an_unreachable_agent() {
         vec!["event", "deploy", "v1"],
         vec!["bench", "charge", "--seconds", "1"],
     ] {
-        let output = rumord(&[command, vec!["--http", &url]].concat(), &[]);
+        let output = binary::run(&[command, vec!["--http", &url]].concat(), &[]);
         assert_fails(&output, 69, &[NOBODY, "rumord agent", "--http"]);
-        let output = rumord(&["members"], &[("RUMORD_HTTP", &url)]);
+        let output = binary::run(&["members"], &[("RUMORD_HTTP", &url)]);
         assert_fails(&output, 69, &[NOBODY]);
     }
 }
 
 #[test]
 fn waiting_for_an_absent_agent_times_out() {
-    let output = rumord(
+    let output = binary::run(
         &[
             "wait",
             "--alive",
@@ -99,14 +87,14 @@ fn invalid_usage_exits_2_and_invalid_environment_78() {
         vec!["maintenance", "on"],
         vec!["maintenance", "on", "--for", "soon"],
     ] {
-        let output = rumord(&wrong, &[]);
+        let output = binary::run(&wrong, &[]);
         if wrong.is_empty() {
             assert_eq!(output.status.code(), Some(2), "no command prints the help");
         } else {
             assert_fails(&output, 2, &[]);
         }
     }
-    let output = rumord(&["members"], &[("RUMORD_HTTP", "ftp://127.0.0.1")]);
+    let output = binary::run(&["members"], &[("RUMORD_HTTP", "ftp://127.0.0.1")]);
     assert_fails(&output, 78, &["RUMORD_HTTP", "http://HOST:PORT"]);
 }
 
@@ -123,7 +111,7 @@ fn a_taken_http_port_is_named_with_the_remedy() {
         "--http",
         &address,
     ];
-    let output = rumord(&agent, &[]);
+    let output = binary::run(&agent, &[]);
     assert_fails(&output, 1, &[&address, "choose another with --http"]);
     assert!(output.stdout.is_empty(), "no ready line");
 }
@@ -133,13 +121,13 @@ fn a_taken_gossip_port_is_named_with_the_remedy() {
     let holder = UdpSocket::bind("127.0.0.1:0").expect("loopback");
     let address = holder.local_addr().expect("bound").to_string();
     let agent = ["agent", "--name", "n1", "--bind", &address, "--http", "off"];
-    let output = rumord(&agent, &[]);
+    let output = binary::run(&agent, &[]);
     assert_fails(&output, 1, &[&address, "choose another with --bind"]);
 }
 
 #[test]
 fn version_and_help_are_available() {
-    let version = rumord(&["--version"], &[]);
+    let version = binary::run(&["--version"], &[]);
     assert_eq!(
         String::from_utf8_lossy(&version.stdout),
         concat!("rumord ", env!("CARGO_PKG_VERSION"), "\n")
@@ -159,7 +147,7 @@ fn version_and_help_are_available() {
         vec!["maintenance", "on"],
         vec!["maintenance", "off"],
     ] {
-        let help = rumord(&[&command[..], &["--help"]].concat(), &[]);
+        let help = binary::run(&[&command[..], &["--help"]].concat(), &[]);
         assert_eq!(help.status.code(), Some(0), "{command:?}");
         assert!(
             String::from_utf8_lossy(&help.stdout).contains("Usage: rumord "),

@@ -1,21 +1,20 @@
 //! The events produced by restarts and rejoins, and `rumord watch`.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-
-use crate::agent::{Agent, BOUND, count, member, own_address};
-use crate::support::{Dir, await_kinds, events, head};
+use support::event_log::{await_kinds, events, head};
+use support::{Agent, BOUND, Dir, Process, binary, count, member, own_address};
 
 /// weaveworks/mesh#13, akkadotnet/akka.net#2419: a quick restart was an update, or two events.
 #[test]
 fn a_quick_restart_is_one_event_and_drops_the_old_tags() {
     let dir = Dir::new();
-    let data = dir.data("n2");
+    let data = dir.path("n2");
     let first = Agent::start("n1", &["--tag", "zone=a"]);
     let third = Agent::start("n3", &["--join", &first.gossip]);
     let with = |tag: &'static str, bind: &str| {
@@ -86,20 +85,16 @@ fn rejoining_after_a_leave_is_one_event() {
 
 /// `rumord watch`, and the lines that it prints.
 struct Watch {
-    child: Child,
+    _process: Process,
     lines: Receiver<String>,
 }
 
 impl Watch {
     fn start(http: &str, arguments: &[&str]) -> Self {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_rumord"))
-            .args(["watch", "--http", http])
-            .args(arguments)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("it starts");
-        let stdout = child.stdout.take().expect("it is piped");
+        let mut command = binary::command();
+        command.args(["watch", "--http", http]).args(arguments);
+        let mut process = Process::spawn_logged("watch", command.stdout(Stdio::piped()));
+        let stdout = process.stdout.take().expect("it is piped");
         let (sender, lines) = channel();
         thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
@@ -108,7 +103,10 @@ impl Watch {
                 }
             }
         });
-        Watch { child, lines }
+        Watch {
+            _process: process,
+            lines,
+        }
     }
 
     /// The next line that `wanted` accepts.
@@ -126,18 +124,10 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 #[test]
 fn watch_follows_over_a_restart_of_the_agent_and_shows_the_reset() {
     let dir = Dir::new();
-    let data = dir.data("n1");
+    let data = dir.path("n1");
     let mut first = Agent::start("n1", &["--data-dir", &data]);
     let (http, gossip) = (first.http.clone(), first.gossip.clone());
     let _second = Agent::start("n2", &["--join", &gossip]);

@@ -1,8 +1,7 @@
 //! Agents on hosts whose wall clock is wrong.
 
-use crate::agent::{Agent, Starting, poll};
-use crate::support::{Dir, all_alive, user_events};
-use crate::tools;
+use support::event_log::user_events;
+use support::{Agent, Dir, Starting, all_alive, poll, tools};
 
 fn start_with_clock(setting: &str, name: &str, flags: &[&str]) -> Agent {
     Starting::spawn_by(&tools::with_fake_clock(setting), name, flags).ready()
@@ -23,7 +22,7 @@ fn a_joiner_with_a_slow_clock_sees_the_cluster() {
     for clock in ["FAKETIME=-2d", "FAKETIME=@1970-01-02 00:00:00"] {
         let dir = Dir::new();
         let seed = Agent::start("seed", &["--service", "web=8080"]);
-        let (address, data) = (seed.gossip.clone(), dir.data("stored"));
+        let (address, data) = (seed.gossip.clone(), dir.path("stored"));
         let join = ["--join", &address];
         let with_data = ["--join", &address, "--data-dir", &data];
         // Two of the three joiners have run before, when their clocks were right.
@@ -62,10 +61,10 @@ fn the_remedy_for_a_fast_clock_works() {
     }
     let dir = Dir::new();
     let seed = Agent::start("seed", &[]);
-    let flags = ["--join", &seed.gossip, "--data-dir", &dir.data("data")];
+    let flags = ["--join", &seed.gossip, "--data-dir", &dir.path("data")];
     let remedy = wait_for_refusal(&start_with_clock("FAKETIME=+3d", "fast", &flags));
     assert!(remedy.contains("empty data directory"), "{remedy}");
-    std::fs::remove_dir_all(dir.data("data")).expect("the agent has stopped");
+    std::fs::remove_dir_all(dir.path("data")).expect("the agent has stopped");
     let corrected = Agent::start("fast", &flags);
     all_alive(&[seed, corrected]);
 }
@@ -76,7 +75,7 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
         return;
     }
     let dir = Dir::new();
-    let offset = dir.data("offset");
+    let offset = dir.path("offset");
     std::fs::write(&offset, "-3d\n").expect("writable");
     let setting = format!("FAKETIME_TIMESTAMP_FILE={offset}");
     let wrapper = [

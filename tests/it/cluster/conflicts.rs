@@ -3,12 +3,11 @@
 use std::fs;
 
 use serde_json::Value;
-
-use crate::agent::{Agent, count, member, poll};
+use support::{Agent, Dir, count, member, poll};
 
 fn own(agent: &Agent) -> Value {
     let answer = agent.get("/v1/self").expect("it serves");
-    serde_json::from_str(&answer.body).expect("JSON")
+    answer.json()
 }
 
 /// Waits until `agent` shows the conflict with the one at `other`.
@@ -30,20 +29,18 @@ fn assert_names_both(text: &str, one: &Agent, other: &Agent) {
 /// operator has stopped the copy.
 #[test]
 fn of_two_agents_with_one_data_directory_the_earlier_falls_silent() {
-    let directory = std::env::temp_dir().join(format!("rumord-it-copy-{}", std::process::id()));
-    let path = |name: &str| directory.join(name);
-    let text = |name: &str| path(name).to_str().expect("UTF-8").to_owned();
+    let dir = Dir::new();
     let other = Agent::start("n2", &[]);
     let join = ["--join", other.gossip.as_str()];
     let start = |data: &str| Agent::start("n1", &[&join[..], &["--data-dir", data]].concat());
-    let original = start(&text("a"));
+    let original = start(&dir.path("a"));
     other.wait_for("two alive", |table| count(table, "alive") == 2);
-    fs::create_dir_all(path("b")).expect("a directory");
-    for file in fs::read_dir(path("a")).expect("it is there") {
+    fs::create_dir_all(dir.path("b")).expect("a directory");
+    for file in fs::read_dir(dir.path("a")).expect("it is there") {
         let file = file.expect("readable");
-        fs::copy(file.path(), path("b").join(file.file_name())).expect("copied");
+        fs::copy(file.path(), dir.as_ref().join("b").join(file.file_name())).expect("copied");
     }
-    let mut copy = start(&text("b"));
+    let mut copy = start(&dir.path("b"));
     other.wait_for("the copy", |table| {
         member(table, "n1")["address"] == copy.gossip.as_str()
     });
@@ -63,8 +60,6 @@ fn of_two_agents_with_one_data_directory_the_earlier_falls_silent() {
     original.wait_for_status("/readyz", 200);
     let table = other.wait_for("two alive", |table| count(table, "alive") == 2);
     assert_eq!(member(&table, "n1")["address"], original.gossip.as_str());
-    drop(original);
-    fs::remove_dir_all(&directory).expect("removed");
 }
 
 /// grafana/agent#3919, grafana/ckit PR#17: a name conflict at the join hung the node.

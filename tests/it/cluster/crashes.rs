@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
-
-use crate::agent::{Agent, BOUND, count, poll};
-use crate::support::{Dir, user_events};
+use support::event_log::user_events;
+use support::http::Client;
+use support::{Agent, BOUND, Cluster, poll};
 
 /// Clients that send at a time.
 const CLIENTS: u64 = 4;
@@ -34,18 +34,9 @@ fn two_hundred_kills_lose_and_double_no_event() {
 /// One of three agents is killed so often, at moments drawn from `rng_seed`. Each time it is back,
 /// all that was answered has to be everywhere, once.
 fn kill_repeatedly(kills: u32, rng_seed: u64) {
-    let dir = Dir::new();
-    let data = ["n1", "n2", "n3"].map(|name| dir.data(name));
-    let line = ["--profile", "local", "--data-dir", &data[0]];
-    let mut victim = Agent::start("n1", &line);
-    let others = [("n2", &data[1]), ("n3", &data[2])].map(|(name, data)| {
-        let join = victim.gossip.as_str();
-        let line = ["--profile", "local", "--join", join, "--data-dir", data];
-        Agent::start(name, &line)
-    });
-    victim.wait_for("three alive", |table| count(table, "alive") == 3);
+    let cluster = Cluster::new(&["--profile", "local"]).persistent();
+    let [mut victim, others @ ..] = cluster.start::<3>();
     let (gossip, http) = (victim.gossip.clone(), victim.http.clone());
-    let again = [&line[..], &["--bind", &gossip, "--http", &http]].concat();
     let (over, answered) = (AtomicBool::new(false), Mutex::new(Vec::new()));
     let next = AtomicU64::new(0);
     thread::scope(|scope| {
@@ -57,7 +48,7 @@ fn kill_repeatedly(kills: u32, rng_seed: u64) {
             let life = Duration::from_millis(rng.random_range(0..LIFE_MS_MAX));
             thread::sleep(life);
             victim.kill();
-            victim = Agent::start("n1", &again);
+            victim = cluster.launch(0, &["--bind", &gossip, "--http", &http]);
             let answered = answered.lock().expect("unpoisoned").clone();
             for agent in [&victim, &others[0], &others[1]] {
                 check(agent, &answered, &over);
@@ -84,18 +75,12 @@ fn check(agent: &Agent, answered: &[String], over: &AtomicBool) -> usize {
 
 /// Sends events until it is over, each until it is answered.
 fn send(http: &str, over: &AtomicBool, next: &AtomicU64, answered: &Mutex<Vec<String>>) {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(Duration::from_secs(5)))
-        .http_status_as_error(false);
-    let client = ureq::Agent::new_with_config(config.build());
+    let client = Client::with_timeout(http, Duration::from_secs(5));
     while !over.load(Ordering::Relaxed) {
         let key = format!("event-{}", next.fetch_add(1, Ordering::Relaxed));
         let body = json!({ "name": "charge", "payload": key }).to_string();
         poll("an answer", || {
-            let request = client.post(format!("http://{http}/v1/events"));
-            let request = request.header("Idempotency-Key", &key);
-            let request = request.header("Content-Type", "application/json");
-            let status = request.send(&body).ok()?.status().as_u16();
+            let status = client.post_once("/v1/events", &body, &key)?.status;
             // One that ran out of patience comes again while its first request still runs.
             assert!(matches!(status, 200 | 201 | 409 | 429 | 503), "{status}");
             (status < 300).then_some(())

@@ -8,9 +8,8 @@ use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, Answer, poll};
-use crate::support::{Dir, head, key_file, keygen, unstartable, user_events};
+use support::event_log::{head, user_events};
+use support::{Agent, Answer, Dir, key_file, keygen, poll, unstartable};
 
 /// A data directory, with room beside it for a backup.
 struct Data {
@@ -21,7 +20,7 @@ struct Data {
 impl Data {
     fn new() -> Self {
         let dir = Dir::new();
-        let path = dir.data("data");
+        let path = dir.path("data");
         Data { dir, path }
     }
 
@@ -39,7 +38,7 @@ impl Data {
 
     /// Takes a backup with the statement from the manual.
     fn back_up(&self) -> String {
-        let backup = self.dir.data("backup.db");
+        let backup = self.dir.path("backup.db");
         self.connect()
             .execute("VACUUM INTO ?1", [&backup])
             .expect("back up");
@@ -73,8 +72,7 @@ fn payloads(agent: &Agent) -> Vec<Value> {
 }
 
 fn node_id(agent: &Agent) -> Value {
-    let body = agent.get("/v1/self").expect("a response").body;
-    serde_json::from_str::<Value>(&body).expect("JSON")["node_id"].clone()
+    agent.json("/v1/self")["node_id"].clone()
 }
 
 fn wait_for_readiness(agent: &Agent, text: &str) {
@@ -215,7 +213,7 @@ fn events_are_refused_while_the_data_directory_is_missing() {
     let data = Data::new();
     let mut agent = data.start();
     send(&agent, "before");
-    let removed = data.dir.data("removed");
+    let removed = data.dir.path("removed");
     fs::rename(&data.path, &removed).expect("move away");
     fs::remove_dir_all(removed).expect("delete");
     assert_eq!(post(&agent, "refused").status, 503);

@@ -5,18 +5,17 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
 use serde_json::Value;
-
-use crate::agent::{Agent, count, member, own_address, poll};
-use crate::support::{Dir, key_file, keygen, kinds, unstartable};
+use support::event_log::kinds;
+use support::{
+    Agent, Cluster, Dir, all_alive, count, key_file, keygen, member, own_address, poll, unstartable,
+};
 
 fn info(agent: &Agent) -> Value {
-    let body = agent.get("/v1/self").expect("it serves").body;
-    serde_json::from_str(&body).expect("JSON")
+    agent.json("/v1/self")
 }
 
 fn keys(agent: &Agent) -> Value {
-    let body = agent.get("/v1/keys").expect("it serves").body;
-    serde_json::from_str(&body).expect("JSON")
+    agent.json("/v1/keys")
 }
 
 /// The stranger at `address`, once `agent` names one.
@@ -37,13 +36,6 @@ fn no_strangers(agent: &Agent) {
         let strangers = info["sealing"]["strangers"].as_array().expect("a list");
         strangers.is_empty().then_some(())
     });
-}
-
-fn wait_alive(agents: &[&Agent]) {
-    let all = agents.len() as u64;
-    for agent in agents {
-        agent.wait_for("all alive", |table| count(table, "alive") == all);
-    }
 }
 
 fn done(output: &Output) -> String {
@@ -73,7 +65,7 @@ fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
     let dir = Dir::new();
     let right = key_file(&dir, "right", &[&keygen()]);
     let wrong = key_file(&dir, "wrong", &[&keygen()]);
-    let data = dir.data("n2");
+    let data = dir.path("n2");
     let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &right]);
     let start = |key: &str, bind: &str| {
         let flags = [
@@ -106,7 +98,7 @@ fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
     n2.kill();
 
     let mut n2 = start(&right, &address);
-    wait_alive(&[&n1, &n2]);
+    all_alive([&n1, &n2]);
     no_strangers(&n1);
     assert_eq!(primary(&n1), primary(&n2));
     n2.kill();
@@ -144,17 +136,8 @@ fn the_keys_of_a_running_cluster_are_rotated() {
     let dir = Dir::new();
     let (old, new) = (keygen(), keygen());
     let file = key_file(&dir, "keys", &[&old]);
-    let mut agents: Vec<Agent> = Vec::new();
-    for name in ["n1", "n2", "n3"] {
-        let data = dir.data(name);
-        let mut flags = vec!["--key-file", &file, "--data-dir", &data];
-        let join = agents.first().map(|first| first.gossip.clone());
-        if let Some(join) = &join {
-            flags.extend(["--join", join]);
-        }
-        agents.push(Agent::start(name, &flags));
-    }
-    wait_alive(&agents.iter().collect::<Vec<_>>());
+    let cluster = Cluster::within(dir.clone(), &["--key-file", &file]);
+    let mut agents = cluster.persistent().start_many(3);
     let old_id = primary(&agents[0]);
     assert_eq!(info(&agents[0])["sealing"]["source"], "key-file");
 
@@ -193,7 +176,7 @@ fn the_keys_of_a_running_cluster_are_rotated() {
     }
 
     // The key file now contradicts the ring, which is said; without it the ring counts.
-    let (data, join) = (dir.data("n3"), agents[0].gossip.clone());
+    let (data, join) = (dir.path("n3"), agents[0].gossip.clone());
     let mut n3 = agents.pop().expect("three");
     n3.kill();
     let flags = ["--data-dir", &data, "--join", &join];
@@ -203,7 +186,7 @@ fn the_keys_of_a_running_cluster_are_rotated() {
         "{error}"
     );
     let n3 = Agent::start("n3", &flags);
-    wait_alive(&[&agents[0], &agents[1], &n3]);
+    all_alive([&agents[0], &agents[1], &n3]);
 }
 
 /// hashicorp/serf#194, hashicorp/memberlist#11: a member that was down during a rotation could not
@@ -214,13 +197,13 @@ fn a_member_that_was_away_gets_the_new_key() {
     let (first, second, third) = (keygen(), keygen(), keygen());
     let file = key_file(&dir, "keys", &[&first]);
     let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &file]);
-    let data = dir.data("n2");
+    let data = dir.path("n2");
     let join = n1.gossip.clone();
     let flags = ["--profile", "local", "--join", &join, "--data-dir", &data];
     let with_file = [&flags[..], &["--key-file", &file]].concat();
     let mut n2 = Agent::start("n2", &with_file);
     let address = n2.gossip.clone();
-    wait_alive(&[&n1, &n2]);
+    all_alive([&n1, &n2]);
     n2.kill();
     n1.wait_for("n2 is dead", |table| {
         member(table, "n2")["status"] == "dead"
@@ -230,7 +213,7 @@ fn a_member_that_was_away_gets_the_new_key() {
 
     let at = [&with_file[..], &["--bind", &address]].concat();
     let mut n2 = Agent::start("n2", &at);
-    wait_alive(&[&n1, &n2]);
+    all_alive([&n1, &n2]);
     poll("n2 has the ring", || {
         (primary(&n2) == primary(&n1)).then_some(())
     });
@@ -271,21 +254,21 @@ fn sealing_is_switched_on_in_three_steps() {
         let flags = ["--data-dir", data, "--bind", bind, "--join", join];
         Agent::start(name, &[&flags[..], more].concat())
     };
-    let (data1, data2) = (dir.data("n1"), dir.data("n2"));
+    let (data1, data2) = (dir.path("n1"), dir.path("n2"));
     let n1 = Agent::start("n1", &["--data-dir", &data1]);
     let address1 = n1.gossip.clone();
     let n2 = start("n2", &data2, &own_address().to_string(), &address1, &[]);
     let address2 = n2.gossip.clone();
-    wait_alive(&[&n1, &n2]);
+    all_alive([&n1, &n2]);
     let (mut n1, mut n2) = (n1, n2);
     for mode in ["accept", "send", "require"] {
         let more = ["--key-file", &file, "--sealing", mode];
         n1.kill();
         n1 = start("n1", &data1, &address1, &address2, &more);
-        wait_alive(&[&n1, &n2]);
+        all_alive([&n1, &n2]);
         n2.kill();
         n2 = start("n2", &data2, &address2, &address1, &more);
-        wait_alive(&[&n1, &n2]);
+        all_alive([&n1, &n2]);
         assert_eq!(info(&n1)["sealing"]["mode"], mode);
         let plain = n1.metric("rumord_plain_accepted_total", &[]);
         // The last step comes when nobody sends plain messages any more.
@@ -305,7 +288,7 @@ fn unusable_key_files_stop_the_start() {
     let exposed = key_file(&dir, "exposed", &[&keygen()]);
     fs::set_permissions(&exposed, fs::Permissions::from_mode(0o644)).expect("set");
     let empty = key_file(&dir, "empty", &[]);
-    let absent = dir.data("absent");
+    let absent = dir.path("absent");
     for (file, part) in [
         (&exposed, "chmod 600"),
         (&empty, "0 keys"),

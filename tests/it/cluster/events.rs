@@ -5,14 +5,13 @@ mod retention;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, BOUND, count, own_address, poll};
-use crate::support::{Dir, head, user_events};
+use support::event_log::{head, user_events};
+use support::{Agent, BOUND, Dir, binary, count, own_address, poll, three};
 
 /// The payloads, in log order.
 fn payloads(agent: &Agent) -> Vec<String> {
@@ -26,21 +25,7 @@ fn publish(agent: &Agent, payload: &str) -> Value {
     let body = json!({ "name": "deploy", "payload": payload }).to_string();
     let answer = agent.post("/v1/events", &body).expect("it serves");
     assert_eq!(answer.status, 201, "{}", answer.body);
-    serde_json::from_str(&answer.body).expect("JSON")
-}
-
-/// Agents that have joined the first one.
-fn cluster(number: usize) -> Vec<Agent> {
-    let mut agents = vec![Agent::start("n1", &["--profile", "local"])];
-    for n in 2..=number {
-        let join = agents[0].gossip.clone();
-        let arguments = ["--profile", "local", "--join", &join];
-        agents.push(Agent::start(&format!("n{n}"), &arguments));
-    }
-    for agent in &agents {
-        agent.wait_for("all alive", |table| count(table, "alive") == number as u64);
-    }
-    agents
+    answer.json()
 }
 
 /// Two runs that start in the same second share a generation, so their events would be taken for
@@ -58,10 +43,7 @@ fn an_agent_without_a_data_directory_waits_out_its_first_second() {
 
 #[test]
 fn every_node_logs_and_acknowledges_an_event() {
-    let agents = cluster(3);
-    let [first, second, third] = &agents[..] else {
-        unreachable!("there are three")
-    };
+    let [first, second, third] = &three("local");
     for n in 0..10 {
         publish(first, &n.to_string());
     }
@@ -96,7 +78,7 @@ fn every_node_logs_and_acknowledges_an_event() {
 #[test]
 fn a_restarted_receiver_catches_up_without_duplicates() {
     let dir = Dir::new();
-    let data = dir.data("n2");
+    let data = dir.path("n2");
     let first = Agent::start("n1", &["--profile", "local"]);
     let start = |bind: &str| {
         let gossip = first.gossip.as_str();
@@ -266,7 +248,7 @@ fn the_command_sends_shows_and_repeats() {
 
 /// `rumord event bin -`, with these bytes at its stdin.
 fn piped(agent: &Agent, payload: &[u8]) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_rumord"))
+    let mut child = binary::command()
         .args(["event", "bin", "-", "--http", &agent.http])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -283,7 +265,7 @@ fn piped(agent: &Agent, payload: &[u8]) -> Output {
 #[test]
 fn accepted_events_survive_a_crash_of_the_sender() {
     let dir = Dir::new();
-    let data = dir.data("n1");
+    let data = dir.path("n1");
     let mut first = Agent::start("n1", &["--profile", "local", "--data-dir", &data]);
     let bind = first.gossip.clone();
     for n in 0..5 {

@@ -4,23 +4,16 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use rustix::process::Signal;
-
-use crate::agent::{Agent, member, poll};
-use crate::support::{Dir, all_alive, await_kinds, events, head, key_file, keygen};
-use crate::watches::{accepted_watches, await_watches, explain, knows_exit};
+use support::event_log::{await_kinds, events, head};
+use support::watches::{accepted_watches, await_watches, explain, knows_exit};
+use support::{Agent, Cluster, Dir, key_file, keygen, member, poll};
 
 /// No member is declared dead within a test.
 const PATIENT: [&str; 2] = ["--pause-tolerance", "5m"];
 
-/// The agent `n0`, and its `peers`.
+/// The agent `n1`, and its `peers`.
 fn cluster(peers: usize, flags: &[&str]) -> (Agent, Vec<Agent>) {
-    let mut agents = vec![Agent::start("n0", flags)];
-    for number in 1..=peers {
-        let flags = [flags, &["--join", &agents[0].gossip]].concat();
-        let agent = Agent::start(&format!("n{number}"), &flags);
-        agents.push(agent);
-    }
-    all_alive(&agents);
+    let mut agents = Cluster::new(flags).start_many(1 + peers);
     (agents.remove(0), agents)
 }
 
@@ -36,7 +29,7 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
         victim.kill();
         for agent in &others {
             let explained = poll("the exit", || {
-                Some(explain(agent, "n0"))
+                Some(explain(agent, "n1"))
                     .filter(|it| it["rule"] == "exited" && it["decision"].is_object())
             });
             assert_eq!(explained["status"], "suspect");
@@ -48,9 +41,9 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
             assert!(summary.contains("Its process exited"), "{summary}");
         }
         let again = ["--bind", &victim.gossip, "--join", &others[0].gossip];
-        let restarted = Agent::start("n0", &[&flags[..], &again].concat());
+        let restarted = Agent::start("n1", &[&flags[..], &again].concat());
         for (agent, after) in others.iter().zip(logged) {
-            await_kinds(agent, after, "n0", &["member-restarted"]);
+            await_kinds(agent, after, "n1", &["member-restarted"]);
         }
         await_watches(&restarted, peers.min(2));
     }
@@ -64,9 +57,9 @@ fn a_surviving_child_process_does_not_hide_an_exit() {
     for encryption in [&[][..], &["--key-file", &keys]] {
         // The handler runs until its directory is removed.
         let handler_dir = Dir::new();
-        let running = handler_dir.data("running");
+        let running = handler_dir.path("running");
         let handler = format!(
-            "user=[ $SERF_SELF_NAME = n0 ] || exit 0; touch '{running}'; \
+            "user=[ $SERF_SELF_NAME = n1 ] || exit 0; touch '{running}'; \
              while [ -e '{running}' ]; do sleep 0.1; done"
         );
         let flags = [&PATIENT[..], encryption, &["--event-handler", &handler]].concat();
@@ -76,7 +69,7 @@ fn a_surviving_child_process_does_not_hide_an_exit() {
         poll("the handler", || std::fs::metadata(&running).ok());
         victim.kill();
         for agent in &others {
-            poll("the exit", || knows_exit(agent, "n0").then_some(()));
+            poll("the exit", || knows_exit(agent, "n1").then_some(()));
         }
     }
 }
@@ -94,9 +87,9 @@ fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
         assert!((0..10_000).any(is_full));
         for agent in &others {
             agent.wait_for("a suspicion", |table| {
-                member(table, "n0")["status"] == "suspect"
+                member(table, "n1")["status"] == "suspect"
             });
-            assert!(!knows_exit(agent, "n0"));
+            assert!(!knows_exit(agent, "n1"));
         }
     }
 }
@@ -108,7 +101,7 @@ fn a_leave_is_not_an_exit() {
     leaver.signal(Signal::TERM);
     leaver.wait_for_end();
     for agent in &others {
-        await_kinds(agent, 0, "n0", &["member-up", "member-left"]);
+        await_kinds(agent, 0, "n1", &["member-up", "member-left"]);
         assert!(
             events(agent, 0)
                 .iter()

@@ -1,19 +1,14 @@
 //! What an operator sees who removes a member for good.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::agent::{Agent, count, member};
-use crate::support::three;
+use support::{Agent, Dir, count, member, three};
 
 /// Runs `rumord forget` against `agent`.
 fn forget(agent: &Agent, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
-    command.arg("forget").args(arguments);
-    command.args(["--http", &agent.http]);
-    command.output().expect("the program runs")
+    agent.command(&[&["forget"], arguments].concat())
 }
 
 /// What it prints when it succeeds.
@@ -114,11 +109,11 @@ fn a_running_member_is_asked_stays_and_the_repeat_says_so() {
 /// on as if it were a member.
 #[test]
 fn who_was_removed_while_it_stood_still_says_so_and_comes_back_by_joining() {
-    let dir = std::env::temp_dir().join(format!("rumord-forgotten-{}", std::process::id()));
-    let data = dir.to_str().expect("UTF-8");
+    let dir = Dir::new();
+    let data = dir.path("n3");
     let first = Agent::start("n1", &[]);
     let second = Agent::start("n2", &["--join", &first.gossip]);
-    let arguments = ["--join", &first.gossip, "--data-dir", data];
+    let arguments = ["--join", &first.gossip, "--data-dir", &data];
     let mut third = Agent::start("n3", &arguments);
     let before = third.wait_for("three alive", |table| count(table, "alive") == 3);
     let life = |table: &Value| member(table, "n3")["generation"].as_u64();
@@ -152,8 +147,6 @@ fn who_was_removed_while_it_stood_still_says_so_and_comes_back_by_joining() {
     third.wait_for("a later life", |table| {
         count(table, "alive") == 3 && life(table) > returned
     });
-    drop(third);
-    std::fs::remove_dir_all(&dir).expect("it was made");
 }
 
 #[test]

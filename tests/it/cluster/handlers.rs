@@ -13,9 +13,7 @@ use base64::prelude::BASE64_STANDARD;
 use ring::hmac;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, BOUND, poll};
-use crate::support::{Dir, key_file, keygen};
+use support::{Agent, BOUND, Dir, key_file, keygen, poll};
 
 /// A request received by [`server`].
 struct Post {
@@ -80,7 +78,7 @@ fn webhook(name: &str, url: &str, kind: &str) -> String {
 }
 
 fn configured(dir: &Dir, text: &str) -> String {
-    let path = dir.data("rumord.toml");
+    let path = dir.path("rumord.toml");
     std::fs::write(&path, text).expect("a fresh directory");
     path
 }
@@ -213,7 +211,7 @@ fn calls_are_listed_page_by_page_and_can_be_discarded() {
 fn stuck_handlers_block_neither_other_targets_nor_the_agent() {
     // Both stuck handlers write to stderr, so SIGPIPE ends them when the agent is killed.
     let dir = Dir::new();
-    let output = dir.data("output");
+    let output = dir.path("output");
     let config = configured(
         &dir,
         &format!(
@@ -247,8 +245,8 @@ fn stuck_handlers_block_neither_other_targets_nor_the_agent() {
 #[test]
 fn delivery_survives_a_crash() {
     let dir = Dir::new();
-    let (data, output) = (dir.data("n1"), dir.data("output"));
-    let gate = dir.data("gate");
+    let (data, output) = (dir.path("n1"), dir.path("output"));
+    let gate = dir.path("gate");
     let script = format!("test -e {gate} && echo $RUMORD_EVENT_PAYLOAD >> {output}");
     let config = configured(
         &dir,
@@ -284,7 +282,7 @@ fn keys_differ_between_targets_and_agents_that_use_the_same_event_id() {
     let generation = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs() + 3600;
     for name in ["n1", "n2"] {
         // Clones of one data directory continue with the same event ids.
-        let data = dir.data(name);
+        let data = dir.path(name);
         Agent::start(name, &["--data-dir", &data]).kill();
         rusqlite::Connection::open(format!("{data}/rumord.db"))
             .and_then(|db| {
@@ -308,7 +306,7 @@ fn keys_differ_between_targets_and_agents_that_use_the_same_event_id() {
 #[test]
 fn key_and_body_survive_a_restart_under_another_name() {
     let dir = Dir::new();
-    let data = dir.data("data");
+    let data = dir.path("data");
     let [before, after] = ["n1", "renamed"].map(|name| {
         let (url, posts) = server(&["503 Busy"]);
         let config = configured(&dir, &webhook("hook", &url, "user"));
@@ -394,7 +392,7 @@ fn requests_are_signed_and_secrets_can_be_rotated() {
     let (hook, old, new) = (webhook("hook", &url, "user"), keygen(), keygen());
     let config = configured(
         &dir,
-        &format!("{hook}secret_file = '{}'", dir.data("secret")),
+        &format!("{hook}secret_file = '{}'", dir.path("secret")),
     );
     let agent = Agent::start("n1", &["--config", &config]);
     send(&agent, "deploy", "v1");
@@ -418,7 +416,7 @@ fn requests_are_signed_and_secrets_can_be_rotated() {
 #[test]
 fn shell_handler_reads_a_line_and_leaves_a_background_job() {
     let dir = Dir::new();
-    let (gate, output) = (dir.data("gate"), dir.data("output"));
+    let (gate, output) = (dir.path("gate"), dir.path("output"));
     let script = format!(
         r#"while read -r line; do (
             for i in $(seq 600); do test -e {gate} && break; sleep 0.1; done

@@ -4,10 +4,10 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use crate::agent::{Agent, count, member, poll};
-use crate::captured::Captured;
-use crate::flood::{AgentSnapshot, Flood, Payload, p99, poll_during};
-use crate::support::three;
+use support::flood::{AgentSnapshot, Flood, p99, poll_during};
+use support::{Agent, count, member, poll, three};
+
+use crate::payload;
 
 /// Less than the agent grants a request that is under way, so that an agent that waits for
 /// nothing is told from one that closes.
@@ -64,35 +64,31 @@ fn a_name_written_another_way_after_a_restart_is_shown_that_way_by_all() {
 fn a_flood_changes_nothing_and_kills_nobody() {
     let agents = three("lan");
     let to = agents[0].gossip.parse().expect("it says where it is");
-    let flood = |what, hosts| Flood {
+    let flood = |payload, hosts| Flood {
         to,
-        what,
+        payload,
         packets: 50_000,
         per_second: 25_000,
         hosts,
-        seed: 1,
     };
-    let before = AgentSnapshot::by(&agents[0]);
-    let captured = Captured::from(&agents[0], None);
-    let mut mutated = flood(Payload::Mutated(captured), 250);
-    let mut garbage = flood(Payload::Garbage, 1);
+    let before = AgentSnapshot::of(&agents[0]);
+
+    let mut mutated = flood(payload::mutations(&agents[0], None, 1), 250);
+    let mut garbage = flood(payload::garbage(1), 1);
     // What a starved agent does not read in time is lost on the way.
     let ((), lengths) = poll_during(&agents[0], || {
         poll("enough has arrived", || {
             mutated.run();
             garbage.run();
-            (AgentSnapshot::by(&agents[0]).dropped() > before.dropped() + 10_000).then_some(())
+            (AgentSnapshot::of(&agents[0]).dropped() > before.dropped() + 10_000).then_some(())
         });
     });
-    let after = AgentSnapshot::by(&agents[0]);
+    let after = AgentSnapshot::of(&agents[0]);
     assert_eq!(after.members, before.members);
     for agent in &agents {
-        assert_eq!(AgentSnapshot::by(agent).accused[1], 0, "nobody is dead");
+        assert_eq!(AgentSnapshot::of(agent).verdicts[1], 0, "nobody is dead");
     }
-    let of = |shown: &AgentSnapshot, word: &str| {
-        let found = shown.rejected.iter().find(|(reason, _)| *reason == word);
-        found.map_or(0, |(_, count)| *count)
-    };
+
     for reason in [
         "not-ours",
         "malformed",
@@ -101,7 +97,7 @@ fn a_flood_changes_nothing_and_kills_nobody() {
         "unknown-type",
         "limit",
     ] {
-        assert!(of(&after, reason) > of(&before, reason), "{reason}");
+        assert!(after.rejected[reason] > before.rejected[reason], "{reason}");
     }
     let growth = after.resident_kib.saturating_sub(before.resident_kib);
     assert!(growth < 8192, "{growth} KiB more");

@@ -1,10 +1,9 @@
 //! Joins that an operator asks for: every address is answered, in parallel and in bounded time.
 
 use std::net::TcpListener;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::agent::{Agent, NOBODY, count};
+use support::{Agent, NOBODY, binary, count};
 
 /// An address that does not answer is given up after ten seconds; three in a row would take longer
 /// than this.
@@ -12,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(25);
 
 /// `rumord join`: exit code, and the outcome printed for each address.
 fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)>) {
-    let output = Command::new(env!("CARGO_BIN_EXE_rumord"))
+    let output = binary::command()
         .arg("join")
         .args(addresses)
         .env("RUMORD_HTTP", format!("http://{}", agent.http))

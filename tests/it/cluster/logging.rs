@@ -3,9 +3,7 @@
 use std::fs;
 
 use rustix::process::Signal;
-
-use crate::agent::{Agent, Starting, count, poll};
-use crate::support::Dir;
+use support::{Agent, Dir, Starting, count, poll};
 
 fn start_logging_to(log: &str, arguments: &[&str]) -> Agent {
     let wrapper = ["sh", "-c", "exec \"$@\" 2>\"$0\"", log];
@@ -16,7 +14,7 @@ fn start_logging_to(log: &str, arguments: &[&str]) -> Agent {
 #[test]
 fn user_text_is_escaped() {
     let dir = Dir::new();
-    let log = dir.data("log");
+    let log = dir.path("log");
     let agent = start_logging_to(&log, &[]);
     let output = agent.command(&[
         "maintenance",
@@ -41,7 +39,7 @@ fn user_text_is_escaped() {
 fn forced_shutdown_logs_no_errors() {
     for _ in 0..5 {
         let dir = Dir::new();
-        let log = dir.data("log");
+        let log = dir.path("log");
         let silent = Agent::start("n1", &[]);
         let mut agent = start_logging_to(
             &log,

@@ -2,10 +2,9 @@
 
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::agent::{Agent, count, member, poll};
-use crate::flood::AgentSnapshot;
-use crate::support::{all_alive, await_kinds, head, kinds, three};
+use support::event_log::{await_kinds, head, kinds};
+use support::flood::AgentSnapshot;
+use support::{Agent, Cluster, all_alive, count, member, poll, three};
 
 fn status(table: &Value, name: &str) -> String {
     member(table, name)["status"]
@@ -127,7 +126,7 @@ fn a_leave_over_http_says_how_many_know_and_ends_the_agent() {
     let [first, _second, mut third] = three("lan");
     let answer = third.post("/v1/leave", "").expect("it serves");
     assert_eq!(answer.status, 202, "{}", answer.body);
-    let report: Value = serde_json::from_str(&answer.body).expect("JSON");
+    let report: Value = answer.json();
     assert_eq!(
         (report["acknowledged"].as_u64(), report["expected"].as_u64()),
         (Some(2), Some(2))
@@ -250,7 +249,7 @@ fn a_second_agent_of_one_name_is_refused_and_the_first_untouched() {
 fn garbage_is_counted_and_changes_nothing() {
     let agents = three("lan");
     let first = &agents[0];
-    let before = AgentSnapshot::by(first).members;
+    let before = AgentSnapshot::of(first).members;
     let frame = [b"rM\x01\x00".as_slice(), &[0; 4], &[1]].concat();
     for length in 0..64 {
         first.send_datagram(&vec![0xa5; length]);
@@ -259,19 +258,17 @@ fn garbage_is_counted_and_changes_nothing() {
     poll("all of it counted", || {
         (first.metric("rumord_rejected_total", &[]) >= 128.0).then_some(())
     });
-    assert_eq!(AgentSnapshot::by(first).members, before);
+    assert_eq!(AgentSnapshot::of(first).members, before);
     all_alive(&agents);
 }
 
 #[test]
 fn a_data_directory_keeps_the_identity_and_serves_one_agent() {
-    let dir = std::env::temp_dir().join(format!("rumord-it-{}", std::process::id()));
-    let text = dir.to_str().expect("a plain path").to_owned();
+    let cluster = Cluster::new(&[]).persistent();
     let mut seen = Vec::new();
     for _ in 0..3 {
-        let mut agent = Agent::start("n1", &["--data-dir", &text]);
-        let own = agent.get("/v1/self").expect("it serves").body;
-        let own: Value = serde_json::from_str(&own).expect("JSON");
+        let mut agent = cluster.launch(0, &[]);
+        let own = agent.json("/v1/self");
         seen.push((own["node_id"].clone(), own["generation"].as_u64()));
         agent.kill();
     }
@@ -283,5 +280,4 @@ fn a_data_directory_keeps_the_identity_and_serves_one_agent() {
         seen.windows(2).all(|pair| pair[0].1 < pair[1].1),
         "{seen:?}"
     );
-    std::fs::remove_dir_all(&dir).expect("it was made here");
 }

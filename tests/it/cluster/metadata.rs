@@ -1,32 +1,21 @@
 //! What an operator says of a node while it runs, and how the others see it.
 
-use std::process::{Command, Output};
 use std::thread;
 
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, count, member, poll};
+use support::{Agent, all_alive, count, member, poll};
 
 /// Two agents that see each other.
 fn two() -> [Agent; 2] {
     let first = Agent::start("n1", &["--tag", "zone=a"]);
     let second = Agent::start("n2", &["--join", &first.gossip]);
-    for agent in [&first, &second] {
-        agent.wait_for("two alive", |table| count(table, "alive") == 2);
-    }
+    all_alive([&first, &second]);
     [first, second]
-}
-
-/// Runs a client command against `agent`.
-fn rumord(agent: &Agent, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
-    command.args(arguments).args(["--http", &agent.http]);
-    command.output().expect("the program runs")
 }
 
 /// What a client command that must succeed prints.
 fn done(agent: &Agent, arguments: &[&str]) -> String {
-    let output = rumord(agent, arguments);
+    let output = agent.command(arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {stderr}");
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -78,7 +67,7 @@ fn tags_and_services_change_on_all_nodes_and_filters_follow() {
     second.wait_for("no service", |table| {
         member(table, "n1")["services"] == json!([])
     });
-    let absent = rumord(&first, &["service", "remove", "web"]);
+    let absent = first.command(&["service", "remove", "web"]);
     assert_eq!(absent.status.code(), Some(1));
     let stderr = String::from_utf8_lossy(&absent.stderr);
     assert!(stderr.contains("no service web"), "{stderr}");
@@ -122,7 +111,7 @@ fn a_maintenance_shows_on_all_nodes_until_it_is_ended() {
     second.wait_for("its end", |table| {
         member(table, "n1")["maintenance"].is_null()
     });
-    let long = rumord(&first, &["maintenance", "on", "--for", "2days"]);
+    let long = first.command(&["maintenance", "on", "--for", "2days"]);
     assert_eq!(long.status.code(), Some(1));
     let stderr = String::from_utf8_lossy(&long.stderr);
     assert!(stderr.contains("at most 24 h"), "{stderr}");
@@ -179,7 +168,7 @@ fn as_many_tags_as_there_may_be_are_shown_by_all() {
                 && member(table, "n3")["tags"]["zone"] == "a"
         });
     }
-    let more = rumord(&others[0], &["tags", "set", "one=more"]);
+    let more = others[0].command(&["tags", "set", "one=more"]);
     assert_eq!(more.status.code(), Some(1));
     let stderr = String::from_utf8_lossy(&more.stderr);
     assert!(stderr.contains("at most 65536 fit"), "{stderr}");

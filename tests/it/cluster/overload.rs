@@ -4,9 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-
-use crate::agent::{Agent, poll};
-use crate::support::all_alive;
+use support::{Agent, Cluster, all_alive, poll};
 
 /// Measures the messages sent per agent and second.
 fn message_rate(agents: &[Agent]) -> f64 {
@@ -19,14 +17,7 @@ fn message_rate(agents: &[Agent]) -> f64 {
 
 #[test]
 fn traffic_returns_to_idle_after_cpu_starvation() {
-    let mut agents = vec![Agent::start("n1", &[])];
-    for n in 2..=6 {
-        agents.push(Agent::start(
-            &format!("n{n}"),
-            &["--join", &agents[0].gossip],
-        ));
-    }
-    all_alive(&agents);
+    let agents = Cluster::new(&[]).start::<6>();
     let (observer, starved) = (&agents[0], &agents[1..]);
     // Signals starve these agents without slowing down other tests.
     poll("the observer backs off", || {

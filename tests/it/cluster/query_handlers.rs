@@ -1,9 +1,7 @@
 //! Handler programs that answer queries.
 
 use serde_json::Value;
-
-use crate::agent::Agent;
-use crate::support::Dir;
+use support::{Agent, Dir};
 
 const HANDLERS: &str = r#"
 log_level = "error"
@@ -35,8 +33,8 @@ timeout = "100ms"
 
 fn start() -> Agent {
     let dir = Dir::new();
-    std::fs::write(dir.data("rumord.toml"), HANDLERS).expect("written");
-    Agent::start("n1", &["--config", &dir.data("rumord.toml")])
+    std::fs::write(dir.path("rumord.toml"), HANDLERS).expect("written");
+    Agent::start("n1", &["--config", &dir.path("rumord.toml")])
 }
 
 fn ask(agent: &Agent, name: &str, payload: &str) -> Value {

@@ -2,15 +2,11 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::agent::{Agent, Starting, count, poll};
-use crate::support::Dir;
+use support::{Agent, Dir, Starting, count, keygen, poll, write_keys};
 
 /// An agent with a settings file and a log.
 struct Configured {
@@ -21,8 +17,8 @@ struct Configured {
 
 impl Configured {
     fn start(dir: &Dir, name: &str, text: &str) -> Self {
-        let settings = dir.data(&format!("{name}.toml"));
-        let log = dir.data(&format!("{name}.log"));
+        let settings = dir.path(&format!("{name}.toml"));
+        let log = dir.path(&format!("{name}.log"));
         fs::write(&settings, text).expect("a fresh directory");
         let redirect = format!("exec \"$@\" 2>{log}");
         let wrapper = ["sh", "-c", &redirect, "sh"];
@@ -49,8 +45,7 @@ impl Configured {
     }
 
     fn own(&self) -> Value {
-        let body = self.agent.get("/v1/self").expect("a response").body;
-        serde_json::from_str(&body).expect("JSON")
+        self.agent.json("/v1/self")
     }
 
     /// Waits until the field `key` of the node itself is `wanted`.
@@ -141,7 +136,7 @@ fn invalid_file_is_logged_and_changes_nothing() {
 #[test]
 fn sighup_during_startup_is_not_fatal() {
     let dir = Dir::new();
-    let settings = dir.data("settings");
+    let settings = dir.path("settings");
     mkfifoat(CWD, &settings, Mode::RUSR | Mode::WUSR).expect("a free name");
     let starting = Starting::spawn("n1", &["--config", &settings]);
     // This returns once the agent has opened the FIFO.
@@ -212,7 +207,7 @@ fn handlers_are_added_changed_and_removed() {
         )
     };
     let said = |file: &str| fs::read_to_string(file).unwrap_or_default();
-    let (first, second) = (dir.data("first"), dir.data("second"));
+    let (first, second) = (dir.path("first"), dir.path("second"));
     let reloads = |times: usize| {
         poll("a reload", || {
             let log = node.log();
@@ -243,22 +238,6 @@ fn handlers_are_added_changed_and_removed() {
     assert_eq!(calls(), json("[]"), "nobody is to be told");
 }
 
-fn keygen() -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_rumord"))
-        .arg("keygen")
-        .output()
-        .expect("the program runs");
-    String::from_utf8(output.stdout)
-        .expect("text")
-        .trim_end()
-        .to_owned()
-}
-
-fn write_keys(path: &str, keys: &[&str]) {
-    fs::write(path, keys.join("\n") + "\n").expect("written");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("write");
-}
-
 /// Returns the key ids, primary first.
 fn ring(agent: &Agent) -> Vec<String> {
     let answer = agent.get("/v1/keys").expect("a response");
@@ -281,7 +260,7 @@ fn ring(agent: &Agent) -> Vec<String> {
 fn new_first_key_is_installed_and_used_cluster_wide() {
     let dir = Dir::new();
     let (one, two) = (keygen(), keygen());
-    let (keys, others) = (dir.data("keys"), dir.data("others"));
+    let (keys, others) = (dir.path("keys"), dir.path("others"));
     write_keys(&keys, &[&one]);
     write_keys(&others, &[&one]);
     let node = Configured::start(&dir, "n1", &format!("key_file = \"{keys}\"\n"));
@@ -328,7 +307,7 @@ fn new_first_key_is_installed_and_used_cluster_wide() {
 #[test]
 fn encryption_mode_follows_the_file() {
     let dir = Dir::new();
-    let keys = dir.data("keys");
+    let keys = dir.path("keys");
     write_keys(&keys, &[&keygen()]);
     let text = |mode: &str| format!("key_file = \"{keys}\"\nsealing = \"{mode}\"\n");
     let node = Configured::start(&dir, "n1", &text("accept"));

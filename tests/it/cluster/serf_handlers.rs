@@ -2,14 +2,12 @@
 
 use std::fs;
 use std::net::IpAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::agent::{Agent, own_address, poll};
-use crate::support::Dir;
-use crate::tools::{clean, has, run};
+use support::tools::{clean, has, run};
+use support::{Agent, Dir, Process, own_address, poll};
 
 /// Saves its variables and input in a new `*.call` file. Logical times differ between the programs.
 const RECORDER: &str = r#"
@@ -32,16 +30,16 @@ struct Recorder(Dir);
 impl Recorder {
     fn new() -> Self {
         let dir = Dir::new();
-        fs::write(dir.data("handler"), RECORDER).expect("written");
+        fs::write(dir.path("handler"), RECORDER).expect("written");
         Recorder(dir)
     }
 
     fn command(&self) -> String {
-        format!("sh '{}'", self.0.data("handler"))
+        format!("sh '{}'", self.0.path("handler"))
     }
 
     fn calls(&self) -> Vec<Call> {
-        let files = fs::read_dir(self.0.data("")).expect("listed").flatten();
+        let files = fs::read_dir(self.0.path("")).expect("listed").flatten();
         let mut calls = Vec::new();
         for file in files.filter(|file| file.file_name().to_string_lossy().ends_with(".call")) {
             let text = fs::read_to_string(file.path()).expect("text");
@@ -81,7 +79,7 @@ fn sort_tags(line: &str) -> String {
 trait Member: Sized {
     fn launch(name: &str, ip: IpAddr, flags: &[&str]) -> Self;
     fn gossip(&self) -> String;
-    fn client(&self, arguments: &[&str]) -> String;
+    fn cli(&self, arguments: &[&str]) -> String;
     fn set_tag(&self, tag: &str);
     /// Returns the response of `n1`.
     fn query(&self, name: &str, payload: &str) -> Value;
@@ -96,16 +94,16 @@ impl Member for Agent {
         self.gossip.clone()
     }
 
-    fn client(&self, arguments: &[&str]) -> String {
+    fn cli(&self, arguments: &[&str]) -> String {
         clean(&self.command(arguments))
     }
 
     fn set_tag(&self, tag: &str) {
-        self.client(&["tags", "set", tag]);
+        self.cli(&["tags", "set", tag]);
     }
 
     fn query(&self, name: &str, payload: &str) -> Value {
-        let output = self.client(&[
+        let output = self.cli(&[
             "query",
             "--format=json",
             "--timeout=50s",
@@ -119,7 +117,7 @@ impl Member for Agent {
 
 /// Its ports are fixed, because each agent has a loopback address of its own.
 struct Serf {
-    process: Child,
+    _process: Process,
     ip: IpAddr,
     rpc_flag: String,
 }
@@ -127,7 +125,8 @@ struct Serf {
 impl Member for Serf {
     fn launch(name: &str, ip: IpAddr, flags: &[&str]) -> Self {
         let rpc_flag = format!("-rpc-addr={ip}:17373");
-        let process = Command::new("serf")
+        let mut command = Command::new("serf");
+        command
             .args([
                 "agent",
                 "-node",
@@ -137,11 +136,9 @@ impl Member for Serf {
                 &rpc_flag,
             ])
             .args(flags)
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("serf starts");
+            .stdout(Stdio::null());
         let serf = Serf {
-            process,
+            _process: Process::spawn_logged("serf", &mut command),
             ip,
             rpc_flag,
         };
@@ -158,32 +155,24 @@ impl Member for Serf {
         format!("{}:17946", self.ip)
     }
 
-    fn client(&self, arguments: &[&str]) -> String {
+    fn cli(&self, arguments: &[&str]) -> String {
         let arguments = [&[arguments[0], &self.rpc_flag], &arguments[1..]].concat();
         // `serf leave` can fail because the agent exits before it replies.
         String::from_utf8(run("serf", &arguments, "").stdout).expect("text")
     }
 
     fn set_tag(&self, tag: &str) {
-        self.client(&["tags", "-set", tag]);
+        self.cli(&["tags", "-set", tag]);
     }
 
     /// Serf always waits for the whole timeout, so a short query is repeated.
     fn query(&self, name: &str, payload: &str) -> Value {
         poll("a response", || {
-            let output = self.client(&["query", "-format=json", "-timeout=2s", name, payload]);
+            let output = self.cli(&["query", "-format=json", "-timeout=2s", name, payload]);
             serde_json::from_str::<Value>(&output).ok()?["Responses"]
                 .get("n1")
                 .cloned()
         })
-    }
-}
-
-impl Drop for Serf {
-    fn drop(&mut self) {
-        // It may have left already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -216,12 +205,12 @@ fn record_every_event<M: Member>(ips: [IpAddr; 3]) -> Vec<Call> {
     calls.push(recorder.wait("member-update", "n2"));
     let events = [("deploy", "v1 $HOME"), ("empty", ""), ("lines", "a\nb\n")];
     for (name, payload) in events {
-        n1.client(&["event", name, payload]);
+        n1.cli(&["event", name, payload]);
     }
     calls.extend(events.map(|(name, _)| recorder.wait(&format!("SERF_USER_EVENT={name}"), "")));
     assert_eq!(n2.query("load", "5m"), "out\nerr\n");
     calls.push(recorder.wait("SERF_QUERY_NAME=load", ""));
-    n2.client(&["leave"]);
+    n2.cli(&["leave"]);
     calls.push(recorder.wait("member-leave", "n2"));
     drop(n3);
     calls.push(recorder.wait("member-failed", "n3"));
@@ -246,7 +235,7 @@ fn a_script_gets_the_same_variables_and_input_as_under_serf() {
 #[test]
 fn a_failed_script_is_retried_with_the_tags_of_a_large_member() {
     let recorder = Recorder::new();
-    let gate = recorder.0.data("gate");
+    let gate = recorder.0.path("gate");
     let handler = format!(
         "member-join,member-reap=test -e '{gate}' && {}",
         recorder.command()
@@ -265,7 +254,7 @@ fn a_failed_script_is_retried_with_the_tags_of_a_large_member() {
 
     n2.signal(Signal::TERM);
     n2.wait_for_end();
-    n1.client(&["forget", "n2"]);
+    n1.cli(&["forget", "n2"]);
     assert_eq!(recorder.wait("member-reap", "n2").input, line);
     assert!(
         recorder
@@ -280,7 +269,7 @@ fn handlers_from_tables_and_from_several_files_are_added_by_a_reload() {
     let (config, recorders) = (Dir::new(), [(); 3].map(|()| Recorder::new()));
     let agent = Agent::start(
         "n1",
-        &["--config", &config.data(""), "--log-level", "error"],
+        &["--config", &config.path(""), "--log-level", "error"],
     );
     let [first, second, third] = recorders.each_ref().map(Recorder::command);
     let list = |command| format!("event_handlers = [\"member-join,user:deploy={command}\"]");
@@ -293,14 +282,14 @@ fn handlers_from_tables_and_from_several_files_are_added_by_a_reload() {
         ("b.toml", list(second)),
         ("c.toml", table),
     ] {
-        fs::write(config.data(file), text).expect("written");
+        fs::write(config.path(file), text).expect("written");
     }
     agent.signal(Signal::HUP);
     for recorder in &recorders {
         recorder.wait("member-join", "n1");
     }
-    agent.client(&["event", "restart"]);
-    agent.client(&["event", "deploy", "v1"]);
+    agent.cli(&["event", "restart"]);
+    agent.cli(&["event", "deploy", "v1"]);
     for recorder in &recorders {
         assert_eq!(recorder.wait("SERF_USER_EVENT=deploy", "").input, "v1\n");
         assert_eq!(recorder.calls().len(), 2);

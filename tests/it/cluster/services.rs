@@ -5,9 +5,7 @@ use std::net::TcpListener;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, member, own_address, poll};
-use crate::support::{Dir, unstartable};
+use support::{Agent, Dir, member, own_address, poll, unstartable};
 
 fn get(agent: &Agent, path: &str) -> Value {
     serde_json::from_str(&agent.wait_for_status(path, 200).body).expect("JSON")
@@ -42,7 +40,7 @@ fn wait_for_states(agent: &Agent, expected: &str) {
 }
 
 fn settings(dir: &Dir, name: &str, text: &str) -> String {
-    let path = dir.data(&format!("{name}.toml"));
+    let path = dir.path(&format!("{name}.toml"));
     fs::write(&path, text).expect("a fresh directory");
     path
 }
@@ -50,7 +48,7 @@ fn settings(dir: &Dir, name: &str, text: &str) -> String {
 #[test]
 fn a_failing_instance_leaves_discovery_on_other_members_and_returns() {
     let dir = Dir::new();
-    let (flag, log) = (dir.data("up"), dir.data("log"));
+    let (flag, log) = (dir.path("up"), dir.path("log"));
     fs::write(&flag, "").unwrap();
     let hanging = TcpListener::bind(own_address()).unwrap();
     let services = format!(
@@ -128,7 +126,7 @@ fn persistent_registrations_tags_and_states_survive_sigkill() {
     let dir = Dir::new();
     let flags = [
         "--data-dir",
-        &dir.data("n1"),
+        &dir.path("n1"),
         "--tag=old=1",
         "--service=db=1",
     ];
@@ -195,8 +193,8 @@ fn a_ttl_expires_and_deregisters_but_renewals_are_not_gossiped() {
 #[test]
 fn a_refused_registration_names_the_cause_and_changes_nothing() {
     let dir = Dir::new();
-    let agent = Agent::start("n1", &["--service=web=80", "--data-dir", &dir.data("n1")]);
-    fs::create_dir(dir.data("n1/services.json.new")).unwrap();
+    let agent = Agent::start("n1", &["--service=web=80", "--data-dir", &dir.path("n1")]);
+    fs::create_dir(dir.path("n1/services.json.new")).unwrap();
     let named = json!({"id": "x", "ttl": "1s"});
     for (field, value, status, cause) in [
         ("address", json!("0.0.0.0"), 400, "address"),
@@ -236,11 +234,11 @@ fn a_refused_registration_names_the_cause_and_changes_nothing() {
 #[test]
 fn a_damaged_services_file_is_kept_and_the_agent_starts() {
     let dir = Dir::new();
-    fs::create_dir_all(dir.data("n1")).unwrap();
-    fs::write(dir.data("n1/services.json"), "{").unwrap();
-    let agent = Agent::start("n1", &["--service=web=80", "--data-dir", &dir.data("n1")]);
+    fs::create_dir_all(dir.path("n1")).unwrap();
+    fs::write(dir.path("n1/services.json"), "{").unwrap();
+    let agent = Agent::start("n1", &["--service=web=80", "--data-dir", &dir.path("n1")]);
     assert_eq!(states(&agent), "web:passing");
-    let mut files = fs::read_dir(dir.data("n1")).unwrap().flatten();
+    let mut files = fs::read_dir(dir.path("n1")).unwrap().flatten();
     assert!(files.any(|file| {
         file.file_name()
             .to_string_lossy()
@@ -306,7 +304,7 @@ fn suspects_are_a_fallback_unless_the_setting_keeps_them() {
 #[test]
 fn the_first_health_change_is_logged_on_its_own_member_and_stored() {
     let dir = Dir::new();
-    let flags = ["--service=web=80", "--data-dir", &dir.data("n1")];
+    let flags = ["--service=web=80", "--data-dir", &dir.path("n1")];
     let mut agent = Agent::start("n1", &flags);
     let events = |agent: &Agent| {
         get(agent, "/v1/events?after=0&kind=service-health&name=web")["events"].take()

@@ -5,58 +5,29 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
-
-use crate::agent::{Agent, Starting, count, member, poll};
-use crate::support::{Dir, events, kinds, unstartable};
+use support::event_log::{events, kinds};
+use support::{Agent, Cluster, Dir, Starting, all_alive, count, member, poll, unstartable};
 
 fn node_id(agent: &Agent) -> Value {
-    let own = agent.get("/v1/self").expect("it serves").body;
-    serde_json::from_str::<Value>(&own).expect("JSON")["node_id"].clone()
-}
-
-fn three_alive(agents: &[&Agent]) {
-    for agent in agents {
-        agent.wait_for("three alive", |table| count(table, "alive") == 3);
-    }
-}
-
-/// Agents called n1, n2 and so on, each with its data directory.
-fn start_persistent(dir: &Dir, number: usize) -> Vec<Agent> {
-    let mut agents: Vec<Agent> = Vec::new();
-    for n in 1..=number {
-        let data = dir.data(&format!("n{n}"));
-        let mut arguments = vec!["--profile", "local", "--data-dir", &data];
-        let first = agents.first().map(|first| first.gossip.clone());
-        if let Some(first) = &first {
-            arguments.extend(["--join", first]);
-        }
-        agents.push(Agent::start(&format!("n{n}"), &arguments));
-    }
-    agents
-}
-
-/// Restarts an agent from its data directory at `bind`, without a join address.
-fn restart(dir: &Dir, name: &str, bind: &str) -> Agent {
-    let data = dir.data(name);
-    let arguments = ["--profile", "local", "--data-dir", &data, "--bind", bind];
-    Agent::start(name, &arguments)
+    agent.json("/v1/self")["node_id"].clone()
 }
 
 /// See hashicorp/consul#924 and hashicorp/serf#333.
 #[test]
 fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
-    let dir = Dir::new();
-    let mut agents = start_persistent(&dir, 3);
-    three_alive(&agents.iter().collect::<Vec<_>>());
+    let cluster = Cluster::new(&["--profile", "local"]).persistent();
+    let mut agents = cluster.start::<3>();
     let gossip: Vec<String> = agents.iter().map(|agent| agent.gossip.clone()).collect();
     for agent in &agents {
         poll("the members are stored", || {
-            stored(agent, &dir, "count(*) from member").filter(|&stored| stored == 2)
+            stored(agent, &cluster.dir, "count(*) from member").filter(|&stored| stored == 2)
         });
     }
     agents.iter_mut().for_each(Agent::kill);
-    let first = restart(&dir, "n1", &gossip[0]);
-    let second = restart(&dir, "n2", &gossip[1]);
+    // Without a join address, only the stored members lead back to the cluster.
+    let restart = |index: usize| cluster.launch(index, &["--bind", &gossip[index]]);
+    let first = restart(0);
+    let second = restart(1);
     for agent in [&first, &second] {
         let table = agent.wait_for("two alive and one missing", |table| {
             count(table, "alive") == 2 && member(table, "n3")["rule"] == "stored"
@@ -69,8 +40,8 @@ fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
                 .all(|kind| kind != "member-dead")
         );
     }
-    let third = restart(&dir, "n3", &gossip[2]);
-    three_alive(&[&first, &second, &third]);
+    let third = restart(2);
+    all_alive([&first, &second, &third]);
     let table = first.members(0).expect("it serves");
     assert!(member(&table, "n3").get("rule").is_none());
 }
@@ -79,7 +50,7 @@ fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
 fn stored(agent: &Agent, dir: &Dir, number: &str) -> Option<i64> {
     let own = agent.get("/v1/self")?.body;
     let own: Value = serde_json::from_str(&own).ok()?;
-    let path = format!("{}/rumord.db", dir.data(own["name"].as_str()?));
+    let path = format!("{}/rumord.db", dir.path(own["name"].as_str()?));
     let database = rusqlite::Connection::open(path).ok()?;
     let query = format!("select {number}");
     database.query_row(&query, [], |row| row.get(0)).ok()
@@ -99,7 +70,7 @@ fn stored_log(agent: &Agent, dir: &Dir) -> Vec<Value> {
 fn reused_data_directory_does_not_merge_clusters() {
     let dir = Dir::new();
     let first = Agent::start("n1", &["--cluster", "a"]);
-    let data = dir.data("n2");
+    let data = dir.path("n2");
     let to_a = [
         "--cluster",
         "a",
@@ -117,7 +88,7 @@ fn reused_data_directory_does_not_merge_clusters() {
     second.kill();
     let error = unstartable(&["--cluster", "b", "--data-dir", &data]);
     assert!(error.contains("set --cluster a"), "{error}");
-    let other = dir.data("other");
+    let other = dir.path("other");
     let in_b = ["--cluster", "b", "--data-dir", &other, "--bind", &bind];
     let mut second = Agent::start("n2", &in_b);
     let body = format!("{{\"addresses\":[\"{}\"]}}", second.gossip);
@@ -135,7 +106,7 @@ fn reused_data_directory_does_not_merge_clusters() {
 #[test]
 fn database_survives_kills_at_any_moment() {
     let dir = Dir::new();
-    let data = dir.data("n1");
+    let data = dir.path("n1");
     let mut seen: Vec<Value> = Vec::new();
     let mut identity = None;
     for delay in [0, 1, 2, 4, 8, 15, 30, 60, 120, 250] {
@@ -181,7 +152,7 @@ fn database_survives_kills_at_any_moment() {
 #[test]
 fn temporary_disk_failure_loses_nothing() {
     let dir = Dir::new();
-    let data = dir.data("n1");
+    let data = dir.path("n1");
     // Exceeding the file size limit raises SIGXFSZ, which is fatal by default.
     let shell = "trap '' XFSZ; exec \"$0\" \"$@\"";
     let mut first = Starting::spawn_by(&["sh", "-c", shell], "n1", &["--data-dir", &data]).ready();
@@ -189,7 +160,7 @@ fn temporary_disk_failure_loses_nothing() {
     second.wait_for("two alive", |table| count(table, "alive") == 2);
     limit_files(&first, Some(0));
     let third = Agent::start("n3", &["--join", &second.gossip]);
-    three_alive(&[&first, &second, &third]);
+    all_alive([&first, &second, &third]);
     poll("the failure shows", || {
         let ready = first.get("/readyz?verbose")?;
         let reported = ready.status == 200 && ready.body.contains("[-]store ");

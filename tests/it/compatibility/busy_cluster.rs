@@ -5,10 +5,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::thread;
 
 use serde_json::{Value, json};
+use support::{Agent, Dir, Starting, binary, key_file, keygen, member, poll};
 
 use super::{Release, get_json};
-use crate::agent::{Agent, PROGRAM, Starting, member, poll};
-use crate::support::{Dir, key_file, keygen};
 
 const INSTANCES: u16 = 30;
 
@@ -60,8 +59,13 @@ impl Owner {
     }
 
     fn deregister(&mut self, port: u16) {
-        let url = format!("http://{}/v1/self/services/s{port}", self.agent.http);
-        ureq::delete(url).call().expect("the instance is removed");
+        let path = format!("/v1/self/services/s{port}");
+        let answer = self
+            .agent
+            .client()
+            .send("DELETE", &path, &[], None)
+            .unwrap();
+        assert_eq!(answer.status, 204, "{}", answer.body);
         self.instances.remove(&port);
     }
 
@@ -145,7 +149,11 @@ fn change_everything(flags: &[&str]) {
     let address = seed.agent.gossip.clone();
     let flags = [flags, &["--join", &address]].concat();
     let owners = &mut vec![seed];
-    for (name, program) in [("v2", &*second), ("new1", PROGRAM), ("new2", PROGRAM)] {
+    for (name, program) in [
+        ("v2", &*second),
+        ("new1", binary::path()),
+        ("new2", binary::path()),
+    ] {
         owners.push(Owner::start(name, program, &flags));
     }
     converge(owners, "the start", |_| {});
@@ -174,7 +182,7 @@ fn change_everything(flags: &[&str]) {
         }
     });
     owners.push(Owner::start("late-v2", &second, &flags));
-    owners.push(Owner::start("late-new", PROGRAM, &flags));
+    owners.push(Owner::start("late-new", binary::path(), &flags));
     converge(owners, "the change during joins", |owner| {
         owner.register(5, 3)
     });

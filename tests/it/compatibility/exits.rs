@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
+use support::watches::{await_watches, knows_exit};
+use support::{Agent, Starting, all_alive, member, poll};
+
 use super::Release;
-use crate::agent::{Agent, Starting, member, poll};
-use crate::support::all_alive;
-use crate::watches::{await_watches, knows_exit};
 
 #[test]
 fn a_released_agent_is_not_watched_but_witnesses_an_exit() {

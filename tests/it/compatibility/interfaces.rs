@@ -4,17 +4,15 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use support::{Agent, Dir, Starting, binary, tools};
 
 use super::{get_json, released_programs};
-use crate::agent::{Agent, PROGRAM, Starting};
-use crate::support::Dir;
-use crate::tools;
 
 type Names = BTreeSet<String>;
 
 /// Asserts that `list` finds in the current program every name that it finds in a released one.
 fn assert_nothing_removed(list: impl Fn(&str) -> Names) {
-    let now = LazyCell::new(|| list(PROGRAM));
+    let now = LazyCell::new(|| list(binary::path()));
     for released in released_programs() {
         let before = list(&released);
         assert!(
@@ -141,9 +139,9 @@ fn metrics_remain() {
 fn the_released_settings_file_is_accepted() {
     for released in released_programs() {
         let dir = Dir::new();
-        let file = dir.data("rumord.toml");
+        let file = dir.path("rumord.toml");
         std::fs::write(&file, output(&released, &["config", "default"])).expect("writable");
-        let checked = tools::run(PROGRAM, &["config", "check", &file], "");
+        let checked = tools::run(binary::path(), &["config", "check", &file], "");
         assert!(checked.status.success(), "{checked:?}");
     }
 }
@@ -151,7 +149,10 @@ fn the_released_settings_file_is_accepted() {
 #[test]
 fn clients_and_agents_of_either_version_work_together() {
     for released in released_programs() {
-        for (client, agent) in [(released.as_str(), PROGRAM), (PROGRAM, &released)] {
+        for (client, agent) in [
+            (released.as_str(), binary::path()),
+            (binary::path(), &released),
+        ] {
             let agent = start(agent);
             let url = format!("http://{}", agent.http);
             for command in [
@@ -190,6 +191,10 @@ fn exit_codes_remain() {
         })
     };
     for released in released_programs() {
-        assert_eq!(exit_codes(PROGRAM), exit_codes(&released), "{released}");
+        assert_eq!(
+            exit_codes(binary::path()),
+            exit_codes(&released),
+            "{released}"
+        );
     }
 }

@@ -1,38 +1,30 @@
 //! Voters of 0.2.0 and current ones in one group.
 
 use serde_json::json;
+use support::locks::{Api, voters};
+use support::{Agent, Cluster, binary};
 
 use super::Release;
-use crate::agent::{Agent, PROGRAM, Starting};
-use crate::lock_support::{Api, voters};
-use crate::support::Dir;
 
 #[test]
 fn a_rolling_upgrade_and_a_rollback_lose_no_lock() {
     let Some(released) = Release::V0_2.program() else {
         return;
     };
-    let dir = Dir::new();
+    let cluster = Cluster::new(&[]).voters(3);
     let gateway = Agent::start("gateway", &[]);
     let start = |index: usize, program: &str, flags: &[&str]| {
-        let name = format!("n{index}");
-        let common = [
-            "--voter",
-            "--data-dir",
-            &dir.data(&name),
-            "--join",
-            &gateway.gossip,
-        ];
-        Starting::spawn_program(&[program], &name, &[&common[..], flags].concat()).ready()
+        let flags = [&["--join", &gateway.gossip], flags].concat();
+        cluster.launch_program(program, index, &flags)
     };
     let mut agents = [0, 1, 2].map(|index| start(index, &released, &[]));
-    voters(&gateway, &["init", "n0", "n1", "n2"]);
+    voters(&gateway, &["init", "n1", "n2", "n3"]);
 
     let mut held = Vec::new();
     for (index, program) in [
-        (0, PROGRAM),
-        (1, PROGRAM),
-        (2, PROGRAM),
+        (0, binary::path()),
+        (1, binary::path()),
+        (2, binary::path()),
         (0, &released),
         (1, &released),
     ] {

@@ -6,42 +6,28 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
+use support::event_log::user_events;
+use support::{Agent, Cluster, Dir, Starting, all_alive, binary, member, poll};
 
 use super::{Release, get_json};
-use crate::agent::{Agent, PROGRAM, Starting, member, poll};
-use crate::support::{Dir, all_alive, key_file, keygen, user_events};
 
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 
 /// Three agents with data directories. A slot is empty while its agent is being replaced.
-struct Cluster<'a> {
+struct Upgrade {
     agents: [Mutex<Option<Agent>>; 3],
     /// The payloads that each agent has accepted, in order.
     accepted: [Mutex<Vec<String>>; 3],
-    flags: &'a [&'a str],
-    dir: Dir,
+    cluster: Cluster,
 }
 
-impl<'a> Cluster<'a> {
-    fn start(program: &str, flags: &'a [&'a str]) -> Self {
-        let mut cluster = Cluster {
-            agents: Default::default(),
+impl Upgrade {
+    fn start(cluster: Cluster) -> Self {
+        Upgrade {
+            agents: cluster.start().map(|agent| Mutex::new(Some(agent))),
             accepted: Default::default(),
-            flags,
-            dir: Dir::new(),
-        };
-        let first = cluster.spawn(0, program, &[]);
-        let [second, third] = [1, 2].map(|i| cluster.spawn(i, program, &["--join", &first.gossip]));
-        let agents = [first, second, third];
-        all_alive(&agents);
-        cluster.agents = agents.map(|agent| Mutex::new(Some(agent)));
-        cluster
-    }
-
-    fn spawn(&self, index: usize, program: &str, flags: &[&str]) -> Agent {
-        let data = self.dir.data(NAMES[index]);
-        let flags = [self.flags, flags, &["--data-dir", &data]].concat();
-        Starting::spawn_program(&[program], NAMES[index], &flags).ready()
+            cluster,
+        }
     }
 
     fn with_agent<T>(&self, index: usize, action: impl FnOnce(&Agent) -> T) -> Option<T> {
@@ -93,7 +79,8 @@ impl<'a> Cluster<'a> {
         old.wait_for_end();
         self.wait_for_more_events(peer);
 
-        let new = self.spawn(index, program, &["--bind", &old.gossip, "--join", &seed]);
+        let flags = ["--bind", &old.gossip, "--join", &seed];
+        let new = self.cluster.launch_program(program, index, &flags);
         for condition in [&["wait", "--alive", "3"][..], &["wait", "--converged"]] {
             let output = new.command(&[condition, &["--timeout", "60s"]].concat());
             assert!(output.status.success(), "{output:?}");
@@ -126,19 +113,19 @@ impl<'a> Cluster<'a> {
     }
 }
 
-fn upgrade_under_traffic(release: Release, flags: &[&str]) {
+fn upgrade_under_traffic(release: Release, cluster: Cluster) {
     let Some(released) = release.program() else {
         return;
     };
-    let cluster = Cluster::start(&released, flags);
+    let cluster = Upgrade::start(cluster.persistent().program(&released));
     thread::scope(|scope| {
         let operator = scope.spawn(|| {
             cluster.wait_for_more_events(0);
-            cluster.replace(0, PROGRAM, Signal::TERM);
-            cluster.replace(1, PROGRAM, Signal::KILL);
-            cluster.replace(2, PROGRAM, Signal::TERM);
+            cluster.replace(0, binary::path(), Signal::TERM);
+            cluster.replace(1, binary::path(), Signal::KILL);
+            cluster.replace(2, binary::path(), Signal::TERM);
             cluster.replace(0, &released, Signal::TERM);
-            cluster.replace(0, PROGRAM, Signal::TERM);
+            cluster.replace(0, binary::path(), Signal::TERM);
         });
         for round in (0..).take_while(|_| !operator.is_finished()) {
             cluster.publish(round);
@@ -151,18 +138,14 @@ fn upgrade_under_traffic(release: Release, flags: &[&str]) {
 #[test]
 fn a_rolling_upgrade_and_a_rollback_lose_no_event() {
     for release in Release::ALL {
-        upgrade_under_traffic(release, &[]);
+        upgrade_under_traffic(release, Cluster::new(&[]));
     }
 }
 
 #[test]
 fn an_encrypted_rolling_upgrade_and_a_rollback_lose_no_event() {
-    let dir = Dir::new();
     for release in Release::ALL {
-        upgrade_under_traffic(
-            release,
-            &["--key-file", &key_file(&dir, "key", &[&keygen()])],
-        );
+        upgrade_under_traffic(release, Cluster::new(&[]).encrypted());
     }
 }
 
@@ -197,7 +180,7 @@ fn a_released_seed_does_not_hide_early_generations() {
     let dir = Dir::new();
     let seed = Starting::spawn_program(&[&released], "n1", &[]).ready();
     let start = |name: &str, flags: &[&str]| {
-        let common = ["--data-dir", &dir.data(name), "--join", &seed.gossip];
+        let common = ["--data-dir", &dir.path(name), "--join", &seed.gossip];
         let agent = Agent::start(name, &[&common[..], flags].concat());
         agent.wait_for_status("/readyz", 200);
         agent

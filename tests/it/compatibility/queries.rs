@@ -2,9 +2,9 @@
 
 use std::process::Output;
 
+use support::{Agent, Starting, all_alive};
+
 use super::Release;
-use crate::agent::{Agent, Starting};
-use crate::support::all_alive;
 
 fn assert_fails_with(output: Output, expected: &str) {
     let error = String::from_utf8_lossy(&output.stderr);

@@ -1,8 +1,8 @@
 //! An agent of 0.1.0 replaces a current one whose peers still send it checksums.
 
+use support::{Agent, Dir, Starting, all_alive, count, member};
+
 use super::Release;
-use crate::agent::{Agent, Starting, count, member};
-use crate::support::{Dir, all_alive};
 
 /// Rolls the seed back at the same address. It has no join address with which to announce itself.
 fn roll_back_seed(flags: &[&str], wait_until_dead: bool) {
@@ -32,7 +32,7 @@ fn roll_back_seed(flags: &[&str], wait_until_dead: bool) {
 #[test]
 fn a_rolled_back_seed_with_data_rejoins() {
     let dir = Dir::new();
-    roll_back_seed(&["--data-dir", &dir.data("n1")], false);
+    roll_back_seed(&["--data-dir", &dir.path("n1")], false);
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! Service instances and free-form tags in a cluster with agents of 0.1.0.
 
 use serde_json::json;
+use support::{Agent, Dir, Starting, member, poll};
 
 use super::{Release, get_json};
-use crate::agent::{Agent, Starting, member, poll};
-use crate::support::Dir;
 
 #[test]
 fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
@@ -18,7 +17,7 @@ fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
              check = {{ ttl = '1h', status = 'passing' }}\n"
         )
     };
-    let settings = dir.data("n1.toml");
+    let settings = dir.path("n1.toml");
     std::fs::write(&settings, (5001..=5300).map(service).collect::<String>()).unwrap();
     let key = format!("topology.kubernetes.io/{}", "z".repeat(100));
     let mut owner = Agent::start("n1", &["--config", &settings, "--tag", &format!("{key}=a")]);

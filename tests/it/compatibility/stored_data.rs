@@ -6,11 +6,9 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
+use support::{Agent, Dir, Starting, member, poll, tools};
 
 use super::{Release, get_json};
-use crate::agent::{Agent, Starting, member, poll};
-use crate::support::Dir;
-use crate::tools;
 
 /// A response that the released agent gave before it was killed.
 fn recorded(release: Release, file: &str) -> Value {
@@ -36,11 +34,11 @@ fn copy_private(from: &Path, to: &Path) {
 
 /// Starts the current agent as `n1` on a copy of the fixture.
 fn start(release: Release, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent {
-    copy_private(release.fixture("").as_ref(), dir.data("copy").as_ref());
+    copy_private(release.fixture("").as_ref(), dir.path("copy").as_ref());
     let common = [
-        ["--data-dir", &dir.data("copy/data")],
-        ["--key-file", &dir.data("copy/gossip.key")],
-        ["--config", &dir.data("copy/rumord.toml")],
+        ["--data-dir", &dir.path("copy/data")],
+        ["--key-file", &dir.path("copy/gossip.key")],
+        ["--config", &dir.path("copy/rumord.toml")],
         ["--log-level", "error"],
     ];
     Starting::spawn_by(wrapper, "n1", &[common.as_flattened(), flags].concat()).ready()
@@ -168,11 +166,11 @@ fn registrations_checks_and_saved_tags_are_kept() {
 fn voters_and_a_held_lock_are_kept() {
     use serde_json::json;
 
-    use crate::lock_support::Api;
+    use support::locks::Api;
 
     let (release, dir) = (Release::V0_2, Dir::new());
     let first = start(release, &dir, &[], &["--voter"]);
-    let (data, key) = (dir.data("copy/data-n2"), dir.data("copy/gossip.key"));
+    let (data, key) = (dir.path("copy/data-n2"), dir.path("copy/gossip.key"));
     let _second = Agent::start(
         "n2",
         &[

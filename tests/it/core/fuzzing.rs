@@ -126,7 +126,7 @@ fn stores() {
 #[test]
 #[ignore = "writes files for cargo-fuzz"]
 fn write_seeds() {
-    let base = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds");
+    let base = std::path::PathBuf::from(support::tools::repository("fuzz/seeds"));
     for (target, seeds) in seeds::all() {
         let dir = base.join(target);
         std::fs::create_dir_all(&dir).unwrap();

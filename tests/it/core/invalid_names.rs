@@ -5,13 +5,13 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use rumord::daemon::settings::check_text;
 use rumord::member::NodeName;
 use rumord::wire::{self, Carrier};
+use support::{Agent, binary};
 
-use crate::agent::Agent;
 use crate::core::{GENERATION, cluster, listed, news, node, record};
 
 const LONGEST: &[u8] = &[b'x'; 63];
@@ -86,7 +86,7 @@ fn on_the_command_line() {
             assert!(own.contains(&format!("\"{name}\"")), "{own}");
             continue;
         }
-        let output = Command::new(env!("CARGO_BIN_EXE_rumord"))
+        let output = binary::command()
             .args(["agent", "--http", "off", "--bind", "127.0.0.1:0", "--name"])
             .arg(OsStr::from_bytes(name))
             .stdin(Stdio::null())

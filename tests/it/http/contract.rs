@@ -9,15 +9,12 @@ mod wire;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use serde_json::Value;
+use support::{Agent, Dir, count, key_file, keygen, poll};
 
 use self::document::Document;
 use self::wire::{Answer, Request};
-use crate::agent::{Agent, count, poll};
-use crate::support::Dir;
 
 /// Statuses that need a full queue, a concurrent request, a disk failure or a slow client. The unit
 /// tests cover them with a fake node.
@@ -34,15 +31,9 @@ struct Walk {
 
 impl Walk {
     fn start(dir: &Dir) -> Self {
-        let keys = dir.data("keys");
-        let key = Command::new(env!("CARGO_BIN_EXE_rumord"))
-            .arg("keygen")
-            .output()
-            .expect("the program runs");
-        secret(&keys, &String::from_utf8_lossy(&key.stdout));
-        let tokens = dir.data("tokens");
-        secret(&tokens, "alice:0123456789abcdef0123\n");
-        let settings = dir.data("rumord.toml");
+        let keys = key_file(dir, "keys", &[&keygen()]);
+        let tokens = dir.secret("tokens", "alice:0123456789abcdef0123\n");
+        let settings = dir.path("rumord.toml");
         let handler = "[[handler]]\nname = \"bad\"\ncommand = [\"false\"]\nattempts = 1\n\
                        kinds = [\"user\"]\n";
         fs::write(&settings, handler).expect("a fresh directory");
@@ -361,17 +352,12 @@ fn plain_change(method: &str, path: &str) -> Request {
     }
 }
 
-fn secret(path: &str, text: &str) {
-    fs::write(path, text).expect("a fresh directory");
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("it is ours");
-}
-
 #[test]
 fn every_response_matches_the_openapi_document() {
     let dir = Dir::new();
     let mut walk = Walk::start(&dir);
     let join = walk.agent.gossip.clone();
-    let keys = dir.data("keys");
+    let keys = dir.path("keys");
     let arguments = ["--key-file", &keys, "--join", &join];
     let other = Agent::start("n2", &arguments);
     let mut lost = Agent::start("n3", &arguments);
@@ -389,7 +375,7 @@ fn every_response_matches_the_openapi_document() {
     walk.consul_agent();
     walk.control(&other.gossip);
     #[cfg(feature = "locks")]
-    walk.locks(&dir);
+    walk.locks();
     walk.assert_complete();
 }
 

@@ -9,9 +9,7 @@ mod prometheus;
 mod settings;
 mod victoria_metrics;
 
-use std::process::Command;
-
-use crate::agent::{Agent, count, member};
+use support::{Agent, count, member};
 
 /// Starts a converged cluster in which each agent serves DNS and offers `web` on its HTTP port.
 fn offering(agents: usize, arguments: &[&str]) -> Vec<Agent> {
@@ -55,15 +53,4 @@ fn endpoints(agents: &[Agent]) -> Vec<String> {
     let mut endpoints: Vec<_> = agents.iter().map(|agent| agent.http.clone()).collect();
     endpoints.sort();
     endpoints
-}
-
-/// A rumord command without inherited `RUMORD_` variables.
-fn rumord() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rumord"));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("RUMORD_") {
-            command.env_remove(name);
-        }
-    }
-    command
 }

@@ -5,9 +5,8 @@ use std::io::Write;
 use std::thread;
 
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, Answer, poll};
-use crate::support::{Dir, three, user_events};
+use support::event_log::user_events;
+use support::{Agent, Answer, Dir, poll, three};
 
 /// Keys that are sent to three nodes at once.
 const KEYS: usize = 100;
@@ -42,7 +41,7 @@ fn the_same_key_at_three_nodes_at_once_is_one_event_everywhere() {
             answers.map(|answer| answer.expect("no panic")).collect()
         });
         let uid = |answer: &Answer| {
-            let json: Value = serde_json::from_str(&answer.body).expect("JSON");
+            let json: Value = answer.json();
             json["uid"].as_str().expect("a uid").to_owned()
         };
         let first = uid(&sent[0]);
@@ -73,7 +72,7 @@ fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
     let agents = three("lan");
     let first = agent_post(&agents[0], &body("5"), "k");
     assert_eq!(first.status, 201);
-    let first: Value = serde_json::from_str(&first.body).expect("JSON");
+    let first: Value = first.json();
     poll("the event", || {
         uids(&agents[1])
             .contains_key(first["uid"].as_str()?)
@@ -92,7 +91,7 @@ fn a_retry_at_another_node_finds_the_event_and_another_body_is_refused() {
     });
     let retry = agent_post(&agents[2], &body("5"), "k");
     assert_eq!(retry.status, 201, "the first request at this node");
-    let retry: Value = serde_json::from_str(&retry.body).expect("JSON");
+    let retry: Value = retry.json();
     for field in ["uid", "origin", "origin_generation", "sequence"] {
         assert_eq!(retry[field], first[field], "{field}");
     }
@@ -109,7 +108,7 @@ fn conflicting_events_with_one_key_resolve_to_one_winner() {
     // This one is later, so it loses.
     thread::sleep(std::time::Duration::from_millis(20));
     assert_eq!(agent_post(&second, &body("6"), "k").status, 201);
-    let before = crate::support::head(&second);
+    let before = support::event_log::head(&second);
     publish_other(&first);
     let join = json!({ "addresses": [first.gossip] }).to_string();
     assert_eq!(
@@ -117,7 +116,7 @@ fn conflicting_events_with_one_key_resolve_to_one_winner() {
         200
     );
     let conflict = poll("the conflict", || {
-        let events = crate::support::events(&second, before);
+        let events = support::event_log::events(&second, before);
         events.into_iter().find(|event| event["kind"] == "conflict")
     });
     assert_eq!(
@@ -134,7 +133,7 @@ fn conflicting_events_with_one_key_resolve_to_one_winner() {
     assert_eq!(agent_post(&first, &body("5"), "k").status, 200);
     assert_eq!(agent_post(&second, &body("5"), "k").status, 201);
     let conflicts = |agent: &Agent| {
-        let all = crate::support::events(agent, 0);
+        let all = support::event_log::events(agent, 0);
         all.iter()
             .filter(|event| event["kind"] == "conflict")
             .count()
@@ -152,7 +151,7 @@ fn publish_other(agent: &Agent) {
 #[test]
 fn a_repeated_change_of_tags_is_one_change() {
     let dir = Dir::new();
-    let data = dir.data("n1");
+    let data = dir.path("n1");
     let agent = Agent::start("n1", &["--data-dir", &data]);
     let join = json!({ "addresses": [agent.gossip] }).to_string();
     let first = agent.post_once("/v1/join", &join, "j").expect("it serves");
@@ -199,7 +198,7 @@ fn concurrent_requests_with_one_key_create_one_event() {
 #[test]
 fn a_leave_whose_client_hung_up_is_done_once() {
     let dir = Dir::new();
-    let data = dir.data("n1");
+    let data = dir.path("n1");
     let arguments = ["--profile", "local", "--data-dir", &data];
     for round in 0..10 {
         let key = format!("leave-{round}");

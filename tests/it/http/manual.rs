@@ -1,7 +1,7 @@
 //! Runs the examples in `docs/http-api.md` and compares their output.
 
-use crate::agent::Agent;
-use crate::tools::{clean, has, repository, run};
+use support::Agent;
+use support::tools::{clean, has, repository, run};
 
 #[test]
 fn the_curl_examples_print_what_the_manual_shows() {

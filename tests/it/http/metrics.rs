@@ -7,8 +7,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::agent::{Agent, BOUND, count};
-use crate::tools::{clean, has, run};
+use support::tools::{clean, has, run};
+use support::{Agent, BOUND, count};
 
 /// Number of random requests, none of which may create a series.
 const REQUESTS: usize = 10_000;

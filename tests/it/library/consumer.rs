@@ -5,9 +5,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use crate::agent::{Agent, poll};
-use crate::debit::{Account, follow};
-use crate::support::Dir;
+use support::{Agent, Dir, poll};
+
+use crate::examples::debit::{Account, follow};
 
 const AGENT: &str = "DEBIT_TEST_AGENT";
 const DATABASE: &str = "DEBIT_TEST_DATABASE";
@@ -59,8 +59,8 @@ fn charge(agent: &Agent, amount: i64) {
 #[test]
 fn a_consumer_that_is_killed_at_any_point_debits_each_charge_once() {
     let dir = Dir::new();
-    let database = dir.data("account.db");
-    let agent = Agent::start("n1", &["--data-dir", &dir.data("n1")]);
+    let database = dir.path("account.db");
+    let agent = Agent::start("n1", &["--data-dir", &dir.path("n1")]);
     drop(Account::open(Path::new(&database)).expect("a fresh file"));
     thread::scope(|scope| {
         scope.spawn(|| (1..=CHARGES).for_each(|amount| charge(&agent, amount)));

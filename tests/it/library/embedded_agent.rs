@@ -5,18 +5,14 @@ use rumord::daemon::{EmbeddedAgent, OpenError};
 use rumord::member::Status;
 use rumord::node::Node;
 use serde_json::Value;
+use support::tools::clean;
+use support::{Agent, BOUND, Dir, count, http, key_file, keygen, own_address, poll};
 use tokio::runtime::Runtime;
 
-use crate::agent::{Agent, BOUND, count, own_address, poll};
-use crate::service::Service;
-use crate::support::{Dir, key_file, keygen};
-use crate::tools::clean;
+use crate::examples::service::Service;
 
 fn client() -> ureq::Agent {
-    ureq::Agent::config_builder()
-        .timeout_global(Some(BOUND))
-        .build()
-        .into()
+    http::config().http_status_as_error(true).build().into()
 }
 
 fn get(service: &Service, path: &str) -> String {
@@ -38,7 +34,7 @@ fn start(
     key: &str,
     join: &[String],
 ) -> Result<Service, OpenError> {
-    let (data, gossip) = (dir.data(name), own_address());
+    let (data, gossip) = (dir.path(name), own_address());
     poll("the directory to be unlocked", || {
         let started = runtime.block_on(Service::start(name, &data, gossip, key, join));
         match started.map_err(|error| *error.downcast::<OpenError>().expect("an OpenError")) {

@@ -4,17 +4,14 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
-
 use rumord::member::{Service, Status, Tags};
 use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription};
 use rumord::protocol::{Config, EventKind};
+use rustix::time::{ClockId, clock_gettime};
+use support::{BOUND, own_address};
 use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::agent::own_address;
-use crate::support::BOUND;
 
 /// Nodes that converge in one process.
 const NODES: usize = 50;

@@ -7,13 +7,12 @@ use std::time::Duration;
 use rumord::member::Status;
 use rumord::node::Node;
 use rumord::protocol::Config;
+use support::{BOUND, own_address};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::agent::own_address;
-use crate::support::BOUND;
-use crate::{core_alone, members, shards};
+use crate::examples::{self, members, shards};
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     let outcome = timeout(BOUND, future).await;
@@ -23,7 +22,7 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
 /// Hosts join over channels and detect a crash.
 #[test]
 fn the_core_runs_on_threads_and_channels() {
-    let lines = core_alone::run_demo(BOUND).expect("it ends well");
+    let lines = examples::core::run_demo(BOUND).expect("it ends well");
     for line in [
         "n1: n2 is alive",
         "n2: n3 is alive",
@@ -168,7 +167,7 @@ async fn shards_move_no_more_than_they_must() {
 #[cfg(feature = "tower")]
 #[tokio::test]
 async fn a_balanced_client_survives_a_kill() {
-    use crate::balance::{Backend, Client};
+    use crate::examples::balance::{Backend, Client};
 
     let first = Backend::start("b1", None).await.expect("free ports");
     let second = Backend::start("b2", Some(&first.node))

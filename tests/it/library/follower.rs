@@ -5,9 +5,8 @@ use std::time::Duration;
 use rumord::follower::Follower;
 use rumord::member::Status;
 use rumord::node::Selection;
+use support::{Agent, BOUND};
 use tokio::time::timeout;
-
-use crate::agent::{Agent, BOUND};
 
 /// A follower mirrors its agent, fails over when the agent is killed, and is never listed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use rumord::member::Status;
 use rumord::node::{Builder, Node};
+use support::{BOUND, own_address};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-
-use crate::agent::{BOUND, own_address};
 
 fn builder(name: &str) -> Builder {
     Node::builder().name(name).bind(own_address())

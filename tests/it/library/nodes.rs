@@ -6,10 +6,10 @@ use std::time::Duration;
 use rumord::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventKey, EventName, EventRef, Status};
 use rumord::node::{AcceptError, Draft, Logged, Node, PublishError};
 use rumord::protocol::JoinOutcome;
+use support::{BOUND, NOBODY};
 use tokio::time::timeout;
 
-use crate::agent::NOBODY;
-use crate::support::{BOUND, node, node_on, wait_for};
+use super::fixtures::{node, node_on, wait_for};
 
 #[tokio::test]
 async fn nodes_find_each_other_and_leave() {

@@ -2,8 +2,9 @@
 
 use rumord::member::{QUERY_BYTES_MAX, Status};
 use rumord::node::{Node, Query, QueryError, QueryOutcome, Selection};
+use support::BOUND;
 
-use crate::support::{BOUND, node, wait_for};
+use super::fixtures::{node, wait_for};
 
 async fn pair() -> (Node, Node) {
     let a = node("a", 1, &[]).await;

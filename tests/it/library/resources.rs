@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 
 use rumord::member::{Generation, NodeId};
 use rumord::node::{Node, Options, start};
+use support::{Agent, BOUND, count, own_address, poll};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
-
-use crate::agent::{Agent, BOUND, count, own_address, poll};
 
 /// How often a node is started and stopped.
 const TIMES: u64 = 200;

@@ -4,11 +4,9 @@ use rumord::daemon::settings::{Profile, check_text, keys};
 use rumord::node::{Builder, LogEntry};
 use rumord::protocol::Config;
 use serde::Deserialize;
-use serde_json::{Value, json};
-
-use crate::agent::{Agent, own_address};
-use crate::support::keygen;
-use crate::tools::clean;
+use serde_json::json;
+use support::tools::clean;
+use support::{Agent, keygen, own_address};
 
 #[test]
 fn a_config_is_read_as_the_agent_reads_it() {
@@ -75,8 +73,7 @@ fn events_from_the_api_round_trip() {
     let agent = Agent::start("n1", &[]);
     clean(&agent.command(&["tags", "set", "zone=a"]));
     clean(&agent.command(&["event", "deploy", "v1"]));
-    let page = agent.get("/v1/events").expect("it serves").body;
-    let page: Value = serde_json::from_str(&page).expect("JSON");
+    let page = agent.json("/v1/events");
     let entries = Vec::<LogEntry>::deserialize(&page["events"]).expect("events");
     assert!(!entries.is_empty());
     assert_eq!(json!(entries), page["events"]);

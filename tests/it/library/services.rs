@@ -3,9 +3,8 @@
 use rumord::follower::Follower;
 use rumord::member::{Health, Service, ServiceInstance, Tags};
 use rumord::node::{DiscoveredInstance, Node, Selection};
+use support::{Agent, BOUND, own_address};
 use tokio::time::timeout;
-
-use crate::agent::{Agent, BOUND, own_address};
 
 fn ports(instances: &[DiscoveredInstance]) -> Vec<u16> {
     instances.iter().map(|found| found.instance.port).collect()

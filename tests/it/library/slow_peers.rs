@@ -10,13 +10,14 @@ use rumord::protocol::{EventKind, JoinOutcome};
 use rumord::wire::{
     self, Ask, Carrier, ClusterTag, Digest, List, Message, MessageKind, Salt, Sender, Summary,
 };
+use support::BOUND;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{BOUND, node, wait_for};
+use super::fixtures::{node, wait_for};
 
 /// More than the stream limit.
 const SLOW: usize = 300;

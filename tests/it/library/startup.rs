@@ -10,9 +10,10 @@ use rumord::protocol::Rejection;
 use rumord::wire::{
     self, ClusterTag, Gossip, Message, News, PeriodPhase, Ping, ProbeSeq, Sender, Target,
 };
+use support::BOUND;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{BOUND, node, wait_for};
+use super::fixtures::{node, wait_for};
 
 /// How often the node is started.
 const TIMES: usize = 200;

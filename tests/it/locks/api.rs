@@ -3,11 +3,10 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use support::locks::{Api, await_role, voters};
+use support::{Agent, Dir, binary, poll};
 
-use super::Cluster;
-use crate::agent::{Agent, poll};
-use crate::lock_support::{Api, await_role, voters};
-use crate::support::Dir;
+use super::start_group;
 
 const LOCK: &str = "/v1/locks/job";
 const FIRST: &str = "first-holder-0123456789";
@@ -27,9 +26,9 @@ fn await_output(agent: &Agent, command: &str, expected: &str) {
 
 #[test]
 fn any_agent_grants_renews_and_releases() {
-    let cluster = Cluster::start();
-    let agent = &cluster.agents[3];
-    let (api, other) = (Api::new(&agent.http), Api::new(&cluster.agents[0].http));
+    let (_, agents) = start_group();
+    let agent = &agents[3];
+    let (api, other) = (Api::new(&agent.http), Api::new(&agents[0].http));
     let (status, grant) = api.send("POST", LOCK, &claim(FIRST));
     assert_eq!(status, 200, "{grant}");
     let token = grant["token"].as_u64().expect("a token");
@@ -55,7 +54,7 @@ fn any_agent_grants_renews_and_releases() {
                 .post_once(LOCK, &body, "key")
                 .filter(|it| it.status == 200)
         });
-        let lock: Value = serde_json::from_str(&answer.body).expect("JSON");
+        let lock: Value = answer.json();
         assert_eq!(
             [&lock["token"], &lock["ttl_ms"]],
             [&grant["token"], &grant["ttl_ms"]]
@@ -67,7 +66,7 @@ fn any_agent_grants_renews_and_releases() {
     await_output(agent, "locks", "10.0.0.1:80");
     await_output(agent, "doctor", "1 lock held");
     poll("the gauge", || {
-        (cluster.agents[0].metric("rumord_locks_held", &[]) == 1.0).then_some(())
+        (agents[0].metric("rumord_locks_held", &[]) == 1.0).then_some(())
     });
 
     let release = |holder| {
@@ -92,19 +91,17 @@ fn any_agent_grants_renews_and_releases() {
 
 #[test]
 fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
-    let mut cluster = Cluster::start();
-    let api = Api::new(&cluster.agents[3].http);
+    let (cluster, mut agents) = start_group();
+    let api = Api::new(&agents[3].http);
     let token = api.send("POST", LOCK, &claim(FIRST)).1["token"].clone();
     let quorum_is = |agent: &Agent, value| {
         poll("the gauge", || {
             (agent.metric("rumord_lock_quorum", &[]) == value).then_some(())
         })
     };
-    cluster.agents[..3]
-        .iter()
-        .for_each(|agent| quorum_is(agent, 1.0));
-    cluster.agents[..2].iter_mut().for_each(Agent::kill);
-    let agent = &cluster.agents[3];
+    agents[..3].iter().for_each(|agent| quorum_is(agent, 1.0));
+    agents[..2].iter_mut().for_each(Agent::kill);
+    let agent = &agents[3];
     let refused = agent
         .post(LOCK, &claim(SECOND).to_string())
         .expect("an answer");
@@ -114,20 +111,20 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
         refused.body
     );
     api.get("/v1/members");
-    quorum_is(&cluster.agents[2], 0.0);
+    quorum_is(&agents[2], 0.0);
     await_output(agent, "voters", "no quorum");
 
-    fs::write(cluster.dir.data("n1/locks.db"), [7; 8192]).expect("our file");
-    fs::write(cluster.dir.data("n1/locks.db-wal"), [7; 8192]).expect("our file");
+    fs::write(cluster.dir.path("n1/locks.db"), [7; 8192]).expect("our file");
+    fs::write(cluster.dir.path("n1/locks.db-wal"), [7; 8192]).expect("our file");
     for index in 0..2 {
-        cluster.agents[index] = cluster.launch(index);
+        cluster.restart(&mut agents, index);
     }
     poll("the new id", || {
-        (await_role(&cluster.agents[3], "spare") == 0).then_some(())
+        (await_role(&agents[3], "spare") == 0).then_some(())
     });
-    await_output(&cluster.agents[3], "doctor", "rumord voters replace");
-    voters(&cluster.agents[3], &["replace", "n1", "n1"]);
-    cluster.agents[2].kill();
+    await_output(&agents[3], "doctor", "rumord voters replace");
+    voters(&agents[3], &["replace", "n1", "n1"]);
+    agents[2].kill();
     assert_eq!(
         api.send("PUT", LOCK, &json!({"holder": FIRST, "token": token}))
             .0,
@@ -138,7 +135,7 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
 #[test]
 fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
     let dir = Dir::new();
-    let agent = Agent::start("n1", &["--data-dir", &dir.data("n1")]);
+    let agent = Agent::start("n1", &["--data-dir", &dir.path("n1")]);
     let long = format!("/v1/locks/{}", "x".repeat(129));
     for (path, body, status, words) in [
         ("/v1/locks/a%20b", claim(FIRST), 400, "invalid lock name"),
@@ -190,7 +187,7 @@ fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
         );
     }
     for file in ["n1/locks.db", "n1/locks.group"] {
-        assert!(fs::metadata(dir.data(file)).is_err());
+        assert!(fs::metadata(dir.path(file)).is_err());
     }
     assert!(
         !Api::new(&agent.http)
@@ -203,13 +200,13 @@ fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
 #[test]
 fn a_voter_needs_a_data_directory_and_a_key() {
     let dir = Dir::new();
-    let file = dir.data("rumord.toml");
+    let file = dir.path("rumord.toml");
     for (settings, missing) in [
         ("voter = true", "data_dir"),
         ("voter = true\ndata_dir = 'data'", "key_file"),
     ] {
         fs::write(&file, settings).expect("our directory");
-        let output = std::process::Command::new(crate::agent::PROGRAM)
+        let output = binary::command()
             .args(["config", "check", &file])
             .output()
             .expect("it runs");

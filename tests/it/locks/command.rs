@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use support::locks::{Api, Wrapper};
+use support::poll;
 
-use super::Cluster;
-use crate::agent::poll;
-use crate::lock_support::{Api, Wrapper};
+use super::start_group;
 
 /// Ignores SIGTERM, has a child, and prints the ids of the guard and both processes.
 const STUBBORN: &str = "trap '' TERM; sleep 120 & echo $PPID $$ $!; wait";
@@ -19,8 +19,8 @@ fn is_running(pid: &Pid) -> bool {
 
 #[test]
 fn commands_take_turns_and_keep_their_input_signals_and_status() {
-    let mut cluster = Cluster::start();
-    let http = cluster.agents[3].http.clone();
+    let (cluster, mut agents) = start_group();
+    let http = agents[3].http.clone();
     let flags = ["job", "--ttl", "1m"];
     let mut first = Wrapper::start(
         &http,
@@ -42,8 +42,8 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
     cancelled.signal(Signal::TERM);
     assert_eq!(cancelled.exit_code(), Some(143));
 
-    cluster.agents[3].kill();
-    cluster.agents[3] = cluster.launch(3);
+    agents[3].kill();
+    cluster.restart(&mut agents, 3);
     assert_eq!(
         Api::new(&http).get("/v1/locks/job")["token"].as_u64(),
         token.parse().ok()
@@ -69,8 +69,8 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
 
 #[test]
 fn no_process_outlives_a_killed_or_stopped_wrapper_or_a_killed_guard() {
-    let cluster = Cluster::start();
-    let http = &cluster.agents[3].http;
+    let (_, agents) = start_group();
+    let http = &agents[3].http;
     let mut wrappers =
         ["a", "b", "c"].map(|name| Wrapper::start(http, &[name, "--ttl", "8s"], STUBBORN));
     let pids = wrappers.each_mut().map(Wrapper::pids);

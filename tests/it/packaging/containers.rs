@@ -2,9 +2,8 @@
 
 use std::fs;
 
-use crate::agent::{Starting, poll};
-use crate::support::{Dir, key_file, keygen};
-use crate::tools::{clean, has, has_namespaces, repository, run};
+use support::tools::{clean, has, has_namespaces, repository, run};
+use support::{Dir, Starting, binary, key_file, keygen, poll};
 
 /// Runs a command as PID 1 of a new namespace, all of whose processes end with `unshare`.
 const AS_INIT: [&str; 5] = [
@@ -47,7 +46,7 @@ fn manifest_arguments_work_on_ipv4_and_ipv6() {
                 .replace("$(POD_NAME)", "rumord-0")
                 .replace("$(NODE_NAME)", "node-0")
                 .replace("$(POD_NAMESPACE)", "rumord")
-                .replace("/var/lib/rumord", &dir.data("data"))
+                .replace("/var/lib/rumord", &dir.path("data"))
                 .replace(
                     "/etc/rumord-keys/keys",
                     &key_file(&dir, "keys", &[&keygen()]),
@@ -63,7 +62,7 @@ fn manifest_arguments_work_on_ipv4_and_ipv6() {
             {
                 let url = format!("http://{client}:7481");
                 let pod = ["--net", "sh", "-c", POD, "sh", ip, &url];
-                let agent = [env!("CARGO_BIN_EXE_rumord"), "agent"];
+                let agent = [binary::path(), "agent"];
                 let arguments = [&AS_INIT[1..], &pod, &agent, &flags].concat();
                 let info = clean(&run("unshare", &arguments, ""));
                 assert!(info.contains(&format!("{host}:7480")), "{manifest}: {info}");
@@ -87,21 +86,21 @@ fn image_and_unit_set_a_data_directory_that_the_configuration_overrides() {
         ("systemd/rumord.service", "Environment=", "%S"),
     ] {
         let dir = Dir::new();
-        let text = shipped(file).replace(state, &dir.data("state"));
+        let text = shipped(file).replace(state, &dir.path("state"));
         let mut wrapper = vec!["env"];
         wrapper.extend(text.lines().filter_map(|line| line.strip_prefix(keyword)));
-        let config = dir.data("rumord.toml");
+        let config = dir.path("rumord.toml");
         for (setting, expected) in [
             (String::new(), "state/rumord/rumord.db"),
             (
-                format!("data_dir = {:?}", dir.data("custom")),
+                format!("data_dir = {:?}", dir.path("custom")),
                 "custom/rumord.db",
             ),
         ] {
             fs::write(&config, format!("log_level = 'error'\n{setting}")).expect("write");
             let _agent = Starting::spawn_by(&wrapper, "n1", &["--config", &config]).ready();
             assert!(
-                fs::metadata(dir.data(expected)).is_ok(),
+                fs::metadata(dir.path(expected)).is_ok(),
                 "{file}: {expected}"
             );
         }
@@ -128,7 +127,7 @@ fn agent_as_pid_1_reaps_orphans_and_keeps_handler_exit_statuses() {
     }
     const EVENTS: usize = 10;
     let dir = Dir::new();
-    let config = dir.data("rumord.toml");
+    let config = dir.path("rumord.toml");
     let handlers = [
         ("hangs", "sleep 60 & wait", "200ms"),
         ("fails", "exit 7", "1m"),

@@ -1,10 +1,9 @@
 //! Man pages, shell completions and manifests.
 
 use std::fs;
-use std::process::Command;
 
-use crate::support::Dir;
-use crate::tools::{clean, has, repository, run};
+use support::tools::{clean, has, repository, run};
+use support::{Dir, binary};
 
 const MANIFESTS: [&str; 3] = ["statefulset.yaml", "daemonset.yaml", "sweep-job.yaml"];
 
@@ -12,23 +11,16 @@ fn manifest(name: &str) -> String {
     repository(&format!("config/kubernetes/{name}"))
 }
 
-fn rumord(arguments: &[&str]) -> std::process::Output {
-    Command::new(env!("CARGO_BIN_EXE_rumord"))
-        .args(arguments)
-        .output()
-        .expect("the program runs")
-}
-
 #[test]
 fn there_is_a_manual_page_for_every_command() {
     let dir = Dir::new();
-    let pages = dir.data("man");
-    let refused = rumord(&["man", "--dir", &pages]);
+    let pages = dir.path("man");
+    let refused = binary::run(&["man", "--dir", &pages], &[]);
     assert_eq!(refused.status.code(), Some(1));
     let output = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(output.contains("--dir"), "{output}");
     fs::create_dir(&pages).expect("a fresh directory");
-    clean(&rumord(&["man", "--dir", &pages]));
+    clean(&binary::run(&["man", "--dir", &pages], &[]));
     for name in [
         "rumord",
         "rumord-agent",
@@ -39,7 +31,7 @@ fn there_is_a_manual_page_for_every_command() {
         assert!(page.contains(&format!(".TH {name} ")), "{page}");
         assert!(page.contains(".SH NAME"), "{page}");
     }
-    let all = String::from_utf8_lossy(&rumord(&["man"]).stdout).into_owned();
+    let all = String::from_utf8_lossy(&binary::run(&["man"], &[]).stdout).into_owned();
     let files = fs::read_dir(&pages).expect("it is there").count();
     assert_eq!(all.matches("\n.TH ").count(), files, "none is left out");
 }
@@ -47,9 +39,9 @@ fn there_is_a_manual_page_for_every_command() {
 #[test]
 fn generated_files_are_where_the_package_looks_for_them() {
     let dir = Dir::new();
-    let target = dir.data("package");
+    let target = dir.path("package");
     let script = repository("config/debian/generate");
-    clean(&run(&script, &[env!("CARGO_BIN_EXE_rumord"), &target], ""));
+    clean(&run(&script, &[binary::path(), &target], ""));
     for file in [
         "man/rumord.1",
         "completions/rumord.bash",
@@ -65,7 +57,7 @@ fn generated_files_are_where_the_package_looks_for_them() {
 fn manifests_use_valid_flags_and_probes() {
     let dir = Dir::new();
     for name in &MANIFESTS[..2] {
-        let data = dir.data(name);
+        let data = dir.path(name);
         let text = fs::read_to_string(manifest(name)).expect("readable");
         let arguments: Vec<String> = text
             .lines()
@@ -81,7 +73,7 @@ fn manifests_use_valid_flags_and_probes() {
         // All flags are parsed before the missing key file is noticed.
         let mut all = vec!["agent"];
         all.extend(arguments.iter().map(String::as_str));
-        let refused = rumord(&all);
+        let refused = binary::run(&all, &[]);
         let output = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert_eq!(refused.status.code(), Some(78), "{name}: {output}");
         assert!(output.contains("/etc/rumord-keys/keys"), "{name}: {output}");

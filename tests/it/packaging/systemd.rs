@@ -5,10 +5,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-
-use crate::agent::{Agent, BOUND, Starting, count};
-use crate::support::Dir;
-use crate::tools::{clean, has, repository, run};
+use support::tools::{clean, has, repository, run};
+use support::{Agent, BOUND, Dir, Starting, binary, count};
 
 const UNIT: &str = "config/systemd/rumord.service";
 /// Limit for the `systemd-analyze security` score, which ranges from 0 (safest) to 10.
@@ -77,7 +75,7 @@ fn check_lifecycle(manager: &Manager, mut agent: Agent) {
 #[test]
 fn manager_is_notified_of_readiness_liveness_reload_and_shutdown() {
     let dir = Dir::new();
-    let path = dir.data("notify");
+    let path = dir.path("notify");
     let manager = Manager::at(&SocketAddr::from_pathname(&path).expect("a path"));
     check_lifecycle(&manager, start(&path));
 }
@@ -113,7 +111,7 @@ fn a_second_signal_ends_the_agent_at_once() {
 #[test]
 fn stopped_process_sends_no_watchdog_pings() {
     let dir = Dir::new();
-    let path = dir.data("notify");
+    let path = dir.path("notify");
     let manager = Manager::at(&SocketAddr::from_pathname(&path).expect("a path"));
     let agent = start(&path);
     manager.receive_until(|message| message == "WATCHDOG=1");
@@ -131,9 +129,9 @@ fn stopped_process_sends_no_watchdog_pings() {
 /// Writes a copy of the unit that runs the binary under test.
 fn unit(dir: &Dir) -> String {
     let text = std::fs::read_to_string(repository(UNIT)).expect("readable");
-    let here = text.replace("/usr/bin/rumord", env!("CARGO_BIN_EXE_rumord"));
+    let here = text.replace("/usr/bin/rumord", binary::path());
     assert_ne!(here, text);
-    let path = dir.data("rumord.service");
+    let path = dir.path("rumord.service");
     std::fs::write(&path, here).expect("a fresh directory");
     path
 }

@@ -2,9 +2,8 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::process::Child;
 
-use crate::tools;
+use support::{Process, netns};
 
 const SIZE_MIB: usize = 32;
 /// Write size for filling the disk. The remainder is filled byte by byte.
@@ -12,7 +11,7 @@ const BLOCK_BYTES: usize = 64 * 1024;
 
 /// A mounted disk, unmounted on drop.
 pub struct Disk {
-    holder: Child,
+    holder: Process,
     directory: String,
 }
 
@@ -20,7 +19,7 @@ impl Disk {
     /// Mounts an empty disk on the existing `directory`.
     pub fn new(directory: &str) -> Self {
         let script = format!("mount -t tmpfs -o size={SIZE_MIB}m none {directory}");
-        let holder = tools::hold(&["--mount"], &script);
+        let holder = netns::hold(&["--mount"], &script);
         let directory = directory.to_owned();
         Disk { holder, directory }
     }
@@ -31,9 +30,9 @@ impl Disk {
         ["nsenter".to_owned(), mount, "--".to_owned()]
     }
 
-    /// Fills it to the last byte.
+    /// Fills the disk to the last byte.
     pub fn fill(&self) {
-        let mut file = File::create(self.filler()).expect("the disk is ours");
+        let mut file = File::create(self.filler()).expect("create the filler file");
         let block = vec![0; BLOCK_BYTES];
         while file.write_all(&block).is_ok() {}
         while file.write_all(&[0]).is_ok() {}
@@ -41,20 +40,12 @@ impl Disk {
 
     /// Deletes the filler file.
     pub fn free(&self) {
-        std::fs::remove_file(self.filler()).expect("it was filled");
+        std::fs::remove_file(self.filler()).expect("remove the filler file");
     }
 
-    /// The path of the file that fills it, as seen from outside its namespace.
+    /// The path of the filler file, from outside the mount namespace.
     fn filler(&self) -> String {
         let (holder, directory) = (self.holder.id(), &self.directory);
         format!("/proc/{holder}/root{directory}/filler")
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.holder.kill();
-        let _ = self.holder.wait();
     }
 }

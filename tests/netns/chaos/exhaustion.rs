@@ -28,9 +28,9 @@ pub struct NoPorts {
 impl NoPorts {
     /// Occupies all ephemeral ports. Call inside the host's namespace.
     pub fn take() -> Self {
-        let before = std::fs::read_to_string(RANGE_FILE).expect("it is there");
+        let before = std::fs::read_to_string(RANGE_FILE).expect("read the port range");
         let range = format!("{} {}", RANGE.start(), RANGE.end());
-        std::fs::write(RANGE_FILE, range).expect("the namespace is ours");
+        std::fs::write(RANGE_FILE, range).expect("set the port range");
         let mut taken = NoPorts {
             before,
             streams: Vec::new(),
@@ -39,7 +39,7 @@ impl NoPorts {
         let begun = Instant::now();
         // An existing connection may release its port later.
         while TcpStream::connect(api::ADDRESS).is_ok() || taken.streams.is_empty() {
-            assert!(begun.elapsed() < TAKEN_WITHIN, "a port is left");
+            assert!(begun.elapsed() < TAKEN_WITHIN, "a port is still free");
             taken.take_free();
             thread::sleep(POLL_INTERVAL);
         }
@@ -56,7 +56,7 @@ impl NoPorts {
 
     /// Releases the ports. Call inside the host's namespace.
     pub fn release(self) {
-        std::fs::write(RANGE_FILE, self.before.trim()).expect("the namespace is ours");
+        std::fs::write(RANGE_FILE, self.before.trim()).expect("set the port range");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::api;
+use support::sum_metric;
 
 /// One sample of a process's resource usage.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +57,7 @@ pub struct Counts {
 impl Counts {
     /// Parses the output of `/metrics`.
     pub fn from_metrics(text: &str) -> Self {
-        let sum = |name: &str, label: &str| api::metric(text, name, label);
+        let sum = |name: &str, label: &str| sum_metric(text, name, &[label]) as u64;
         Counts {
             probes: sum("rumord_probes_total", ""),
             suspicions: sum("rumord_suspicions_total", "outcome=\"raised\""),

@@ -1,10 +1,8 @@
 //! The encryption keys of a scenario, named k1, k2 and so on.
 
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::process::Command;
+
+use support::{keygen, write_keys};
 
 use super::scenario::{Kind, Scenario};
 
@@ -30,7 +28,7 @@ impl Keys {
             .chain(files)
             .chain(faults);
         let named = named.filter(|word| is_key(word));
-        Keys(named.map(|name| (name.clone(), new_key())).collect())
+        Keys(named.map(|name| (name.clone(), keygen())).collect())
     }
 
     /// Expands a key name. Other words are returned unchanged.
@@ -41,31 +39,12 @@ impl Keys {
     /// Writes a key file, primary key first.
     pub fn write(&self, names: &[String], path: &str) {
         let texts: Vec<&str> = names.iter().map(|name| self.text(name)).collect();
-        write_keys(&texts, path);
+        write_keys(path, &texts);
     }
-}
-
-/// Writes a file of keys, which only its owner may read.
-pub fn write_keys(keys: &[&str], path: &str) {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(path).expect("the directory is ours");
-    writeln!(file, "{}", keys.join("\n")).expect("the directory is ours");
 }
 
 /// Whether a word is a key's name: k and a number.
 fn is_key(word: &str) -> bool {
     word.strip_prefix('k')
         .is_some_and(|digits| digits.parse::<u32>().is_ok())
-}
-
-/// Generates a key with the `rumord` binary.
-pub fn new_key() -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_rumord"))
-        .arg("keygen")
-        .output()
-        .expect("the program starts");
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{output:?}");
-    text.trim().to_owned()
 }

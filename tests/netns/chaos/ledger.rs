@@ -86,7 +86,7 @@ impl Ledger {
         let mut book = self.book();
         book.answers += 1;
         let sent = book.sent.get(&job.key).copied();
-        let sent = sent.expect("it was made here");
+        let sent = sent.expect("the ledger created this job");
         let first = book.answered.entry(job.key.clone());
         let first = first.or_insert_with(|| Answered {
             sent,

@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use support::Answer;
 
 use super::api;
 use super::ledger::{Job, Ledger};
@@ -73,7 +74,8 @@ pub fn send(node: &Node, per_second: f64, ledger: &Ledger, phase: &Phase) {
 /// One request.
 fn attempt(job: Job, ledger: &Ledger) {
     let body = json!({ "name": "charge", "payload": job.key }).to_string();
-    match api::post("/v1/events", &body, &job.key) {
+    let answer = api::client().post_once("/v1/events", &body, &job.key);
+    match answer.map(|Answer { status, body }| (status, body)) {
         Some((200 | 201, body)) => {
             let body: Value = serde_json::from_str(&body).unwrap_or_default();
             let uid = body["uid"].as_str().unwrap_or("none").to_owned();

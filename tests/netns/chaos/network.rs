@@ -5,8 +5,7 @@ use std::fmt::Write as _;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::host::Host;
-use crate::lab::v4;
+use support::netns::{Host, v4};
 
 use super::relay::{Impairment, Relay};
 use super::scenario::{Kind, Transport, number};

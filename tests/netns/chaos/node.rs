@@ -3,18 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs::DirEntry;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
-
-use crate::agent::{Agent, Starting};
-use crate::dir::Dir;
-use crate::host::Host;
-use crate::lab::v4;
+use support::netns::{Host, v4};
+use support::{Agent, Answer, Dir, Starting, binary};
 
 use super::api;
 use super::disk::Disk;
@@ -36,7 +32,7 @@ pub struct Node<'a> {
     host: &'a Host,
     disk: Option<Disk>,
     log: String,
-    /// The file of its keys, if it has any.
+    /// The path of the key file, which exists only with encryption.
     pub key_file: String,
     arguments: Vec<String>,
     agent: Mutex<Option<Agent>>,
@@ -81,7 +77,7 @@ impl<'a> Node<'a> {
 
     /// Adds a data directory, optionally on its own small disk.
     pub fn with_data(mut self, directory: &str, own_disk: bool) -> Self {
-        std::fs::create_dir_all(directory).expect("the directory is ours");
+        std::fs::create_dir_all(directory).expect("create the data directory");
         self.disk = own_disk.then(|| Disk::new(directory));
         self.arguments
             .extend(["--data-dir".to_owned(), directory.to_owned()]);
@@ -129,7 +125,7 @@ impl<'a> Node<'a> {
         let agent = self.host.inside(start);
         let clock = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/time")).ok();
         let own_clock = clock(&agent.pid().to_string()) != clock("self");
-        assert_eq!(own_clock, uptime_ahead.is_some(), "a clock of its own");
+        assert_eq!(own_clock, uptime_ahead.is_some(), "time namespace");
         self.pid.store(agent.pid(), Ordering::Relaxed);
         lock(&self.samples).begin_life();
         *lock(&self.agent) = Some(agent);
@@ -150,20 +146,17 @@ impl<'a> Node<'a> {
     /// Runs a client command. Returns the exit code and output.
     pub fn run(&self, words: &[&str]) -> (Option<i32>, String) {
         let output = self.inside(|| {
-            Command::new(env!("CARGO_BIN_EXE_rumord"))
-                .args(words)
-                .env("RUMORD_HTTP", format!("http://{}", api::ADDRESS))
-                .output()
-                .expect("the program starts")
+            let url = format!("http://{}", api::ADDRESS);
+            binary::run(words, &[("RUMORD_HTTP", &url)])
         });
-        let said = [output.stdout, output.stderr].concat();
+        let text = [output.stdout, output.stderr].concat();
         (
             output.status.code(),
-            String::from_utf8_lossy(&said).into_owned(),
+            String::from_utf8_lossy(&text).into_owned(),
         )
     }
 
-    /// Kills it.
+    /// Kills the agent.
     pub fn kill(&self) {
         self.collect_state();
         self.member.store(false, Ordering::Relaxed);
@@ -176,14 +169,16 @@ impl<'a> Node<'a> {
         self.collect_state();
         self.member.store(false, Ordering::Relaxed);
         let key = format!("leave-{}-{}", self.name, self.pid.load(Ordering::Relaxed));
-        let answer = self.host.inside(|| api::post("/v1/leave", "{}", &key));
+        let answer = self
+            .host
+            .inside(|| api::client().post_once("/v1/leave", "{}", &key));
         let mut agent = lock(&self.agent);
         let ended = agent
             .as_mut()
             .is_some_and(|agent| agent.wait_for_end().success());
         self.pid.store(0, Ordering::Relaxed);
         *agent = None;
-        ended && answer.is_some_and(|(status, _)| status == 202)
+        ended && answer.is_some_and(|answer| answer.status == 202)
     }
 
     /// Sends its process a signal.
@@ -219,10 +214,10 @@ impl<'a> Node<'a> {
         let pid = i32::try_from(self.pid.load(Ordering::Relaxed)).ok();
         // Without a pid this would change the test's own limit.
         let pid = pid.and_then(Pid::from_raw)?;
-        Some(prlimit(Some(pid), Resource::Nofile, limit).expect("it is ours and runs"))
+        Some(prlimit(Some(pid), Resource::Nofile, limit).expect("set the descriptor limit"))
     }
 
-    /// Whether it runs and means to be a member.
+    /// Whether the agent is running and has not left.
     pub fn is_member(&self) -> bool {
         self.member.load(Ordering::Relaxed)
     }
@@ -232,7 +227,7 @@ impl<'a> Node<'a> {
         self.is_member() && self.mute.load(Ordering::Relaxed) == 0
     }
 
-    /// Does `work` while clients expect no answers.
+    /// Runs `work` while clients expect no answers.
     pub fn while_mute<T>(&self, work: impl FnOnce() -> T) -> T {
         self.mute.fetch_add(1, Ordering::Relaxed);
         let done = work();
@@ -240,14 +235,14 @@ impl<'a> Node<'a> {
         done
     }
 
-    /// Does `work` inside its namespace.
+    /// Runs `work` inside its namespace.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
         self.host.inside(work)
     }
 
     /// `GET path`, as JSON.
     pub fn json(&self, path: &str) -> Option<serde_json::Value> {
-        self.inside(|| api::json(path))
+        self.inside(|| api::client().json(path))
     }
 
     /// Reads new events and the counters, if the agent responds.
@@ -257,8 +252,8 @@ impl<'a> Node<'a> {
         }
         self.inside(|| {
             lock(&self.tail).read();
-            if let Some((200, metrics)) = api::get("/metrics") {
-                lock(&self.samples).count(Counts::from_metrics(&metrics));
+            if let Some(Answer { status: 200, body }) = api::client().get("/metrics") {
+                lock(&self.samples).count(Counts::from_metrics(&body));
             }
         });
     }
@@ -270,7 +265,7 @@ impl<'a> Node<'a> {
         };
         let latency = self.answers().then(|| {
             let asked = Instant::now();
-            let answered = api::get("/livez").is_some();
+            let answered = api::client().get("/livez").is_some();
             // It may have been stopped or killed meanwhile.
             (self.answers() && answered).then(|| asked.elapsed())
         });

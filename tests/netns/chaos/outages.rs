@@ -25,7 +25,7 @@ struct Outage {
     to: SystemTime,
 }
 
-/// All silences of a run.
+/// All outages of a run.
 pub struct Outages {
     all: Vec<Outage>,
     /// Nodes that get a new identity at each start.

@@ -145,7 +145,7 @@ impl Account {
             .filter(|(member, time)| !outages.excuse(node.number, number(member), *time));
         let told = unexcused.map(|(member, time)| {
             let time = humantime::format_rfc3339_millis(*time);
-            format!("held {member} dead at {time}, which was not silent for long")
+            format!("declared {member} dead at {time} without a long outage")
         });
         Account {
             held: tail.events.len(),

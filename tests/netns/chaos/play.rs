@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::dir::Dir;
-use crate::lab::{Lab, v4};
+use support::Dir;
+use support::netns::{Lab, v4};
 
 use super::keys::Keys;
 use super::ledger::Ledger;
@@ -101,7 +101,7 @@ fn perform(stage: &Stage) -> Outcome {
         });
         stage.agree(scenario.bounds.agreement_seconds);
         if !phase.settle(&ledger) {
-            stage.report_violation("events of clients stayed without an answer".to_owned());
+            stage.report_violation("some events were never accepted".to_owned());
         }
         await_delivery(stage, &ledger);
         thread::sleep(SAMPLE_EVERY * 2);

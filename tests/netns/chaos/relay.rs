@@ -81,12 +81,12 @@ impl Relay {
 
     /// Binds the relay's socket. Call inside the host's namespace.
     pub fn bind(address: IpAddr) -> UdpSocket {
-        UdpSocket::bind((address, PORT)).expect("nobody else has this port")
+        UdpSocket::bind((address, PORT)).expect("bind the relay port")
     }
 
     /// Forwards datagrams until [`Running`] is dropped. Call inside the host's namespace.
     pub fn run(&self, arriving: &UdpSocket, rng_seed: u64) {
-        let address = arriving.local_addr().expect("it is bound").ip();
+        let address = arriving.local_addr().expect("read the relay address").ip();
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(rng_seed);
         let mut senders = BTreeMap::new();
         let mut held: BinaryHeap<Held> = BinaryHeap::new();
@@ -103,7 +103,7 @@ impl Relay {
             let wait = due.unwrap_or(IDLE).clamp(Duration::from_micros(200), IDLE);
             arriving
                 .set_read_timeout(Some(wait))
-                .expect("it is not zero");
+                .expect("set the read timeout");
             let Ok((length, from)) = arriving.recv_from(&mut bytes) else {
                 continue;
             };
@@ -140,11 +140,11 @@ fn deliver(
     datagram: &[u8],
 ) {
     let socket = senders.entry(from).or_insert_with(|| {
-        let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).expect("a socket");
+        let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).expect("create a socket");
         socket
             .set_ip_transparent_v4(true)
-            .expect("the namespace is ours");
-        socket.bind(&from.into()).expect("nobody else has it");
+            .expect("set IP_TRANSPARENT");
+        socket.bind(&from.into()).expect("bind the source address");
         socket.into()
     });
     // A failed send counts as packet loss.

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use serde_json::Value;
+use support::netns;
 
 use super::api;
 use super::exhaustion::{NoPorts, slow_clients};
@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause before a command is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A scenario under way.
+/// A running scenario.
 pub struct Stage<'a> {
     pub scenario: &'a Scenario,
     pub keys: &'a Keys,
@@ -75,14 +75,14 @@ impl<'a> Stage<'a> {
         lock(&self.agreements).clear();
     }
 
-    /// Whether the run has ended, in one way or another.
+    /// Whether the run has ended.
     pub fn is_over(&self) -> bool {
         self.over.load(Ordering::Relaxed)
     }
 
     /// Records a violated expectation.
     pub fn report_violation(&self, what: String) {
-        println!("{:>6.1} s  WRONG: {what}", self.seconds());
+        println!("{:>6.1} s  VIOLATION: {what}", self.seconds());
         lock(&self.violations).push(what);
     }
 
@@ -170,7 +170,7 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Does `work` on these nodes at the same time.
+    /// Runs `work` on these nodes at the same time.
     fn on_each(&self, names: &[String], work: impl Fn(&Node) + Sync) {
         let work = &work;
         thread::scope(|scope| {
@@ -219,14 +219,14 @@ impl<'a> Stage<'a> {
         let words = command.run.iter().map(|word| self.keys.text(word));
         let words: Vec<&str> = words.collect();
         while !self.is_over() {
-            let (exit, said) = self.nodes[number(&command.on) - 1].run(&words);
+            let (exit, output) = self.nodes[number(&command.on) - 1].run(&words);
             let wanted = command.says.as_deref().unwrap_or_default();
-            if exit == Some(command.exit) && said.contains(wanted) {
-                println!("{:>6.1} s  done: {command}\n{said}", self.seconds());
+            if exit == Some(command.exit) && output.contains(wanted) {
+                println!("{:>6.1} s  done: {command}\n{output}", self.seconds());
                 return self.write_keys(&command.key_files);
             }
             if self.seconds() > command.at + command.within {
-                return self.report_violation(format!("{command} ended with {exit:?}: {said}"));
+                return self.report_violation(format!("{command} ended with {exit:?}: {output}"));
             }
             thread::sleep(RETRY_INTERVAL);
         }
@@ -275,7 +275,7 @@ impl<'a> Stage<'a> {
                 });
                 for node in asked {
                     let table = node.json("/v1/members").ok_or("no answer")?;
-                    let shown = status_of(&table, member);
+                    let shown = netns::status(&table, member);
                     if shown != *status {
                         return Err(format!("{} shows {member} {shown}", node.name));
                     }
@@ -284,7 +284,10 @@ impl<'a> Stage<'a> {
             }
             Expected::Shows { on, path, text } => {
                 let node = &self.nodes[number(on) - 1];
-                let (_, body) = node.inside(|| api::get(path)).ok_or("no answer")?;
+                let body = node
+                    .inside(|| api::client().get(path))
+                    .ok_or("no answer")?
+                    .body;
                 match body.contains(text.as_str()) {
                     true => Ok(()),
                     false => Err(body),
@@ -329,7 +332,7 @@ impl<'a> Stage<'a> {
                     .nodes
                     .iter()
                     .find(|other| *member == other.name.as_str());
-                let known = known.ok_or(format!("{name} lists a ghost: {row}"))?;
+                let known = known.ok_or(format!("{name} lists an unknown member: {row}"))?;
                 if known.is_member() != (status == "alive") {
                     return Err(format!("{name} shows {member} {status}"));
                 }
@@ -355,12 +358,6 @@ fn end_of(fault: &Fault) -> f64 {
     fault
         .length
         .map_or(f64::INFINITY, |length| fault.at + length)
-}
-
-/// The status of `member` in a table.
-fn status_of(table: &Value, member: &str) -> String {
-    let row = crate::agent::member(table, member);
-    row["status"].as_str().unwrap_or("unknown").to_owned()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -32,7 +32,7 @@ impl Tail {
     pub fn read(&mut self) -> bool {
         loop {
             let path = format!("/v1/events?limit={PAGE}&after={}", self.cursor);
-            let Some(page) = api::json(&path) else {
+            let Some(page) = api::client().json(&path) else {
                 return false;
             };
             let Some(events) = page["events"].as_array() else {
@@ -70,7 +70,7 @@ impl Tail {
             Some("member-dead") => {
                 let time = humantime::parse_rfc3339(&text("time"));
                 self.deaths
-                    .push((text("member"), time.expect("RFC 3339, as documented")));
+                    .push((text("member"), time.expect("`time` is in RFC 3339 format")));
             }
             Some("conflict" | "gap") => self.violations.push(event.to_string()),
             _ => {}

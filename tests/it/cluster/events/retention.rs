@@ -3,14 +3,12 @@
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::agent::{Agent, BOUND, count, own_address, poll};
-use crate::catch_up::{self, for_each_entry, publish_many};
-use crate::support::{Dir, head, three, user_events};
+use support::catch_up::{self, for_each_entry, publish_many};
+use support::event_log::{head, user_events};
+use support::{Agent, BOUND, Dir, count, own_address, poll, three};
 
 /// Starts and restarts one member with a data directory and a fixed address.
 struct Member {
@@ -21,7 +19,7 @@ struct Member {
 
 impl Member {
     fn new(name: &'static str, dir: &Dir, flags: &[&str]) -> Self {
-        let (data, bind) = (dir.data(name), own_address().to_string());
+        let (data, bind) = (dir.path(name), own_address().to_string());
         let own = ["--data-dir", &data];
         let flags = own
             .iter()
@@ -63,7 +61,7 @@ fn publish(agent: &Agent, payload: &str) -> String {
     let body = json!({ "name": "deploy", "payload": payload }).to_string();
     let answer = agent.post("/v1/events", &body).expect("it serves");
     assert_eq!(answer.status, 201, "{}", answer.body);
-    let accepted: Value = serde_json::from_str(&answer.body).expect("JSON");
+    let accepted: Value = answer.json();
     format!("/v1/events/{}", accepted["id"])
 }
 
@@ -126,13 +124,13 @@ fn events_from_eight_generations_arrive_in_order() {
 
 #[test]
 fn a_member_catches_up_on_more_bytes_than_fit_in_memory() {
-    catch_up::run(Path::new(&Dir::new().data("cluster")), 600, 65_000);
+    catch_up::run(Dir::new(), 600, 65_000);
 }
 
 #[test]
 #[ignore = "slow"]
 fn slow_a_member_catches_up_on_200_000_events_in_bounded_memory() {
-    let report = catch_up::run(Path::new(&Dir::new().data("cluster")), 200_000, 100);
+    let report = catch_up::run(Dir::new(), 200_000, 100);
     println!(
         "caught up in {:.1?}, peak MiB {:?}",
         report.catch_up, report.peak_mib
@@ -146,7 +144,7 @@ fn expired_events_are_reported_as_a_gap() {
     let dir = Dir::new();
     let n1 = Member::new("n1", &dir, &["--event-retention-size", "1MiB"]);
     let mut sender = n1.start();
-    let (config, handled) = (dir.data("n2.toml"), dir.data("handled"));
+    let (config, handled) = (dir.path("n2.toml"), dir.path("handled"));
     let handler = format!(
         "[[handler]]\nname = 'gaps'\nkinds = ['gap']\ncommand = ['sh', '-c', 'cat > {handled}']\n"
     );
@@ -247,7 +245,7 @@ fn flood_with_health_changes(agent: &Agent) {
 fn busy_config(dir: &Dir) -> String {
     let services = (0..400).map(|n| format!("[[service]]\nname = 'web'\nid = 'w{n}'\nport = 1\n"));
     let text = services.collect::<String>() + "[[check]]\nname = 'disk'\nttl = '1h'\n";
-    let path = dir.data("busy.toml");
+    let path = dir.path("busy.toml");
     std::fs::write(&path, text).expect("written");
     path
 }
@@ -278,7 +276,7 @@ fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
 #[test]
 fn health_changes_do_not_reset_a_reader_of_user_events() {
     let dir = Dir::new();
-    let (config, data) = (busy_config(&dir), dir.data("n1"));
+    let (config, data) = (busy_config(&dir), dir.path("n1"));
     for storage in [
         &[][..],
         &["--data-dir", &data, "--event-retention-size", "1MiB"],

@@ -1,27 +1,14 @@
 //! The successful responses of the lock routes.
 
 use serde_json::json;
+use support::{Cluster, poll};
 
 use super::Walk;
 use super::wire::Request;
-use crate::agent::{Agent, poll};
-use crate::support::Dir;
 
 impl Walk {
-    pub(super) fn locks(&mut self, dir: &Dir) {
-        let first = Agent::start("v1", &["--voter", "--data-dir", &dir.data("v1")]);
-        let _others = ["v2", "v3"].map(|name| {
-            Agent::start(
-                name,
-                &[
-                    "--voter",
-                    "--data-dir",
-                    &dir.data(name),
-                    "--join",
-                    &first.gossip,
-                ],
-            )
-        });
+    pub(super) fn locks(&mut self) {
+        let [first, _others @ ..] = Cluster::new(&[]).voters(3).start::<3>();
         let mut attempt = |method: &str, route: &str, query: &str, body: &str| {
             let request = Request::new(method, &(route.replace("{name}", "job") + query));
             let request = if body.is_empty() {
@@ -38,13 +25,13 @@ impl Walk {
                 "POST",
                 "/v1/voters/init",
                 "",
-                r#"{"voters": ["v1", "v2", "v3"]}"#,
+                r#"{"voters": ["n1", "n2", "n3"]}"#,
             )?;
             attempt(
                 "POST",
                 "/v1/voters/replace",
                 "",
-                r#"{"old": "v2", "new": "v2"}"#,
+                r#"{"old": "n2", "new": "n2"}"#,
             )?;
             let grant = attempt("POST", lock, "", &json!({"holder": holder}).to_string())?.json();
             let token = &grant["token"];

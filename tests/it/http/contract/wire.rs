@@ -4,8 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use serde_json::Value;
-
-use crate::agent::BOUND;
+use support::BOUND;
 
 /// A request.
 #[derive(Debug, Clone)]

@@ -10,11 +10,7 @@ mod watches;
 use std::path::PathBuf;
 
 use serde_json::Value;
-
-use super::programs::json;
-use crate::agent::{Agent, own_address};
-use crate::support::all_alive;
-use crate::tools;
+use support::{Agent, all_alive, own_address, tools};
 
 /// Finds a program that Debian does not package.
 fn find(program: &str) -> Option<PathBuf> {
@@ -41,7 +37,10 @@ fn put(agent: &Agent, path: &str, body: &Value) {
 
 /// Reads a route below `/v1`. An error gives null.
 fn get(agent: &Agent, path: &str) -> Value {
-    json(&format!("http://{}/v1/{path}", agent.http)).unwrap_or_default()
+    agent
+        .client()
+        .json(&format!("/v1/{path}"))
+        .unwrap_or_default()
 }
 
 /// The sorted lines of `dig +short`.

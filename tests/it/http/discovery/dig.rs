@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use support::tools::find;
+use support::{NOBODY, poll};
+
 use super::{Agent, endpoints, offering};
-use crate::agent::{NOBODY, poll};
-use crate::tools::find;
 
 /// The output of dig.
 #[derive(Debug)]

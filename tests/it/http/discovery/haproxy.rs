@@ -5,10 +5,12 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 
-use super::programs::{Dir, Program, free};
+use support::http::Client;
+use support::tools::find;
+use support::{Dir, poll};
+
+use super::programs::{Program, free};
 use super::{Agent, endpoints, offer, offering};
-use crate::agent::poll;
-use crate::tools::find;
 
 /// State bits of a disabled server: forced, configured, or unresolved.
 const MAINTENANCE: u32 = 0x27;
@@ -70,8 +72,8 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
         return;
     };
     let mut agents = offering(4, &[]);
-    let dir = Dir::new("haproxy");
-    let (front, socket) = (free(), dir.at("socket"));
+    let dir = Dir::new();
+    let (front, socket) = (free(), dir.path("socket"));
     let file = dir.write("haproxy.cfg", &settings(&front, &socket, &agents[..3]));
     let arguments = ["-db", "-f", &file].map(str::to_owned);
     let mut haproxy = Program::start(&program, &arguments, &dir);
@@ -83,10 +85,7 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
         });
     };
     wait("every instance is a server", endpoints(&agents));
-    let through = || {
-        let answer = ureq::get(format!("http://{front}/livez")).call().ok()?;
-        Some(answer.status().as_u16())
-    };
+    let through = || Some(Client::new(&front).get("/livez")?.status);
     assert_eq!(
         poll("an answer through it", through),
         200,

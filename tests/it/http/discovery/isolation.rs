@@ -1,7 +1,8 @@
 //! Discovery on an agent that has lost all its peers.
 
+use support::tools::{clean, has, run};
+
 use super::{offer, offering};
-use crate::tools::{clean, has, run};
 
 #[test]
 fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {

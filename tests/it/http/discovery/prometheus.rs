@@ -1,11 +1,12 @@
 //! Prometheus finds targets by HTTP service discovery, and scrapes them.
 
 use serde_json::Value;
+use support::http::Client;
+use support::tools::find;
+use support::{Dir, poll};
 
-use super::programs::{Dir, Program, free, json};
+use super::programs::{Program, free};
 use super::{endpoints, offering};
-use crate::agent::poll;
-use crate::tools::find;
 
 /// The addresses of targets that were scraped, sorted, in the form of Prometheus's API, which
 /// VictoriaMetrics shares.
@@ -27,7 +28,7 @@ fn targets_come_and_go_with_members_and_are_up() {
         return;
     };
     let mut agents = offering(4, &[]);
-    let dir = Dir::new("prometheus");
+    let dir = Dir::new();
     let sd = &agents[0].http;
     let settings = format!(
         "global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n\
@@ -44,15 +45,15 @@ fn targets_come_and_go_with_members_and_are_up() {
     let address = free();
     let arguments = [
         format!("--config.file={}", dir.write("prometheus.yml", &settings)),
-        format!("--storage.tsdb.path={}", dir.at("data")),
+        format!("--storage.tsdb.path={}", dir.path("data")),
         format!("--web.listen-address={address}"),
     ];
     let mut prometheus = Program::start(&program, &arguments, &dir);
-    let url = format!("http://{address}/api/v1/targets");
+
     let mut wait = |what: &str, expected: Vec<String>| {
         poll(what, || {
             prometheus.must_run();
-            let answer = json(&url)?;
+            let answer = Client::new(&address).json("/api/v1/targets")?;
             (scraped(&answer) == expected).then_some(answer)
         })
     };

@@ -3,7 +3,7 @@
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
-use super::rumord;
+use support::binary;
 
 fn fails(output: &Output, code: i32, words: &[&str]) {
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -16,7 +16,7 @@ fn fails(output: &Output, code: i32, words: &[&str]) {
 #[test]
 fn wrong_addresses_and_zones_say_how_to_write_them() {
     let start = |arguments: &[&str], environment: &[(&str, &str)]| {
-        let mut command = rumord();
+        let mut command = binary::command();
         command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
         command.args(["--http", "off"]).args(arguments);
         command
@@ -40,7 +40,7 @@ fn a_taken_port_ends_the_agent_with_the_remedy() {
     let udp = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     for address in [tcp.local_addr(), udp.local_addr()] {
         let address = address.expect("bound").to_string();
-        let mut command = rumord();
+        let mut command = binary::command();
         command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
         command.args(["--http", "off", "--dns", &address]);
         let output = command.output().expect("it runs");

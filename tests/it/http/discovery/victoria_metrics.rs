@@ -1,10 +1,12 @@
 //! VictoriaMetrics finds targets as it does with Consul, and scrapes them.
 
-use super::programs::{Dir, Program, free, json};
+use support::http::Client;
+use support::tools::find;
+use support::{Dir, poll};
+
+use super::programs::{Program, free};
 use super::prometheus::scraped;
 use super::{endpoints, offering};
-use crate::agent::poll;
-use crate::tools::find;
 
 #[test]
 fn targets_come_and_go_with_members_and_are_up() {
@@ -12,7 +14,7 @@ fn targets_come_and_go_with_members_and_are_up() {
         return;
     };
     let mut agents = offering(4, &[]);
-    let dir = Dir::new("victoria-metrics");
+    let dir = Dir::new();
     let consul = &agents[0].http;
     // It keeps instances that are critical, as Prometheus does; the health is a label.
     let settings = format!(
@@ -36,17 +38,17 @@ fn targets_come_and_go_with_members_and_are_up() {
             "-promscrape.config={}",
             dir.write("prometheus.yml", &settings)
         ),
-        format!("-storageDataPath={}", dir.at("data")),
+        format!("-storageDataPath={}", dir.path("data")),
         format!("-httpListenAddr={address}"),
         "-promscrape.consulSDCheckInterval=1s".to_owned(),
         "-memory.allowedBytes=67108864".to_owned(),
     ];
     let mut victoria = Program::start(&program, &arguments, &dir);
-    let url = format!("http://{address}/api/v1/targets");
+
     let mut wait = |what: &str, expected: Vec<String>| {
         poll(what, || {
             victoria.must_run();
-            let answer = json(&url)?;
+            let answer = Client::new(&address).json("/api/v1/targets")?;
             (scraped(&answer) == expected).then_some(answer)
         })
     };

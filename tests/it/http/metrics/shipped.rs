@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
+use support::tools::{clean, has, repository, run};
+use support::{Agent, Dir};
 
 use super::{metrics, series};
-use crate::agent::Agent;
-use crate::support::Dir;
-use crate::tools::{clean, has, repository, run};
 
 const ALERTS: &str = "config/prometheus/alerts.yml";
 const ALERTS_TEST: &str = "config/prometheus/alerts_test.yml";
@@ -111,7 +110,7 @@ fn promtool_understands_every_query_of_the_dashboard() {
         rules += &format!("      - record: panel:{number}\n        expr: {quoted}\n");
     }
     let dir = Dir::new();
-    let path = dir.data("rules.yml");
+    let path = dir.path("rules.yml");
     fs::write(&path, rules).expect("a fresh directory");
     clean(&run("promtool", &["check", "rules", &path], ""));
 }

@@ -1,55 +1,16 @@
 //! Files with secrets, and requests that use them.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
-use std::time::Duration;
+use std::process::Output;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair,
 };
+use support::http::{self, JSON};
+use support::{Agent, Answer, Dir, binary};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use crate::agent::{Agent, Answer};
-
 pub(super) const EVENT: &str = r#"{"name": "charge", "payload": "5"}"#;
-
-/// A directory for one test, removed when dropped.
-pub(super) struct Dir(PathBuf);
-
-impl Dir {
-    pub(super) fn new(test: &str) -> Self {
-        let name = format!("rumord-securing-{test}-{}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        fs::create_dir_all(&path).expect("a temporary directory");
-        Dir(path)
-    }
-
-    /// The path of `name` in it.
-    pub(super) fn path(&self, name: &str) -> String {
-        self.0.join(name).display().to_string()
-    }
-
-    /// Writes a file that only its owner can read; its path.
-    pub(super) fn secret(&self, name: &str, text: &str) -> String {
-        self.file(name, text, 0o600)
-    }
-
-    pub(super) fn file(&self, name: &str, text: &str, mode: u32) -> String {
-        let path = self.path(name);
-        fs::write(&path, text).expect("a temporary file");
-        fs::set_permissions(&path, Permissions::from_mode(mode)).expect("it is ours");
-        path
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
 
 /// A certificate authority.
 pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -65,7 +26,7 @@ impl Authority {
 
     /// Its certificate, in a file.
     pub(super) fn file(&self, dir: &Dir, name: &str) -> String {
-        dir.file(&format!("{name}.crt"), &self.0.pem(), 0o644)
+        dir.write(&format!("{name}.crt"), &self.0.pem())
     }
 
     /// The files of a certificate for a server on loopback, and of its key.
@@ -93,51 +54,38 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.0).expect("a certificate");
         [
-            dir.file(&format!("{name}.crt"), &certificate.pem(), 0o644),
+            dir.write(&format!("{name}.crt"), &certificate.pem()),
             dir.secret(&format!("{name}.key"), &key.serialize_pem()),
         ]
     }
 
     /// A client that trusts this CA.
-    pub(super) fn believed(&self) -> ureq::Agent {
+    pub(super) fn trusting_client(&self) -> ureq::Agent {
         let root = Certificate::from_der(self.0.der()).to_owned();
         let tls = TlsConfig::builder()
             .root_certs(RootCerts::new_with_certs(&[root]))
             .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into());
-        let config = ureq::Agent::config_builder()
-            .timeout_global(Some(Duration::from_secs(20)))
-            .http_status_as_error(false)
-            .tls_config(tls.build());
-        config.build().into()
+        http::config().tls_config(tls.build()).build().into()
     }
 }
 
 /// Sends an event under `key` with `token`, where there is one.
 pub(super) fn charge(agent: &Agent, key: &str, token: Option<&str>) -> Answer {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(Duration::from_secs(20)))
-        .http_status_as_error(false);
-    let mut request = ureq::Agent::from(config.build())
-        .post(format!("http://{}/v1/events", agent.http))
-        .header("Content-Type", "application/json")
-        .header("Idempotency-Key", key);
-    if let Some(token) = token {
-        request = request.header("Authorization", format!("Bearer {token}"));
-    }
-    let mut answer = request.send(EVENT).expect("the agent answers");
-    Answer {
-        status: answer.status().as_u16(),
-        body: answer.body_mut().read_to_string().expect("text"),
-    }
+    let bearer = token.map(|token| format!("Bearer {token}"));
+    let mut headers = vec![JSON, ("Idempotency-Key", key)];
+    headers.extend(bearer.as_deref().map(|bearer| ("Authorization", bearer)));
+    let answer = agent
+        .client()
+        .send("POST", "/v1/events", &headers, Some(EVENT));
+    answer.unwrap()
 }
 
 /// Runs rumord with only `variables` in its environment.
 pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_rumord"))
+    binary::command()
         .args(arguments)
         .env_clear()
         .envs(variables.iter().copied())
-        .stdin(Stdio::null())
         .output()
         .expect("the program runs")
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::agent::{Agent, BOUND, Starting};
+use support::{Agent, BOUND, Starting};
 
 /// Incomplete headers.
 const HEAD: &[u8] = b"GET /livez HTTP/1.1\r\nHost: localhost\r\nX-Padding: ";

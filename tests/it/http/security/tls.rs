@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::{Agent, Dir, Starting, poll};
 
-use super::files::{Authority, Dir, EVENT, failed, program, refused};
-use crate::agent::{Agent, Starting, poll};
+use super::files::{Authority, EVENT, failed, program, refused};
 
 /// A command's flags for an agent with TLS.
 fn at<'a>(command: &[&'a str], url: &'a str, rest: &[&'a str]) -> Vec<&'a str> {
@@ -25,7 +25,7 @@ fn url(agent: &Agent) -> String {
 
 #[test]
 fn commands_verify_the_server_certificate() {
-    let dir = Dir::new("tls");
+    let dir = Dir::new();
     let authority = Authority::new("servers");
     let ca = authority.file(&dir, "ca");
     let other = Authority::new("other").file(&dir, "other");
@@ -68,7 +68,7 @@ fn commands_verify_the_server_certificate() {
 
 #[test]
 fn mismatched_tls_files_are_named() {
-    let dir = Dir::new("pairs");
+    let dir = Dir::new();
     let authority = Authority::new("servers");
     let [certificate, key] = authority.server(&dir, "server");
     let [_, other] = authority.server(&dir, "other");
@@ -109,8 +109,8 @@ struct Mutual {
 }
 
 impl Mutual {
-    fn new(test: &str) -> Self {
-        let dir = Dir::new(test);
+    fn new() -> Self {
+        let dir = Dir::new();
         let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
         let [certificate, key] = authority.server(&dir, "server");
         let client_ca = clients.file(&dir, "clients");
@@ -163,7 +163,7 @@ fn printed(output: &std::process::Output) -> String {
 /// Client certificates enable writes on a wildcard address.
 #[test]
 fn a_client_certificate_is_required_and_identifies_the_principal() {
-    let mutual = Mutual::new("mutual");
+    let mutual = Mutual::new();
     let agent = mutual.start(&["--http-writes", "on"]);
     let url = url(&agent);
     let said = failed(
@@ -186,7 +186,7 @@ fn a_client_certificate_is_required_and_identifies_the_principal() {
 
 #[test]
 fn certificates_may_be_for_changes_only() {
-    let mutual = Mutual::new("optional");
+    let mutual = Mutual::new();
     let agent = mutual.start(&["--tls-client-auth", "optional"]);
     let url = url(&agent);
     let ca = ["--ca-file", mutual.ca.as_str()];
@@ -201,12 +201,14 @@ fn certificates_may_be_for_changes_only() {
 
 #[test]
 fn sighup_reloads_certificates() {
-    let dir = Dir::new("renewed");
+    let dir = Dir::new();
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let [certificate, key] = old.server(&dir, "server");
     let agent = serve("n1", &[&certificate, &key]);
     let live = |authority: &Authority| {
-        let answer = authority.believed().get(format!("{}/livez", url(&agent)));
+        let answer = authority
+            .trusting_client()
+            .get(format!("{}/livez", url(&agent)));
         answer.call().is_ok_and(|answer| answer.status() == 200)
     };
     assert!(live(&old) && !live(&new));
@@ -224,7 +226,7 @@ fn sighup_reloads_certificates() {
 /// Nothing is delivered to a webhook whose certificate cannot be verified.
 #[test]
 fn webhooks_use_the_system_trust_store() {
-    let dir = Dir::new("webhook");
+    let dir = Dir::new();
     let authority = Authority::new("servers");
     let [certificate, key] = authority.server(&dir, "server");
     let target = serve("n2", &[&certificate, &key]);
@@ -233,13 +235,13 @@ fn webhooks_use_the_system_trust_store() {
         "[[webhook]]\nname = \"w\"\nkinds = [\"user\"]\nattempts = 1\nurl = \"{}/v1/events\"\n",
         url(&target)
     );
-    let settings = dir.file("settings.toml", &settings, 0o644);
+    let settings = dir.write("settings.toml", &settings);
     for (roots, expected) in [
         (authority.file(&dir, "ca"), "HTTP 400"),
         (Authority::new("other").file(&dir, "other"), "UnknownIssuer"),
     ] {
-        let believed = format!("SSL_CERT_FILE={roots}");
-        let wrapper = ["env", &believed];
+        let variable = format!("SSL_CERT_FILE={roots}");
+        let wrapper = ["env", &variable];
         let agent = Starting::spawn_by(&wrapper, "n1", &["--config", &settings]).ready();
         agent.wait_for_status("/readyz", 200);
         assert_eq!(
@@ -258,7 +260,7 @@ fn webhooks_use_the_system_trust_store() {
 /// Idle and non-TLS connections must not block other handshakes.
 #[test]
 fn handshakes_that_are_never_finished_delay_nobody() {
-    let dir = Dir::new("handshakes");
+    let dir = Dir::new();
     let authority = Authority::new("servers");
     let [certificate, key] = authority.server(&dir, "server");
     let agent = serve("n1", &[&certificate, &key]);
@@ -266,7 +268,7 @@ fn handshakes_that_are_never_finished_delay_nobody() {
     let timeout = Duration::from_secs(20);
     let connect = |_| std::net::TcpStream::connect_timeout(&address, timeout).expect("it accepts");
     let silent: Vec<_> = (0..700).map(connect).collect();
-    let client = authority.believed();
+    let client = authority.trusting_client();
     for _ in 0..20 {
         let answer = client.get(format!("{}/livez", url(&agent))).call();
         assert_eq!(answer.expect("it answers").status(), 200);

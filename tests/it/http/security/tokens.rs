@@ -4,9 +4,9 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use support::{Agent, Dir, Starting, poll};
 
-use super::files::{Dir, charge, failed, program, refused};
-use crate::agent::{Agent, Starting, poll};
+use super::files::{charge, failed, program, refused};
 
 const ALICE: &str = "alice-secret-0123456789abcdef";
 const BOB: &str = "bob-secret-0123456789abcdef";
@@ -23,7 +23,7 @@ fn uid(body: &str) -> String {
 
 #[test]
 fn write_commands_need_a_token() {
-    let dir = Dir::new("commands");
+    let dir = Dir::new();
     let agent = Agent::start("n1", &["--http-token-file", &token_file(&dir)]);
     let url = format!("http://{}", agent.http);
     let event = ["event", "deploy", "v1", "--http", &url];
@@ -66,7 +66,7 @@ fn write_commands_need_a_token() {
 /// (josipmusa/idempotency4j#9, arun0009/idempotent PR#217).
 #[test]
 fn principals_with_one_key_are_independent_on_every_node() {
-    let dir = Dir::new("principals");
+    let dir = Dir::new();
     let file = token_file(&dir);
     let first = Agent::start("n1", &["--http-token-file", &file]);
     let second = Agent::start("n2", &["--http-token-file", &file, "--join", &first.gossip]);
@@ -105,7 +105,7 @@ fn principals_with_one_key_are_independent_on_every_node() {
 
 #[test]
 fn an_agent_that_would_be_open_to_the_network_does_not_start() {
-    let dir = Dir::new("open");
+    let dir = Dir::new();
     let tokens = token_file(&dir);
     let said = refused(&["--http", "0.0.0.0:0", "--http-writes", "on"]);
     assert!(
@@ -134,8 +134,8 @@ fn an_agent_that_would_be_open_to_the_network_does_not_start() {
 
 #[test]
 fn token_file_errors_do_not_reveal_its_contents() {
-    let dir = Dir::new("files");
-    let open = dir.file("open", &format!("alice:{ALICE}\n"), 0o644);
+    let dir = Dir::new();
+    let open = dir.write("open", &format!("alice:{ALICE}\n"));
     let said = refused(&["--http-token-file", &open]);
     assert!(said.contains(&format!("chmod 600 {open}")), "{said}");
     for (text, expected) in [
@@ -156,7 +156,7 @@ fn token_file_errors_do_not_reveal_its_contents() {
 
 #[test]
 fn sighup_reloads_tokens_and_keeps_the_old_ones_on_error() {
-    let dir = Dir::new("hangup");
+    let dir = Dir::new();
     let file = token_file(&dir);
     let agent = Agent::start("n1", &["--http-token-file", &file]);
     assert_eq!(charge(&agent, "1", Some(ALICE)).status, 201);
@@ -182,7 +182,7 @@ fn sighup_reloads_tokens_and_keeps_the_old_ones_on_error() {
 /// Responses, logs and printed settings are visible to people without write access.
 #[test]
 fn tokens_never_appear_in_responses_logs_or_settings() {
-    let dir = Dir::new("hidden");
+    let dir = Dir::new();
     let log = dir.path("log");
     let redirect = format!("exec \"$@\" 2>{log}");
     let arguments = [
@@ -201,8 +201,7 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
         let text = fs::read_to_string(&log).ok()?;
         text.contains("keeping the previous").then_some(())
     });
-    let description = agent.get("/openapi.json").expect("it serves").body;
-    let description: Value = serde_json::from_str(&description).expect("JSON");
+    let description = agent.json("/openapi.json");
     let paths = description["paths"].as_object().expect("paths");
     let reads = paths
         .iter()
@@ -222,13 +221,13 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
          headers = {{ Authorization = \"Bearer secret-0123\", X = [3] }}\n",
         dir.path("tokens")
     );
-    let wrong = dir.file("wrong.toml", &settings, 0o644);
+    let wrong = dir.write("wrong.toml", &settings);
     let said = failed(&program(&["config", "check", &wrong], &[]), 78);
     assert!(
         said.contains("headers") && !said.contains("secret-0123"),
         "{said}"
     );
-    let right = dir.file("right.toml", &settings.replace(", X = [3]", ""), 0o644);
+    let right = dir.write("right.toml", &settings.replace(", X = [3]", ""));
     let output = program(&["config", "check", &right], &[]);
     assert!(output.status.success(), "{output:?}");
     let said = format!("{output:?}");

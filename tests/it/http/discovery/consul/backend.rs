@@ -5,10 +5,9 @@ use std::net::SocketAddr;
 
 use axum::Router;
 use serde_json::{Value, json};
+use support::{own_address, poll};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
-
-use crate::agent::{own_address, poll};
 
 /// An HTTP server that answers every request with its own address. Dropping it closes all its
 /// connections.

@@ -7,12 +7,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
+use support::tools::{clean, has};
+use support::{Agent, Dir, poll};
 
 use super::backend::{Backend, assert_failover};
 use super::{dig, find, get, pair, put};
-use crate::agent::{Agent, poll};
-use crate::http::discovery::programs::Dir;
-use crate::tools::{clean, has};
 
 /// Runs a client with an environment that names only `agent`.
 fn run<'a>(program: &Path, agent: &Agent, arguments: impl IntoIterator<Item = &'a str>) -> Output {
@@ -47,7 +46,7 @@ fn consul_command_registers_and_discovers() {
         return;
     };
     let consul = |agent, line: &str| clean(&run(&program, agent, line.split(' ')));
-    let ([owner, reader], backends, dir) = (pair(), Backend::pair(), Dir::new("consul"));
+    let ([owner, reader], backends, dir) = (pair(), Backend::pair(), Dir::new());
     let services = json!({"services": backends.each_ref().map(Backend::definition)});
     let file = dir.write("web.json", &services.to_string());
     clean(&run(&program, &owner, ["services", "register", &file]));
@@ -88,7 +87,7 @@ fn consul_command_needs_the_token_to_register() {
     let Some(program) = find("consul") else {
         return;
     };
-    let dir = Dir::new("consul");
+    let dir = Dir::new();
     let tokens = dir.write("tokens", &format!("deploy:{TOKEN}\n"));
     fs::set_permissions(&tokens, fs::Permissions::from_mode(0o600)).expect("the file exists");
     let agent = Agent::start("n1", &["--http-token-file", &tokens]);

@@ -7,12 +7,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use ureq::http::Request;
+use support::http::Client;
+use support::tools::has;
+use support::{Agent, Answer, BOUND, Dir, own_address, poll};
 
 use super::{dig, find};
-use crate::agent::{Agent, BOUND, own_address, poll};
-use crate::http::discovery::programs::{self, Dir, Program};
-use crate::tools::has;
+use crate::http::discovery::programs::Program;
 
 /// Fields that depend on the implementation, and Consul's entries about itself.
 const IGNORED: [&str; 4] = ["CreateIndex", "ModifyIndex", "ContentHash", "consul"];
@@ -26,18 +26,12 @@ struct Server {
 impl Server {
     /// Returns the status and the normalised body.
     fn send(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
-        let url = format!("http://{}/v1/{}", self.http, path.replace('~', "%22"));
-        let request = Request::builder().method(method).uri(url).body(body);
-        let config = ureq::Agent::config_builder()
-            .proxy(None)
-            .http_status_as_error(false)
-            .timeout_global(Some(BOUND));
-        let response = config.build().new_agent().run(request.expect(path));
-        let mut response = response.expect(path);
-        let text = response.body_mut().read_to_string().expect(path);
-        let mut body = serde_json::from_str(&text).unwrap_or(Value::String(text));
+        let target = format!("/v1/{}", path.replace('~', "%22"));
+        let answer = Client::new(&self.http).send(method, &target, &[], Some(body));
+        let Answer { status, body } = answer.expect(path);
+        let mut body = serde_json::from_str(&body).unwrap_or(Value::String(body));
         normalise(&mut body, path.starts_with("catalog/services"));
-        (response.status().as_u16(), body)
+        (status, body)
     }
 
     fn resolve(&self, question: &str) -> Vec<String> {
@@ -93,7 +87,8 @@ fn start_consul(program: &Path, address: SocketAddr, dir: &Dir) -> (Program, Ser
     let mut consul = Program::start(program, &arguments, dir);
     poll("Consul's first sync", || {
         consul.must_run();
-        programs::json(&format!("http://{http}/v1/catalog/nodes?node-meta=zone:a"))?
+        Client::new(&http.to_string())
+            .json("/v1/catalog/nodes?node-meta=zone:a")?
             .get(0)
             .cloned()
     });
@@ -150,7 +145,7 @@ fn answers_match_a_real_consul_agent() {
     let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
         return;
     };
-    let (address, dir) = (own_address(), Dir::new("consul"));
+    let (address, dir) = (own_address(), Dir::new());
     let (_process, consul) = start_consul(&program, address, &dir);
     let flags =
         format!("--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address}");

@@ -6,12 +6,12 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::json;
+use support::http::Client;
+use support::{Agent, Dir, tools};
 
 use super::backend::{Backend, assert_failover};
 use super::{find, pair, put};
-use crate::agent::{Agent, BOUND};
-use crate::http::discovery::programs::{Dir, Program, free};
-use crate::tools;
+use crate::http::discovery::programs::{Program, free};
 
 /// Runs `program` with `flag` and a file made by `settings` from an agent and a listen address.
 fn assert_proxy_follows(program: &Path, flag: &str, settings: impl Fn(&Agent, &str) -> String) {
@@ -19,18 +19,12 @@ fn assert_proxy_follows(program: &Path, flag: &str, settings: impl Fn(&Agent, &s
     for backend in &backends {
         put(&owner, "service/register", &backend.definition());
     }
-    let (dir, front) = (Dir::new("proxy"), free());
+    let (dir, front) = (Dir::new(), free());
     let file = dir.write("settings.yml", &settings(&reader, &front));
     let mut proxy = Program::start(program, &[flag.to_owned(), file], &dir);
     let request = |_| {
-        let config = ureq::get(format!("http://{front}/")).config();
-        let response = config
-            .proxy(None)
-            .timeout_global(Some(BOUND))
-            .build()
-            .call();
-        let body = response.and_then(|mut response| response.body_mut().read_to_string());
-        body.unwrap_or_else(|error| error.to_string())
+        let answer = Client::new(&front).get("/");
+        answer.map_or("no response".into(), |answer| answer.body)
     };
     assert_failover(backends, || {
         proxy.must_run();

@@ -4,16 +4,14 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::json;
+use support::{Agent, Dir, poll, unstartable};
 
 use super::{get, put};
-use crate::agent::{Agent, poll};
-use crate::http::discovery::programs::Dir;
-use crate::support::unstartable;
 
 #[test]
 fn registrations_and_check_states_survive_sigkill() {
-    let dir = Dir::new("registrations");
-    let start = || Agent::start("n1", &["--data-dir", &dir.at("data")]);
+    let dir = Dir::new();
+    let start = || Agent::start("n1", &["--data-dir", &dir.path("data")]);
     let mut agent = start();
     for id in ["pg/1", "pg/2", "removed"] {
         let service = json!({"Name": "pg", "ID": id, "Tags": ["b", "a"], "Check": {"TTL": "1h"}});
@@ -89,11 +87,11 @@ fn a_long_note_is_truncated() {
 
 #[test]
 fn json_files_define_services_and_are_reloaded() {
-    let dir = Dir::new("definitions");
+    let dir = Dir::new();
     let check = json!({"id": "db", "service_id": "web", "args": ["echo", "up"], "interval": "1s"});
     let checks = dir.write("a.json", &json!({"checks": [check]}).to_string());
     dir.write("b.json", r#"{"service": {"name": "web", "port": 80}}"#);
-    let agent = Agent::start("n1", &["--config", &dir.at(""), "--log-level", "error"]);
+    let agent = Agent::start("n1", &["--config", &dir.path(""), "--log-level", "error"]);
     agent.wait_for_status("/v1/agent/health/service/id/web", 200);
     let check = &get(&agent, "agent/checks")["db"];
     assert_eq!([&check["Type"], &check["Output"]], ["script", "up\n"]);

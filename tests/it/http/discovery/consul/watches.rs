@@ -6,10 +6,10 @@ use std::net::TcpStream;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
+use support::{Agent, BOUND, Dir, Starting, poll};
 
 use super::{find, get, pair, put};
-use crate::agent::{Agent, BOUND, Starting, poll};
-use crate::http::discovery::programs::{Dir, Program};
+use crate::http::discovery::programs::Program;
 
 /// A query for the passing instances of a service, on a connection of its own.
 struct Query(TcpStream);
@@ -107,8 +107,8 @@ fn a_watcher_follows_a_service_from_its_registration_to_its_members_death() {
 
 #[test]
 fn an_index_from_another_agent_or_an_earlier_run_does_not_block() {
-    let dir = Dir::new("watches");
-    let start = || Agent::start("n1", &["--data-dir", &dir.at("data")]);
+    let dir = Dir::new();
+    let start = || Agent::start("n1", &["--data-dir", &dir.path("data")]);
     let (mut first, other) = (start(), Agent::start("n2", &[]));
     let [own, foreign] = [&first, &other].map(|agent| Query::send(agent, "web", 0).returns(0));
     assert_eq!(Query::send(&first, "web", foreign).returns(0), own);
@@ -122,7 +122,7 @@ fn consul_watch_runs_its_handler_only_for_its_own_service() {
     let Some(program) = find("consul") else {
         return;
     };
-    let ([owner, reader], dir) = (pair(), Dir::new("watches"));
+    let ([owner, reader], dir) = (pair(), Dir::new());
     register(&owner, "web");
     await_passing(&reader, "web", 1);
     let arguments = [
@@ -140,7 +140,7 @@ fn consul_watch_runs_its_handler_only_for_its_own_service() {
     let _watch = Program::start("env".as_ref(), &arguments, &dir);
     let runs_until = |status: &str| {
         poll("the handler", || {
-            let log = fs::read_to_string(dir.at("log")).ok()?;
+            let log = fs::read_to_string(dir.path("log")).ok()?;
             log.contains(status).then(|| log.lines().count())
         })
     };

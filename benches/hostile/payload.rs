@@ -1,4 +1,4 @@
-//! Realistic frames for a running cluster, and mutations of them.
+//! Invalid datagrams for floods. The integration tests include this file too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,49 @@ use rumord::wire::{
     SealingMode, Sender, Target, Update,
 };
 use serde_json::Value;
+use support::Agent;
+use support::flood::Payload;
 
-use crate::agent::Agent;
 use crate::cases::mutation::{Rng, mutated};
 use crate::cases::seeds;
 
 /// The cluster name.
-pub const CLUSTER: &str = "default";
+const CLUSTER: &str = "default";
+
+/// Mutations of the messages of `agent`'s cluster that no longer decode.
+pub fn mutations(agent: &Agent, ring: Option<Arc<Keyring>>, seed: u64) -> Payload {
+    let (mut captured, mut rng) = (Captured::from(agent, ring), Rng::seeded(seed));
+    Box::new(move || captured.undecodable(&mut rng))
+}
+
+/// Random bytes, frames with only a valid header, and empty datagrams.
+pub fn garbage(seed: u64) -> Payload {
+    let mut rng = Rng::seeded(seed);
+    Box::new(move || random_datagram(&mut rng))
+}
+
+fn random_datagram(rng: &mut Rng) -> Vec<u8> {
+    let length = rng.below(1200);
+    let mut bytes = vec![rng.byte(); length];
+    match rng.below(4) {
+        0 => bytes.clear(),
+        1 => {
+            let head = wire::encode(ClusterTag::of(CLUSTER), &news());
+            let head = &head[..wire::HEADER_BYTES];
+            bytes.splice(0..0, head.iter().copied());
+        }
+        _ => {
+            for _ in 0..8.min(length) {
+                let place = rng.below(length);
+                bytes[place] = rng.byte();
+            }
+        }
+    }
+    bytes
+}
 
 /// Frames of a cluster.
-pub struct Captured {
+struct Captured {
     frames: Vec<Vec<u8>>,
     /// Encrypts and decrypts like a member.
     sealer: Sealer,
@@ -30,15 +63,15 @@ pub struct Captured {
 impl Captured {
     /// Builds messages of every kind for the agent's cluster. With a keyring, both encrypted and
     /// plaintext versions are included.
-    pub fn from(agent: &Agent, ring: Option<Arc<Keyring>>) -> Self {
-        let table = agent.members(0).expect("it serves");
-        let members = table["members"].as_array().expect("a list");
+    fn from(agent: &Agent, ring: Option<Arc<Keyring>>) -> Self {
+        let table = agent.members(0).expect("GET /v1/members");
+        let members = table["members"].as_array().expect("`members` is a list");
         let records: Vec<Record> = members.iter().filter_map(record).collect();
         let sealer = Sealer::new(CLUSTER, ring, SealingMode::Require);
         let mut frames = seeds::frames();
         for from in &records {
             for about in &records {
-                for message in said(from, about, &records) {
+                for message in sample_messages(from, about, &records) {
                     frames.push(wire::encode(ClusterTag::of(CLUSTER), &message));
                 }
             }
@@ -57,18 +90,18 @@ impl Captured {
 
     /// A mutation that no longer decodes. One that still decoded could legitimately change the
     /// table.
-    pub fn undecodable(&mut self, rng: &mut Rng) -> Vec<u8> {
+    fn undecodable(&mut self, rng: &mut Rng) -> Vec<u8> {
         loop {
             let template = &self.frames[rng.below(self.frames.len())];
             let other = &self.frames[rng.below(self.frames.len())];
             let bytes = mutated(template, other, rng);
-            if !self.makes_sense(bytes.clone()) {
+            if !self.decodes(bytes.clone()) {
                 return bytes;
             }
         }
     }
 
-    fn makes_sense(&mut self, mut bytes: Vec<u8>) -> bool {
+    fn decodes(&mut self, mut bytes: Vec<u8>) -> bool {
         let opened = self.sealer.open(Carrier::Datagram, None, &mut bytes);
         opened.is_ok_and(|opened| {
             let (cluster, frame) = (ClusterTag::of(CLUSTER), &bytes[opened.frame]);
@@ -99,7 +132,7 @@ fn record(row: &Value) -> Option<Record> {
 }
 
 /// Sample messages from `from` about `about`.
-fn said(from: &Record, about: &Record, all: &[Record]) -> Vec<Message> {
+fn sample_messages(from: &Record, about: &Record, all: &[Record]) -> Vec<Message> {
     let sender = Sender {
         member: from.name.hash(),
         generation: from.standing.generation,
@@ -111,7 +144,7 @@ fn said(from: &Record, about: &Record, all: &[Record]) -> Vec<Message> {
     };
     let (seq, extensions) = (ProbeSeq(7), List::default());
     let gossip = Gossip {
-        updates: all.iter().map(told).collect::<Vec<_>>().into(),
+        updates: all.iter().map(update).collect::<Vec<_>>().into(),
         ..Gossip::default()
     };
     vec![
@@ -144,7 +177,7 @@ fn said(from: &Record, about: &Record, all: &[Record]) -> Vec<Message> {
     ]
 }
 
-fn told(record: &Record) -> Update {
+fn update(record: &Record) -> Update {
     Update::Record(RecordUpdate {
         record: record.clone().into(),
         version: Version(9),
@@ -154,10 +187,10 @@ fn told(record: &Record) -> Update {
 }
 
 /// A gossip message without updates.
-pub fn news() -> Message {
+fn news() -> Message {
     Message::News(News {
         sender: Sender {
-            member: "n1".parse::<NodeName>().expect("a name").hash(),
+            member: "n1".parse::<NodeName>().expect("a valid name").hash(),
             generation: Generation(1),
             version: Version(1),
         },

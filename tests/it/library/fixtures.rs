@@ -1,16 +1,11 @@
 //! Starts embedded nodes on loopback.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use rumord::member::{Generation, NodeId, Status};
 use rumord::node::{Node, Options, start};
+use support::{BOUND, own_address};
 use tokio::time::timeout;
-
-use crate::agent::own_address;
-
-/// Far more than anything here takes; reaching it is a failure, not a measurement.
-pub const BOUND: Duration = Duration::from_secs(60);
 
 pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
     node_on(own_address(), name, id, join).await

@@ -5,7 +5,7 @@ mod api;
 mod disk;
 mod exhaustion;
 mod figures;
-pub mod keys;
+mod keys;
 mod ledger;
 mod load;
 pub mod network;

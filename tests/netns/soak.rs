@@ -9,34 +9,11 @@
 //! `--profile dev` before `--` to skip the release build.
 
 #[cfg(target_os = "linux")]
-#[path = "../tests/support/agent.rs"]
-#[allow(dead_code, reason = "shared with the tests, which use more of it")]
-mod agent;
-#[cfg(target_os = "linux")]
-#[path = "../tests/netns/chaos/chaos.rs"]
 mod chaos;
-#[cfg(target_os = "linux")]
-#[path = "../tests/netns/dir.rs"]
-mod dir;
-#[cfg(target_os = "linux")]
-#[path = "../tests/support/flags.rs"]
-#[allow(dead_code, reason = "each benchmark uses some of it")]
-mod flags;
-#[cfg(target_os = "linux")]
-#[path = "../tests/netns/host.rs"]
-#[allow(dead_code, reason = "shared with the tests, which use more of it")]
-mod host;
-#[cfg(target_os = "linux")]
-#[path = "../tests/netns/lab.rs"]
-#[allow(dead_code, reason = "shared with the tests, which use more of it")]
-mod lab;
-#[cfg(target_os = "linux")]
-#[path = "../tests/netns/tools.rs"]
-mod tools;
 
 #[cfg(target_os = "linux")]
 fn main() {
-    tools::prepare().expect("the soak test needs network namespaces");
+    support::netns::prepare().expect("the soak test needs network namespaces");
     let scenario = scenario();
     println!("{scenario}\n");
     let outcome = chaos::play::play(&scenario);
@@ -53,7 +30,7 @@ fn main() {
 /// The scenario selected on the command line.
 #[cfg(target_os = "linux")]
 fn scenario() -> chaos::scenario::Scenario {
-    let flags = flags::Flags::given();
+    let flags = support::flags::Flags::given();
     if let Some(file) = flags.value("--file") {
         return chaos::scenario::Scenario::read(std::path::Path::new(file));
     }
