@@ -37,8 +37,10 @@ fn main() {
 /// The first block in `language` of the tutorial.
 fn block(language: &str) -> &'static str {
     let fence = format!("```{language}\n");
-    let (_, rest) = TUTORIAL.split_once(&fence).expect("the tutorial has one");
-    rest.split_once("```").expect("it ends").0
+    let (_, rest) = TUTORIAL
+        .split_once(&fence)
+        .expect("the tutorial has a code block");
+    rest.split_once("```").expect("the code block is closed").0
 }
 
 /// Times the build of a new package, using this repository's lockfile.
@@ -46,24 +48,24 @@ fn build(name: &str, dependencies: &str, program: &str) -> Duration {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     // An earlier attempt may have left it.
     let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(folder.join("src")).expect("writable");
+    fs::create_dir_all(folder.join("src")).expect("write the package");
     let manifest = format!(
         "[package]\nname = {name:?}\nversion = \"0.0.0\"\nedition = \"2024\"\n[workspace]\n{dependencies}"
     );
-    fs::write(folder.join("Cargo.toml"), manifest).expect("writable");
-    fs::write(folder.join("src/main.rs"), program).expect("writable");
+    fs::write(folder.join("Cargo.toml"), manifest).expect("write the package");
+    fs::write(folder.join("src/main.rs"), program).expect("write the package");
     fs::copy(
         Path::new(REPOSITORY).join("Cargo.lock"),
         folder.join("Cargo.lock"),
     )
-    .expect("there");
+    .expect("copy the lockfile");
     // Downloads do not count.
     cargo(&folder, &["fetch"]);
     let started = Instant::now();
     // A separate target directory ensures that nothing is cached.
     cargo(&folder, &["build", "--release", "--target-dir", "target"]);
     let took = started.elapsed();
-    fs::remove_dir_all(&folder).expect("its own folder");
+    fs::remove_dir_all(&folder).expect("remove the package");
     took
 }
 

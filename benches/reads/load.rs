@@ -46,7 +46,10 @@ impl Load {
         let mut late = Vec::new();
         let mut bytes = 0;
         for thread in threads {
-            let (moments, body) = thread.join().expect("no panic").expect("all are answered");
+            let (moments, body) = thread
+                .join()
+                .expect("a client panicked")
+                .expect("a client panicked");
             late.extend(moments);
             bytes = body;
         }
@@ -79,9 +82,11 @@ struct Client {
 
 impl Client {
     fn connect(address: &str, path: &str) -> Self {
-        let stream = TcpStream::connect(address).expect("it serves");
+        let stream = TcpStream::connect(address).expect("connect to the agent");
         stream.set_nodelay(true).expect("a socket");
-        stream.set_read_timeout(Some(BOUND)).expect("a length");
+        stream
+            .set_read_timeout(Some(BOUND))
+            .expect("set the timeout");
         Client {
             stream,
             request: format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").into(),
@@ -123,14 +128,14 @@ impl Client {
 /// The header and body lengths of a response, once its headers are complete.
 fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(&bytes[..end]).expect("a head is text");
+    let head = std::str::from_utf8(&bytes[..end]).expect("the headers are UTF-8");
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     let length = head.lines().find_map(|line| {
         let (name, value) = line.split_once(": ")?;
         let is_length = name.eq_ignore_ascii_case("content-length");
-        is_length.then(|| value.parse().expect("a number"))
+        is_length.then(|| value.parse().expect("Content-Length is a number"))
     });
-    Some((end + 4, length.expect("bodies have a length")))
+    Some((end + 4, length.expect("the response has a Content-Length")))
 }
 
 impl Outcome {

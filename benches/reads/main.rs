@@ -51,7 +51,7 @@ impl Plan {
 fn main() -> ExitCode {
     let plan = Plan::from(&Flags::given());
     let agent = Agent::start("n1", &[]);
-    let runtime = Runtime::new().expect("threads");
+    let runtime = Runtime::new().expect("create a runtime");
     let nodes = runtime.block_on(others(&agent, plan.members));
     let all = plan.members as u64;
     agent.wait_for("all alive", |table| count(table, "alive") == all);
@@ -78,12 +78,12 @@ fn main() -> ExitCode {
 async fn others(agent: &Agent, members: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
     for number in 2..=members as u64 {
-        let name = format!("n{number}").parse().expect("valid");
+        let name = format!("n{number}").parse().expect("a valid name");
         let options = Options {
             join: vec![agent.gossip.clone()],
             ..Options::new(name, Generation(1_700_000_000), NodeId(number))
         };
-        nodes.push(start(options).await.expect("it starts"));
+        nodes.push(start(options).await.expect("start a node"));
     }
     nodes
 }

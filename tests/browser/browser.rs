@@ -116,15 +116,15 @@ impl Browser {
         let shot = self
             .driver
             .devtools("Page.captureScreenshot", &json!({"format": "png"}));
-        let png = BASE64.decode(shot["data"].as_str().expect("text"));
-        fs::write(path, png.expect("base64")).expect("the file is written");
+        let png = BASE64.decode(shot["data"].as_str().unwrap());
+        fs::write(path, png.unwrap()).unwrap();
     }
 
     /// Asserts that there were no console messages or requests to other origins. `lost` permits
     /// connection errors.
     pub fn assert_clean(&self, lost: bool) {
         let entries = self.driver.post("/se/log", &json!({"type": "browser"}));
-        let complaints = entries.as_array().expect("a list").iter().filter(|entry| {
+        let complaints = entries.as_array().unwrap().iter().filter(|entry| {
             let away = entry["message"]
                 .as_str()
                 .is_some_and(|text| text.contains("net::ERR_"));
@@ -137,14 +137,14 @@ impl Browser {
             .requests()
             .into_iter()
             .partition(|url| url.starts_with(&own));
-        assert!(!here.is_empty(), "its requests are known");
+        assert!(!here.is_empty(), "no request was logged");
         assert!(elsewhere.is_empty(), "{elsewhere:#?}");
     }
 
     /// The URLs requested since the last call.
     fn requests(&self) -> Vec<String> {
         let entries = self.driver.post("/se/log", &json!({"type": "performance"}));
-        let entries = entries.as_array().expect("a list");
+        let entries = entries.as_array().unwrap();
         entries.iter().filter_map(request).collect()
     }
 }

@@ -56,17 +56,17 @@ fn rows(status: &str) -> String {
 
 fn since_1970() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.expect("after 1970").as_secs_f64() * 1000.0
+    since.unwrap().as_secs_f64() * 1000.0
 }
 
 /// Kills an agent and returns the page's delay behind the API, in milliseconds.
 fn display_delay(browser: &Browser, agents: &mut [Agent], place: usize, name: &str) -> f64 {
     agents[place].kill();
-    agents[0].wait_for("its death", |table| member(table, name)["status"] == "dead");
+    agents[0].wait_for("the death", |table| member(table, name)["status"] == "dead");
     let told = since_1970();
     let noted = format!("window.deadAt['{name}']");
     browser.wait_for(&format!("{noted} !== undefined"));
-    let behind = browser.eval(&noted).as_f64().expect("a time") - told;
+    let behind = browser.eval(&noted).as_f64().unwrap() - told;
     println!("the page was {behind:.0} ms behind its node with the death of {name}");
     behind
 }
@@ -159,7 +159,7 @@ fn the_page_reconnects_after_its_agent_restarts() {
     assert_eq!(
         browser.eval("window.loadedOnce"),
         true,
-        "it was not loaded again"
+        "the page was reloaded"
     );
     browser.assert_clean(true);
 }

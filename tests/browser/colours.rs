@@ -57,7 +57,7 @@ fn all_statuses() -> MockApi {
 
 fn assert_readable(browser: &Browser, what: &str) {
     let least = browser.eval(LEAST_CONTRAST);
-    let contrast = least[0].as_f64().expect("a number");
+    let contrast = least[0].as_f64().unwrap();
     assert!(
         contrast >= CONTRAST_MIN,
         "{what}: {contrast:.2} of {}",

@@ -40,7 +40,7 @@ impl Driver {
             _turn: turn,
         };
         let opened = driver.post("", &capabilities(driver.profile.as_ref()));
-        let id = opened["sessionId"].as_str().expect("a session");
+        let id = opened["sessionId"].as_str().unwrap();
         driver.session = format!("{}/{id}", driver.session);
         Some(driver)
     }
@@ -71,13 +71,13 @@ impl Drop for Driver {
 
 /// Reads the driver's port from its output.
 fn port_of(child: &mut Child) -> u16 {
-    let stdout = child.stdout.take().expect("it is piped");
+    let stdout = child.stdout.take().unwrap();
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let port = lines.find_map(|line| {
         let (_, port) = line.split_once("started successfully on port ")?;
         port.trim_end_matches('.').parse().ok()
     });
-    port.expect("chromedriver says its port")
+    port.expect("chromedriver must print its port")
 }
 
 fn capabilities(profile: &std::path::Path) -> Value {

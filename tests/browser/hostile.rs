@@ -88,16 +88,16 @@ fn member_data_is_never_parsed_as_markup() {
         browser.text("document.querySelector('#table tr[data-status=suspect] .tags').textContent");
     assert!(tags.contains("turned=\\u{202e}gnp.exe"), "{tags}");
     let images = browser.eval("document.images.length");
-    assert_eq!(images, 1, "the page's own");
+    assert_eq!(images, 1, "an element was injected");
     let scripts = browser.eval("document.scripts.length");
-    assert_eq!(scripts, 2, "the page's own");
+    assert_eq!(scripts, 2, "an element was injected");
     assert_eq!(browser.eval("typeof window.obeyed"), "undefined");
     browser.assert_clean(false);
 }
 
 /// The policy is a second line of defence against injection.
 #[test]
-fn markup_made_of_text_is_refused_by_the_policy() {
+fn the_content_policy_blocks_markup_from_strings() {
     let mock = MockApi::serve(vec![member("n1", "alive")]);
     let Some(browser) = Browser::open(&mock.address) else {
         return;
@@ -118,8 +118,8 @@ fn markup_made_of_text_is_refused_by_the_policy() {
             resolve(event.effectiveDirective));
         fetch('http://OTHER/').catch(() => {});
     })";
-    let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let elsewhere = elsewhere.replace("OTHER", &other.local_addr().expect("bound").to_string());
+    let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let elsewhere = elsewhere.replace("OTHER", &other.local_addr().unwrap().to_string());
     assert_eq!(browser.eval(&elsewhere), "connect-src");
     assert_eq!(browser.eval("typeof window.obeyed"), "undefined");
 }

@@ -56,10 +56,10 @@ fn updates_render_only_the_visible_rows() {
     browser.wait_for("document.querySelector('[data-status=dead] b').textContent === '250'");
     browser.wait_for("document.querySelectorAll('#table tr[data-status=suspect]').length > 10");
     browser.wait_for(&format!("{FIRST} === 'node-1'"));
-    let changes = browser.eval("window.changes").as_u64().expect("a count");
+    let changes = browser.eval("window.changes").as_u64().unwrap();
     println!("{changes} changes of the document for 500 of {MEMBERS} members");
     assert!((1..CHANGES_MAX).contains(&changes), "{changes}");
-    let rows = browser.eval(ROWS).as_u64().expect("a count");
+    let rows = browser.eval(ROWS).as_u64().unwrap();
     assert!(rows < ROWS_MAX, "{rows} rows");
 
     // End selects the last row, which has the right index.
@@ -70,7 +70,7 @@ fn updates_render_only_the_visible_rows() {
         "document.getElementById('table').querySelector('[aria-selected=true]').ariaRowIndex",
     );
     assert_eq!(place, (MEMBERS + 1).to_string());
-    let rows = browser.eval(ROWS).as_u64().expect("a count");
+    let rows = browser.eval(ROWS).as_u64().unwrap();
     assert!(rows < ROWS_MAX, "{rows} rows");
     browser.assert_clean(false);
 }

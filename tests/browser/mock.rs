@@ -45,12 +45,12 @@ impl MockApi {
     /// Serves `members`.
     pub fn serve(members: Vec<Value>) -> Self {
         let agent = Agent::start("n1", &[]);
-        let node = agent.get("/v1/self").expect("it serves").body;
+        let node = agent.get("/v1/self").unwrap().body;
         let shared = Arc::new(Shared {
             answers: Mutex::new(Answers {
                 index: 1,
                 members,
-                node: serde_json::from_str(&node).expect("JSON"),
+                node: serde_json::from_str(&node).unwrap(),
                 pairs: Vec::new(),
                 explanation: explanation(),
                 events: Vec::new(),
@@ -58,13 +58,13 @@ impl MockApi {
             }),
             changed: Condvar::new(),
         });
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("bound").to_string();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
         let (inner, page) = (Arc::clone(&shared), agent.http.clone());
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let (shared, page) = (Arc::clone(&inner), page.clone());
-                if shared.answers.lock().expect("unpoisoned").over {
+                if shared.answers.lock().unwrap().over {
                     return;
                 }
                 // The browser may disconnect at any time.
@@ -80,7 +80,7 @@ impl MockApi {
 
     /// Updates the data and wakes blocked requests.
     pub fn change(&self, change: impl FnOnce(&mut Answers)) {
-        let mut answers = self.shared.answers.lock().expect("unpoisoned");
+        let mut answers = self.shared.answers.lock().unwrap();
         change(&mut answers);
         answers.index += 1;
         self.shared.changed.notify_all();
@@ -128,7 +128,7 @@ fn serve(shared: &Shared, page: &str, mut stream: TcpStream) -> std::io::Result<
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
     };
-    let held = || shared.answers.lock().expect("unpoisoned");
+    let held = || shared.answers.lock().unwrap();
     match path {
         "/v1/members" => {
             let index = parameter("index").and_then(|text| text.parse().ok());
@@ -180,11 +180,11 @@ fn request(stream: &mut TcpStream) -> std::io::Result<(String, usize)> {
 fn table(shared: &Shared, index: u64, wait: u64) -> Value {
     let began = Instant::now();
     let wait = Duration::from_millis(wait);
-    let mut answers = shared.answers.lock().expect("unpoisoned");
+    let mut answers = shared.answers.lock().unwrap();
     while index > 0 && answers.index <= index && began.elapsed() < wait && !answers.over {
         let left = wait.saturating_sub(began.elapsed());
         let woken = shared.changed.wait_timeout(answers, left);
-        answers = woken.expect("unpoisoned").0;
+        answers = woken.unwrap().0;
     }
     let count = |status: &str| {
         let members = answers.members.iter();
@@ -215,7 +215,7 @@ fn stream_events(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> st
         stream,
         "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n"
     )?;
-    let mut answers = shared.answers.lock().expect("unpoisoned");
+    let mut answers = shared.answers.lock().unwrap();
     while !answers.over {
         for (at, event) in answers.events.iter().enumerate().skip(last) {
             let kind = event["kind"].as_str().unwrap_or_default();
@@ -223,7 +223,7 @@ fn stream_events(shared: &Shared, stream: &mut TcpStream, mut last: usize) -> st
         }
         last = answers.events.len();
         let woken = shared.changed.wait_timeout(answers, Duration::from_secs(1));
-        answers = woken.expect("unpoisoned").0;
+        answers = woken.unwrap().0;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ const LABELS: &str = "[...document.querySelectorAll('td.name b')]";
 fn cloud_member((pool, number): (&str, u8)) -> Value {
     let full =
         format!("gke-production-{pool}-default-pool-{number}.europe-west4-a.c.example.internal");
-    let mut member = member(NodeName::shorten(&full).expect("valid").as_str(), "alive");
+    let mut member = member(NodeName::shorten(&full).unwrap().as_str(), "alive");
     member["full_name"] = full.into();
     member
 }

@@ -29,7 +29,7 @@ pub const NOW: Instant = Instant::from_nanos(1_000_000_000);
 pub const GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS);
 
 pub fn name(text: &str) -> NodeName {
-    text.parse().expect("a valid name")
+    text.parse().unwrap()
 }
 
 pub fn address(port: u16) -> SocketAddr {
@@ -51,7 +51,7 @@ pub fn node() -> Node {
         tags: Tags::new(),
         services: Vec::new(),
     };
-    let mut node = Node::new(identity, Config::lan(), Bootstrap::Alone, 1, NOW).expect("valid");
+    let mut node = Node::new(identity, Config::lan(), Bootstrap::Alone, 1, NOW).unwrap();
     let since_epoch = Duration::from_secs(GENERATION.0);
     node.handle(NOW, Input::WallClock { since_epoch }, &mut Outbox::new());
     node
@@ -123,7 +123,7 @@ fn ping(target: &str, generation: Generation, gossip: Gossip) -> Message {
     })
 }
 
-/// Hands `message` over as a datagram, and returns what is sent because of it.
+/// Delivers `message` as a datagram and returns the resulting output.
 pub fn hand(node: &mut Node, message: &Message) -> Vec<(SocketAddr, Vec<u8>)> {
     let mut outbox = Outbox::new();
     let payload = wire::encode(cluster(), message);
@@ -170,7 +170,7 @@ fn a_misdirected_ping_is_rejected_with_its_gossip() {
             panic!("{answers:?}")
         };
         assert_eq!(*to, address(9));
-        let answer = wire::decode(cluster(), answer, Carrier::Datagram).expect("well formed");
+        let answer = wire::decode(cluster(), answer, Carrier::Datagram).unwrap();
         assert!(matches!(answer, Message::WrongTarget(_)), "{answer:?}");
     }
     assert_eq!(rejected(&node, Rejection::WrongTarget), 2);
@@ -210,11 +210,7 @@ fn generations_are_judged_by_the_clock_and_not_by_the_stored_one() {
     let old = Generation(GENERATION.0 - 400 * 24 * 3600);
     hand(&mut node, &news(vec![record("n2", old, 2)]));
     hand(&mut node, &news(vec![record("n2", GENERATION, 2)]));
-    let held = node
-        .record_of(&name("n2"))
-        .expect("listed")
-        .standing
-        .generation;
+    let held = node.record_of(&name("n2")).unwrap().standing.generation;
     assert_eq!(held, GENERATION);
     let ahead = Generation(GENERATION.0 + 2 * 24 * 3600);
     hand(
@@ -222,11 +218,7 @@ fn generations_are_judged_by_the_clock_and_not_by_the_stored_one() {
         &news(vec![record("n2", ahead, 2), record("n4", ahead, 4)]),
     );
     assert_eq!(rejected(&node, Rejection::FutureGeneration), 2);
-    let held = node
-        .record_of(&name("n2"))
-        .expect("listed")
-        .standing
-        .generation;
+    let held = node.record_of(&name("n2")).unwrap().standing.generation;
     assert_eq!((held, listed(&node).len()), (GENERATION, 2));
 }
 
@@ -253,12 +245,12 @@ fn stale_or_hostile_state_about_oneself_is_never_adopted() {
         hand(&mut node, &news(vec![claim]));
         assert_eq!(node.status_of(&name("n1")), Some(Status::Alive));
     }
-    let held = node.record_of(&name("n1")).expect("listed").standing;
+    let held = node.record_of(&name("n1")).unwrap().standing;
     assert_eq!(held.instance(), (GENERATION, NodeId(1)));
     assert_eq!(
         held.incarnation,
         Incarnation(6),
-        "past the accusation, in one jump"
+        "the refutation must exceed the accusation in one step"
     );
     assert_eq!(node.stats().refutations, 2);
 }
@@ -275,7 +267,7 @@ fn an_implausible_heartbeat_is_counted_and_ignored() {
         };
         hand(&mut node, &Message::News(beat));
         let n2 = node.members(NOW).find(|member| member.name == name("n2"));
-        let heard = n2.expect("listed").heartbeat.version;
+        let heard = n2.unwrap().heartbeat.version;
         assert_eq!(heard, Version(held), "after {version}");
     }
     assert_eq!(rejected(&node, Rejection::Heartbeat), 1);
@@ -287,7 +279,7 @@ fn one_absurd_member_is_refused_alone() {
     let mut node = node();
     let with = |text: &str, change: fn(&mut Metadata)| {
         let mut odd = record(text, GENERATION, 5);
-        let mut metadata = odd.metadata.as_deref().cloned().expect("it has some");
+        let mut metadata = odd.metadata.as_deref().cloned().unwrap();
         change(&mut metadata);
         odd.metadata = Some(metadata.into());
         odd
@@ -307,7 +299,7 @@ fn one_absurd_member_is_refused_alone() {
     assert_eq!(rejected(&node, Rejection::Metadata), 3);
 }
 
-/// SWIM section 4.2: a stale claim has no effect, also not on a suspicion that stands.
+/// SWIM section 4.2: a stale claim has no effect, even on an open suspicion.
 #[test]
 fn claims_about_others_follow_the_precedence() {
     let mut node = node();
@@ -331,7 +323,7 @@ fn claims_about_others_follow_the_precedence() {
                 gossip,
             }),
         );
-        node.status_of(&name("n2")).expect("listed")
+        node.status_of(&name("n2")).unwrap()
     };
     assert_eq!(tell(Status::Suspect, 0), Status::Suspect);
     assert_eq!(tell(Status::Alive, 0), Status::Suspect);
@@ -382,8 +374,7 @@ fn opened(node: &mut Node, updates: Vec<Update>) -> Vec<SocketAddr> {
     outbox.transmits.into_iter().filter_map(open).collect()
 }
 
-/// Whoever can forge a datagram must not make a node open streams at will: few, once, and only to
-/// members.
+/// Forged datagrams cause only a few streams, once each, and only to members.
 #[test]
 fn announcements_open_few_streams_and_only_to_members() {
     let mut node = node();
@@ -393,7 +384,7 @@ fn announcements_open_few_streams_and_only_to_members() {
     assert_eq!(
         listed(&node),
         ["n1", "n2", "n3"],
-        "its status waits for nothing"
+        "the status must apply without the metadata"
     );
     let many = |from: u16| {
         let members = from..from + 60;
@@ -403,7 +394,11 @@ fn announcements_open_few_streams_and_only_to_members() {
     let first = opened(&mut node, many(100));
     assert_eq!(first, vec![address(2); 8]);
     assert_eq!(opened(&mut node, many(100)), [], "known already");
-    assert_eq!(opened(&mut node, many(200)), [], "no place is free");
+    assert_eq!(
+        opened(&mut node, many(200)),
+        [],
+        "all stream slots are in use"
+    );
     let bad = Update::Announced(Announcement {
         address: ([0, 0, 0, 0], 1).into(),
         ..match announcement("n4", 4, "n2") {

@@ -14,7 +14,7 @@ use support::{binary, member, poll};
 use crate::cluster::{all_alive, nobody_dies};
 
 fn own(host: &Host) -> Value {
-    serde_json::from_str(&host.get("/v1/self").body).expect("JSON")
+    serde_json::from_str(&host.get("/v1/self").body).unwrap()
 }
 
 /// Runs an agent that must fail to start. Returns its exit code and stderr.
@@ -24,7 +24,7 @@ fn refusal(host: &Host, arguments: &[&str]) -> (Option<i32>, String) {
             .args(["agent", "--name", "n1", "--http", "off"])
             .args(arguments)
             .output()
-            .expect("the program starts")
+            .unwrap()
     });
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     (output.status.code(), said)
@@ -165,7 +165,7 @@ pub fn an_explicit_wildcard_listens_on_its_own_family_only() {
 pub fn replies_leave_from_the_address_that_was_contacted() {
     let mut lab = Lab::new(2);
     lab.hosts[0].ip("addr add 10.77.0.101/24 dev eth0\naddr add fd77::65/64 dev eth0 nodad\n");
-    let member = "probe".parse::<NodeName>().expect("valid").hash();
+    let member = "probe".parse::<NodeName>().unwrap().hash();
     let generation = Generation(1);
     let ping = Message::Ping(Ping {
         sender: Sender {
@@ -187,12 +187,12 @@ pub fn replies_leave_from_the_address_that_was_contacted() {
         .zip([v4, v6, v4, v6])
     {
         lab.hosts[0].start("n1", &["--bind", bind, "--advertise", &ip(101).to_string()]);
-        let socket = lab.hosts[1].inside(|| UdpSocket::bind((ip(2), 0)).expect("a free port"));
+        let socket = lab.hosts[1].inside(|| UdpSocket::bind((ip(2), 0)).unwrap());
         socket
             .set_read_timeout(Some(Duration::from_secs(1)))
-            .expect("a timeout");
+            .unwrap();
         for contacted in [ip(101), ip(1)] {
-            socket.connect((contacted, 7480)).expect("a route");
+            socket.connect((contacted, 7480)).unwrap();
             let bytes = poll(
                 &format!("a reply from {contacted} with --bind {bind}"),
                 || {

@@ -39,13 +39,9 @@ const SECRETS: [&str; 7] = [
 fn capture(hub: &Namespace, ready: &AtomicBool, is_over: &AtomicBool) -> Vec<u8> {
     hub.inside(|| {
         let protocol = Some(Protocol::from(ALL_PROTOCOLS));
-        let mut socket = Socket::new(Domain::PACKET, Type::RAW, protocol).expect("it is ours");
-        socket
-            .set_recv_buffer_size(BUFFER_BYTES)
-            .expect("the kernel takes what it may");
-        socket
-            .set_read_timeout(Some(READ_TIMEOUT))
-            .expect("it is not zero");
+        let mut socket = Socket::new(Domain::PACKET, Type::RAW, protocol).unwrap();
+        socket.set_recv_buffer_size(BUFFER_BYTES).unwrap();
+        socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         ready.store(true, Ordering::Relaxed);
         let (mut all, mut packet) = (Vec::new(), vec![0; PACKET_BYTES_MAX]);
         while !is_over.load(Ordering::Relaxed) {
@@ -91,7 +87,7 @@ fn gossip_secrets(arguments: &[&str]) -> Vec<u8> {
         talking.start(SECRETS[0], &[arguments, &named].concat());
         speak(own, talking);
         drop(ending);
-        captured.join().expect("it listened")
+        captured.join().unwrap()
     })
 }
 
@@ -104,10 +100,10 @@ fn speak(hearer: &Host, speaker: &Host) {
     let (small, large) = (SECRETS[5].to_owned(), format!("{}{padding}", SECRETS[6]));
     speaker.ask(|agent| {
         let changed = agent.put("/v1/self/tags", &tags.to_string());
-        assert_eq!(changed.expect("it serves").status, 200);
+        assert_eq!(changed.unwrap().status, 200);
         for payload in [small, large] {
             let sent = agent.post("/v1/events", &event(payload));
-            assert_eq!(sent.expect("it serves").status, 201);
+            assert_eq!(sent.unwrap().status, 201);
         }
     });
     hearer.wait_for("its tags", |table| {
@@ -115,7 +111,7 @@ fn speak(hearer: &Host, speaker: &Host) {
     });
     let begun = Instant::now();
     while !hearer.get("/v1/events?kind=user").body.contains(SECRETS[6]) {
-        assert!(begun.elapsed() < BOUND, "the events never came");
+        assert!(begun.elapsed() < BOUND, "the events never arrived");
         thread::sleep(Duration::from_millis(20));
     }
     thread::sleep(LISTENED_FOR);

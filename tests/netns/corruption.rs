@@ -12,8 +12,8 @@ use crate::cluster::{all_alive, cluster};
 pub fn a_flipped_bit_never_reaches_the_member_table() {
     let lab = cluster(2);
     let (sender, receiver) = (&lab.hosts[0], &lab.hosts[1]);
-    let middlebox = receiver.inside(|| UdpSocket::bind((v4(2), 7000)).expect("a free port"));
-    middlebox.set_read_timeout(Some(BOUND)).expect("a timeout");
+    let middlebox = receiver.inside(|| UdpSocket::bind((v4(2), 7000)).unwrap());
+    middlebox.set_read_timeout(Some(BOUND)).unwrap();
     receiver.filter(
         "iifname eth0 udp dport 7480 udp dport set 7000\niifname eth0 meta l4proto tcp drop",
     );
@@ -28,7 +28,7 @@ pub fn a_flipped_bit_never_reaches_the_member_table() {
     let mut buffer = [0; 1500];
     let (bytes, value) = loop {
         assert!(started.elapsed() < BOUND, "the tag was never sent");
-        let bytes = middlebox.recv(&mut buffer).expect("a datagram");
+        let bytes = middlebox.recv(&mut buffer).unwrap();
         if let Some(value) = buffer[..bytes]
             .windows(8)
             .position(|text| text == b"original")
@@ -37,9 +37,7 @@ pub fn a_flipped_bit_never_reaches_the_member_table() {
         }
     };
     buffer[value] ^= 1;
-    middlebox
-        .send_to(&buffer[..bytes], (v4(2), 7480))
-        .expect("sent");
+    middlebox.send_to(&buffer[..bytes], (v4(2), 7480)).unwrap();
     poll("the frame is rejected", || {
         let rejected = receiver.ask(|agent| agent.metric("rumord_", &["reason=\"malformed\""]));
         (rejected > 0.0).then_some(())

@@ -26,7 +26,7 @@ fn doctor(host: &Host) -> (Option<i32>, Value) {
 
 /// Finds a failure by check, peer and cause.
 fn failure<'a>(report: &'a Value, expected: (&str, &str, &str)) -> Option<&'a Value> {
-    let mut checks = report["checks"].as_array().expect("checks").iter();
+    let mut checks = report["checks"].as_array().unwrap().iter();
     checks.find(|check| {
         check["outcome"] == "fail"
             && (&check["check"], &check["peer"], &check["cause"])
@@ -41,7 +41,7 @@ fn await_found(host: &Host, expected: (&str, &str, &str)) -> String {
         let (code, report) = doctor(host);
         if let Some(check) = failure(&report, expected) {
             assert_eq!(code, Some(1), "{report:#}");
-            let text = |field: &str| check[field].as_str().expect("text").to_owned();
+            let text = |field: &str| check[field].as_str().unwrap().to_owned();
             let said = format!("{}; {}", text("detail"), text("remedy"));
             println!("after {:.1?}: {said}", begun.elapsed());
             return said;

@@ -106,10 +106,10 @@ impl Setup {
 
 /// Sets the descriptor limit of the host's agent. `None` restores it.
 fn limit_descriptors(host: &Host, limit: Option<u64>) {
-    let pid = Pid::from_raw(host.ask(Agent::pid) as i32).expect("a process id");
+    let pid = Pid::from_raw(host.ask(Agent::pid) as i32).unwrap();
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = limit.or(current);
-    prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).expect("the agent runs");
+    prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum }).unwrap();
 }
 
 pub fn rejects_and_stalls_are_not_exits() {

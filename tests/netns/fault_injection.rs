@@ -21,27 +21,29 @@ type Arrival = (Vec<u8>, Duration);
 /// Sends datagrams from the second host to the first, and returns them in arrival order.
 fn pass(hosts: &[Host]) -> Vec<Arrival> {
     let [receiver, sender] = [1, 2].map(|number| {
-        let bind = move || UdpSocket::bind((v4(number), GOSSIP)).expect("a free port");
+        let bind = move || UdpSocket::bind((v4(number), GOSSIP)).unwrap();
         hosts[number - 1].inside(bind)
     });
-    receiver
-        .set_read_timeout(Some(READ_TIMEOUT))
-        .expect("it is not zero");
+    receiver.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     let begun = Instant::now();
     thread::scope(|scope| {
         scope.spawn(|| {
             for number in 0..DATAGRAMS {
-                let sent = u32::try_from(begun.elapsed().as_micros()).expect("seconds");
+                let sent = u32::try_from(begun.elapsed().as_micros()).unwrap();
                 let bytes = [&number.to_be_bytes()[..], &sent.to_be_bytes()].concat();
-                sender.send_to(&bytes, (v4(1), GOSSIP)).expect("it is sent");
+                sender.send_to(&bytes, (v4(1), GOSSIP)).unwrap();
                 thread::sleep(Duration::from_micros(500));
             }
         });
         let (mut arrived, mut bytes) = (Vec::new(), [0; 64]);
         while let Ok((length, from)) = receiver.recv_from(&mut bytes) {
-            assert_eq!(from, (v4(2), GOSSIP).into(), "from who sent it");
+            assert_eq!(
+                from,
+                (v4(2), GOSSIP).into(),
+                "the source address must be preserved"
+            );
             let sent = bytes[2..6].try_into().map(u32::from_be_bytes);
-            let sent = Duration::from_micros(sent.expect("four bytes").into());
+            let sent = Duration::from_micros(sent.unwrap().into());
             let under_way = begun.elapsed().saturating_sub(sent);
             arrived.push((bytes[..length].to_vec(), under_way));
         }
@@ -81,7 +83,7 @@ pub fn each_datagram_fault_has_its_effect() {
         assert_eq!(late.len(), usize::from(DATAGRAMS));
         let least = late.iter().map(|(_, under_way)| *under_way).min();
         assert!(least >= Some(Duration::from_millis(ms)), "{least:?}");
-        assert!(!numbers(&late).is_sorted(), "some overtake others");
+        assert!(!numbers(&late).is_sorted(), "jitter must reorder datagrams");
         let percent = 30;
         let twice = during(Kind::Twice {
             percent,

@@ -29,7 +29,7 @@ fn numbered(pattern: &str, number: usize) -> String {
 }
 
 fn addresses(pattern: &str) -> [IpAddr; HOSTS] {
-    [1, 2, 3].map(|number| numbered(pattern, number).parse().expect("an address"))
+    [1, 2, 3].map(|number| numbered(pattern, number).parse().unwrap())
 }
 
 /// Hosts with `eth0` and `eth1` on two separate segments, configured by `ip` scripts.
@@ -147,7 +147,7 @@ pub fn ipv6_only_with_ipv4_container_bridges() {
 pub fn ipv6_disabled() {
     let lab = hosts(&[LAN, DEFAULT_ROUTE]);
     let disable = || std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
-    lab.on_all(|host| host.inside(disable).expect("the namespace is ours"));
+    lab.on_all(|host| host.inside(disable).unwrap());
     assert_forms(lab, "192.168.1.#");
 }
 
@@ -231,13 +231,13 @@ pub fn an_embedded_node_detects_and_follows_its_address() {
     lab.hosts[0].start("n1", &[]);
     // The runtime's threads inherit the namespace.
     let _running = lab.hosts[1].inside(|| {
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let runtime = tokio::runtime::Runtime::new().unwrap();
         let builder = Node::builder()
             .name("n2")
             .cluster("lab")
             .join(["10.77.0.1"]);
         let node = runtime.block_on(builder.bind_spec(AddressSpec::any(7480)).spawn());
-        (node.expect("the node starts"), runtime)
+        (node.unwrap(), runtime)
     });
     await_address(&lab.hosts[0], "n2", v4(2));
     renumber(&lab.hosts[1], 2, 22);

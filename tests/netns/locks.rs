@@ -82,7 +82,7 @@ fn execute(api: &Api, history: &History, call: Call) -> Answer {
     };
     let answer = match response {
         Some((200, lock)) if call == Call::Read => Answer::Saw(view(&lock)),
-        Some((200, lock)) => Answer::Granted(view(&lock).expect("a lock")),
+        Some((200, lock)) => Answer::Granted(view(&lock).unwrap()),
         Some((204, _)) => Answer::Done,
         Some((409, _)) => Answer::Refused,
         Some(other) => panic!("{call:?}: {other:?}"),
@@ -147,7 +147,7 @@ pub fn histories_under_faults_are_linearizable() {
     let name = format!("n{}", leader + 1);
     setup.lab.hosts[leader].kill();
     progress();
-    fs::remove_file(setup.cluster.dir.path(&format!("{name}/locks.db"))).expect("our file");
+    fs::remove_file(setup.cluster.dir.path(&format!("{name}/locks.db"))).unwrap();
     setup.start(leader);
     assert_eq!(setup.with_role("spare"), leader);
     setup.lab.hosts[3].ask(|agent| voters(agent, &["replace", &name, &name]));
@@ -159,7 +159,7 @@ pub fn histories_under_faults_are_linearizable() {
 
     drop(grants);
     for client in clients {
-        client.join().expect("no panic");
+        client.join().unwrap();
     }
     assert!(history.is_linearizable(), "{history:?}");
 }
@@ -196,7 +196,7 @@ fn hand_over(setup: &Setup) {
     third.signal(Signal::USR1);
     third.exit_code();
 
-    let log = fs::read_to_string(setup.cluster.dir.path("log")).expect("a log");
+    let log = fs::read_to_string(setup.cluster.dir.path("log")).unwrap();
     let mut tokens: Vec<&str> = log.lines().collect();
     tokens.dedup();
     assert!(tokens.len() == 3 && tokens.is_sorted(), "{tokens:?}");
@@ -207,7 +207,7 @@ fn fence_a_frozen_holder(setup: &Setup) {
     let script = "echo $PPID; while read _; do \
                   if [ $RUMORD_LOCK_TOKEN -lt $(cat fence) ]; then echo rejected; \
                   else echo $RUMORD_LOCK_TOKEN >fence; echo accepted; fi; done";
-    fs::write(setup.cluster.dir.path("fence"), "0").expect("our directory");
+    fs::write(setup.cluster.dir.path("fence"), "0").unwrap();
     let write = |holder: &mut Wrapper| {
         holder.write_line("");
         holder.line()
@@ -216,14 +216,14 @@ fn fence_a_frozen_holder(setup: &Setup) {
     let guard = frozen.pids()[0];
     assert_eq!(write(&mut frozen), "accepted");
     frozen.signal(Signal::STOP);
-    kill_process(guard, Signal::STOP).expect("our process");
+    kill_process(guard, Signal::STOP).unwrap();
     let mut next = setup.lock(3, "counter", script);
     next.line();
     assert_eq!(
         [write(&mut next), write(&mut frozen)],
         ["accepted", "rejected"]
     );
-    kill_process(guard, Signal::CONT).expect("our process");
+    kill_process(guard, Signal::CONT).unwrap();
     frozen.signal(Signal::CONT);
     assert_eq!(frozen.exit_code(), Some(69));
 }

@@ -27,19 +27,22 @@ pub fn a_one_way_link_kills_nobody() {
 /// dead, and all of them flapped.
 pub fn a_node_that_cannot_receive_kills_nobody_else() {
     let lab = cluster(8);
-    let (deaf, others) = lab.hosts.split_last().expect("eight");
+    let (deaf, others) = lab.hosts.split_last().unwrap();
     deaf.filter("iifname \"eth0\" drop");
     thread::sleep(FAULT);
     for host in others {
         host.wait_for("all others alive", |table| {
             (1..8).all(|number| status(table, &format!("n{number}")) == "alive")
         });
-        assert!(host.events("member-dead") <= 1, "only n8 may be");
+        assert!(host.events("member-dead") <= 1, "only n8 may be dead");
     }
     deaf.clear_filter();
     all_alive(&lab);
     for host in others {
-        assert!(host.events("member-dead") <= 1, "only n8 ever was");
+        assert!(
+            host.events("member-dead") <= 1,
+            "only n8 may be declared dead"
+        );
     }
 }
 
@@ -51,7 +54,7 @@ pub fn blocked_streams_show_and_kill_nobody() {
         lab.hosts[host].filter(&rules);
     }
     let shown =
-        |host: &Host| -> Value { serde_json::from_str(&host.get("/v1/self").body).expect("JSON") };
+        |host: &Host| -> Value { serde_json::from_str(&host.get("/v1/self").body).unwrap() };
     let failed = |host: &Host| shown(host)["counters"]["streams_failed"].as_u64();
     let before: Vec<_> = lab.hosts[..2].iter().map(failed).collect();
     let blocked = Instant::now();

@@ -1,4 +1,4 @@
-//! A name server that answers from a table, which the test changes as it goes.
+//! A name server whose records the test can change.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
@@ -36,10 +36,8 @@ pub struct NameServer {
 impl NameServer {
     /// Starts an empty server on port 53 of `host`.
     pub fn on(host: &Host) -> Self {
-        let socket = host.inside(|| UdpSocket::bind(("::", 53)).expect("the port is free"));
-        socket
-            .set_read_timeout(Some(READ_TIMEOUT))
-            .expect("a length");
+        let socket = host.inside(|| UdpSocket::bind(("::", 53)).unwrap());
+        socket.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         let table: Arc<Mutex<BTreeMap<String, Vec<Record>>>> = Arc::default();
         let (asked, stop) = (Arc::<AtomicUsize>::default(), Arc::<AtomicBool>::default());
         let (names, questions, end) = (Arc::clone(&table), Arc::clone(&asked), Arc::clone(&stop));
@@ -87,7 +85,7 @@ impl Drop for NameServer {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A panic in it has been printed.
+            // A panic in the thread has already been printed.
             let _ = thread.join();
         }
     }

@@ -42,7 +42,7 @@ pub fn stale_names_heal_without_a_restart() {
         named.lab.hosts[number - 1].start(&name, &["--join", SEEDS]);
     }
     let asked = named.server.asked();
-    poll("looked up again", || {
+    poll("a repeated lookup", || {
         (named.server.asked() >= asked + 8).then_some(())
     });
     for host in &named.lab.hosts[..2] {
@@ -67,7 +67,7 @@ pub fn a_service_name_carries_the_ports() {
     named.lab.hosts[0].start("n1", &["--bind", "0.0.0.0:7491"]);
     named.lab.hosts[1].start("n2", &["--bind", "0.0.0.0:7492", "--join", SERVICE]);
     let asked = named.server.asked();
-    poll("asked for in vain", || {
+    poll("a failed lookup", || {
         (named.server.asked() > asked + 1).then_some(())
     });
     assert_eq!(named.lab.hosts[1].get("/readyz").status, 503);

@@ -27,8 +27,8 @@ impl Proxy {
         ));
         let (disconnect, requests) = mpsc::channel();
         let thread = host.inside(move || {
-            let listener = TcpListener::bind((backend.ip(), PORT)).expect("the port is free");
-            listener.set_nonblocking(true).expect("a valid socket");
+            let listener = TcpListener::bind((backend.ip(), PORT)).unwrap();
+            listener.set_nonblocking(true).unwrap();
             thread::spawn(move || serve(listener, backend, &requests))
         });
         Proxy { disconnect, thread }
@@ -36,13 +36,13 @@ impl Proxy {
 
     /// Closes all connections, as an idle timeout does.
     pub fn disconnect(&self) {
-        self.disconnect.send(()).expect("the proxy runs");
+        self.disconnect.send(()).unwrap();
     }
 
     /// Closes the listener and all connections.
     pub fn kill(self) {
         drop(self.disconnect);
-        self.thread.join().expect("the proxy does not panic");
+        self.thread.join().unwrap();
     }
 }
 

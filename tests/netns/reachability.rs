@@ -21,9 +21,9 @@ pub type Pair = (&'static str, &'static str, &'static str);
 
 /// The pairs that an agent lists.
 fn listed(host: &Host) -> Vec<(String, String, String)> {
-    let body: Value = serde_json::from_str(&host.get("/v1/reachability").body).expect("JSON");
-    let pairs = body["pairs"].as_array().expect("a list");
-    let word = |pair: &Value, key: &str| pair[key].as_str().expect("a word").to_owned();
+    let body: Value = serde_json::from_str(&host.get("/v1/reachability").body).unwrap();
+    let pairs = body["pairs"].as_array().unwrap();
+    let word = |pair: &Value, key: &str| pair[key].as_str().unwrap().to_owned();
     let pair = |pair| {
         (
             word(pair, "observer"),

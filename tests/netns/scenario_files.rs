@@ -15,8 +15,8 @@ const RNG_SEED: u64 = 1;
 /// One test per scenario file.
 pub fn cases() -> Vec<Case> {
     let directory = tools::repository("tests/netns/scenarios");
-    let entries = std::fs::read_dir(&directory).expect("the scenarios are there");
-    let files = entries.map(|entry| entry.expect("the directory is ours").path());
+    let entries = std::fs::read_dir(&directory).unwrap();
+    let files = entries.map(|entry| entry.unwrap().path());
     let mut files: Vec<PathBuf> = files.collect();
     files.sort();
     assert!(!files.is_empty(), "no scenario in {directory}");
@@ -33,7 +33,7 @@ fn of_file(path: PathBuf) -> Case {
     }
 }
 
-/// Faults of every kind, the same in each run; `cargo bench --bench soak` goes on for longer.
+/// A seeded scenario with every kind of fault. `cargo bench --bench soak` runs longer ones.
 pub fn a_minute_of_faults_from_a_seed() {
     must_hold(&plan::draw(RNG_SEED, 1.0, plan::NODES_MIN));
 }

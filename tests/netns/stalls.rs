@@ -61,15 +61,18 @@ pub fn pauses_of_two_and_of_four_and_a_half_seconds_kill_nobody() {
         dead.is_subset(&excused),
         "{dead:?} died, not only {excused:?}"
     );
-    assert!(excused.len() < PAUSES, "too busy a machine: {excused:?}");
+    assert!(
+        excused.len() < PAUSES,
+        "the machine is too busy: {excused:?}"
+    );
 }
 
 /// The members that this host's agent has ever declared dead.
 fn died(host: &Host) -> Vec<String> {
-    let log: Value = serde_json::from_str(&host.get("/v1/events?limit=1000").body).expect("JSON");
-    let events = log["events"].as_array().expect("a list").iter();
+    let log: Value = serde_json::from_str(&host.get("/v1/events?limit=1000").body).unwrap();
+    let events = log["events"].as_array().unwrap().iter();
     let deaths = events.filter(|event| event["kind"] == "member-dead");
-    let name = |event: &Value| event["member"].as_str().expect("a name").to_owned();
+    let name = |event: &Value| event["member"].as_str().unwrap().to_owned();
     deaths.map(name).collect()
 }
 
@@ -97,7 +100,7 @@ pub fn a_third_of_all_packets_lost_kills_nobody_and_hides_no_death() {
         }
         killed.elapsed()
     });
-    let longest = longest.into_iter().max().expect("several");
+    let longest = longest.into_iter().max().unwrap();
     println!("killed under 30 % loss: dead in every table after {longest:.2?}");
     assert!(longest <= DEAD_WITHIN, "{longest:?}");
     for host in &lab.hosts[..AGENTS - 1] {

@@ -9,7 +9,7 @@ use support::{Dir, binary};
 fn import(files: &[&str]) -> (Output, String) {
     let dir = Dir::new();
     for (number, text) in files.iter().enumerate() {
-        std::fs::write(dir.path(&format!("{number}.json")), text).expect("written");
+        std::fs::write(dir.path(&format!("{number}.json")), text).unwrap();
     }
     let output = run(binary::path(), &["config", "import", &dir.path("")], "");
     let notes = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -26,7 +26,7 @@ fn files_are_merged_into_a_valid_configuration() {
         r#"{"retry_join": ["seed:7946", "n2/[2001:db8::2]:5000"], "tags": {"rack": "7"},
             "event_handlers": ["user=./b.sh"], "log_level": "ERR"}"#,
     ]);
-    let settings = check_text(&clean(&output)).expect("valid");
+    let settings = check_text(&clean(&output)).unwrap();
     assert_eq!(settings.name.as_str(), "n1");
     assert_eq!(settings.bind.to_string(), "192.0.2.1:7480");
     assert_eq!(settings.join, ["seed:7480", "[2001:db8::2]:5000"]);
@@ -56,7 +56,7 @@ fn dropped_options_are_listed_and_secrets_are_not_printed() {
     }
     assert!(!text.contains("SECRET") && !notes.contains("SECRET"));
     assert!(text.contains(r#"bind = "eth1:5000""#), "{text}");
-    let settings = check_text(&text).expect("valid");
+    let settings = check_text(&text).unwrap();
     assert!(settings.key_file.is_some() && settings.http_security.tokens.is_some());
 }
 

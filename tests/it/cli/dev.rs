@@ -13,8 +13,8 @@ use support::{Dir, Process, binary, http, poll};
 fn write_opener(dir: &Path) {
     let path = dir.join("xdg-open");
     let script = "#!/bin/sh\nprintf %s \"$1\" > \"$0.new\" && mv \"$0.new\" \"$0.opened\"\n";
-    fs::write(&path, script).expect("the folder is writable");
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    fs::write(&path, script).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
     let dir = Dir::new();
     let folder = dir.path("path");
     let folder = Path::new(&folder);
-    fs::create_dir_all(folder).expect("the folder is writable");
+    fs::create_dir_all(folder).unwrap();
     write_opener(folder);
     let path = std::env::var("PATH").unwrap_or_default();
     let mut command = binary::command();
@@ -31,10 +31,10 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
         .env("PATH", format!("{}:{path}", folder.display()))
         .stdout(Stdio::piped());
     let mut cluster = Process::spawn_logged("dev", &mut command);
-    let stdout = cluster.stdout.take().expect("it is piped");
+    let stdout = cluster.stdout.take().unwrap();
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let page = lines.find_map(|line| line.strip_prefix("see it live: ").map(str::to_owned));
-    let page = page.expect("it names the page");
+    let page = page.expect("the output must name the page");
 
     let opened = folder.join("xdg-open.opened");
     let opened = poll("a browser", || fs::read_to_string(&opened).ok());
@@ -44,8 +44,8 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
         .new_agent()
         .get(&page)
         .call()
-        .expect("the page is there");
-    let html = answer.body_mut().read_to_string().expect("text");
+        .unwrap();
+    let html = answer.body_mut().read_to_string().unwrap();
     assert!(html.starts_with("<!doctype html>"), "{html}");
 
     cluster.signal(Signal::INT);
@@ -59,7 +59,7 @@ fn one_command_starts_a_cluster_and_opens_its_page() {
 fn voters_are_set_up_and_their_data_is_removed() {
     let dir = Dir::new();
     let temporary = dir.path("tmp");
-    fs::create_dir_all(&temporary).expect("the folder is writable");
+    fs::create_dir_all(&temporary).unwrap();
     let mut command = binary::command();
     command
         .args([
@@ -74,20 +74,18 @@ fn voters_are_set_up_and_their_data_is_removed() {
         .env("TMPDIR", &temporary)
         .stdout(Stdio::piped());
     let mut cluster = Process::spawn_logged("dev", &mut command);
-    let stdout = cluster.stdout.take().expect("it is piped");
+    let stdout = cluster.stdout.take().unwrap();
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    let hint = lines
-        .find(|line| line.contains("rumord lock"))
-        .expect("a hint");
+    let hint = lines.find(|line| line.contains("rumord lock")).unwrap();
     let url = hint
         .split(' ')
         .find(|word| word.starts_with("http"))
-        .expect("an address");
+        .unwrap();
     let mut wrapper = support::locks::Wrapper::start(url, &["demo"], "echo $RUMORD_LOCK_NAME");
     assert_eq!(wrapper.line(), "demo");
     assert_eq!(wrapper.exit_code(), Some(0));
 
     cluster.signal(Signal::INT);
     cluster.wait_for_end();
-    assert_eq!(fs::read_dir(&temporary).expect("it remains").count(), 0);
+    assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0);
 }

@@ -1,11 +1,11 @@
-//! `rumord doctor` on real agents: it names the peer and the cause, with what to do. What the
-//! network does to them is in the tests in network namespaces.
+//! `rumord doctor` on real agents names the peer, the cause and the remedy. The namespace tests
+//! cover network faults.
 
 use rustix::process::Signal;
 use serde_json::Value;
 use support::{Agent, Cluster, Dir, Starting, all_alive, key_file, keygen, member, poll, tools};
 
-/// What the doctor of an agent says, and its exit code.
+/// Runs `doctor`. Returns the exit code and the report.
 fn doctor(agent: &Agent) -> (Option<i32>, Value) {
     let output = agent.command(&["doctor", "--format", "json"]);
     let report = serde_json::from_slice(&output.stdout);
@@ -15,9 +15,9 @@ fn doctor(agent: &Agent) -> (Option<i32>, Value) {
     )
 }
 
-/// What failed: check, peer, cause, detail.
+/// The failed checks as check, peer, cause and detail.
 fn failures(report: &Value) -> Vec<[String; 4]> {
-    let checks = report["checks"].as_array().expect("checks").iter();
+    let checks = report["checks"].as_array().unwrap().iter();
     let text = |check: &Value, field: &str| check[field].as_str().unwrap_or("-").to_owned();
     checks
         .filter(|check| check["outcome"] == "fail")
@@ -28,7 +28,7 @@ fn failures(report: &Value) -> Vec<[String; 4]> {
         .collect()
 }
 
-/// Waits until the doctor of `agent` finds this; its detail.
+/// Waits until `doctor` reports the expected failure, and returns its detail.
 fn await_found(agent: &Agent, expected: [&str; 3]) -> String {
     poll(&format!("{expected:?} is found"), || {
         let (code, report) = doctor(agent);
@@ -39,21 +39,21 @@ fn await_found(agent: &Agent, expected: [&str; 3]) -> String {
     })
 }
 
-/// Waits until the doctor of `agent` finds nothing wrong; its report.
+/// Waits until `doctor` passes, and returns the report.
 fn await_well(agent: &Agent) -> Value {
-    poll("all is well", || {
+    poll("a passing report", || {
         let (code, report) = doctor(agent);
         (code == Some(0)).then_some(report)
     })
 }
 
 #[test]
-fn where_all_is_well_every_line_says_so() {
+fn a_healthy_cluster_passes_every_check() {
     let [n1, n2, n3] = Cluster::new(&[]).start();
     for agent in [&n1, &n2, &n3] {
         assert_eq!(await_well(agent)["ok"], true);
     }
-    let output = poll("a clean bill", || {
+    let output = poll("a passing report", || {
         let output = n1.command(&["doctor"]);
         output.status.success().then_some(output)
     });
@@ -68,7 +68,7 @@ fn where_all_is_well_every_line_says_so() {
 }
 
 #[test]
-fn a_daemon_that_is_not_there_is_69_and_one_that_is_alone_says_so() {
+fn a_lone_agent_passes_and_a_missing_one_exits_69() {
     let mut n1 = Agent::start("n1", &[]);
     let report = await_well(&n1).to_string();
     assert!(report.contains("there is no other alive member"));
@@ -99,7 +99,7 @@ fn another_key_is_named_on_both_sides() {
     assert!(said.starts_with("join: "), "{said}");
 }
 
-/// Such a node is alive for itself and dead for all others.
+/// Such a node looks healthy to itself and dead to all others.
 #[test]
 fn an_advertised_port_that_nobody_reaches_is_named() {
     let n1 = Agent::start("n1", &["--profile", "local"]);
@@ -113,14 +113,14 @@ fn an_advertised_port_that_nobody_reaches_is_named() {
     );
 }
 
-/// Two agents that bear with one that is silent for so long.
+/// Starts two agents with this pause tolerance.
 fn two(pause_tolerance: &str) -> [Agent; 2] {
     Cluster::new(&["--pause-tolerance", pause_tolerance]).start()
 }
 
 #[test]
-fn a_member_that_stands_still_is_named() {
-    // It stays suspect until it has been found.
+fn a_paused_member_is_named() {
+    // The long tolerance keeps the member suspect throughout the test.
     let [n1, n2] = two("5m");
     n2.signal(Signal::STOP);
     let said = await_found(&n1, ["path", "n2", "no-path"]);
@@ -155,10 +155,10 @@ fn a_clock_that_is_off_by_minutes_is_named_on_all_sides() {
     }
     let said = await_found(&n3, ["clock", "-", "clock"]);
     assert!(said.contains("s ahead of those of n1, n2"), "{said}");
-    n1.wait_for("n3 alive: a clock is no death", |table| {
+    n1.wait_for("n3 alive despite its clock", |table| {
         member(table, "n3")["status"] == "alive"
     });
-    // Killed, it would leave its shared memory behind.
+    // SIGKILL would leak the shared memory of libfaketime.
     n3.signal(Signal::TERM);
     assert_eq!(n3.wait_for_end().code(), Some(0));
 }

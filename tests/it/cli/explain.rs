@@ -6,7 +6,7 @@ use support::{Agent, member, poll, three};
 
 fn explain(agent: &Agent, name: &str) -> Value {
     let answer = agent.get(&format!("/v1/members/{name}/explain"));
-    let answer = answer.expect("it serves");
+    let answer = answer.unwrap();
     assert_eq!(answer.status, 200, "{}", answer.body);
     answer.json()
 }
@@ -66,7 +66,7 @@ fn assert_complete(evidence: &Value, died: &str) {
 #[test]
 fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
     let [first, second, mut third] = three("local");
-    let alive = poll("n2 alive, and no case against it", || {
+    let alive = poll("n2 alive and not suspected", || {
         let explained = explain(&first, "n2");
         (explained["status"] == "alive" && explained["case"].is_null()).then_some(explained)
     });
@@ -82,7 +82,7 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
     for agent in [&first, &second] {
         agent.wait_for("n3 dead", dead);
         let explained = explain(agent, "n3");
-        let death = poll("it is told", || {
+        let death = poll("the death event", || {
             let mut log = events(agent, 0).into_iter().rev();
             log.find(|it| it["kind"] == "member-dead" && it["member"] == "n3")
         });
@@ -133,13 +133,13 @@ fn a_death_is_explained_on_every_survivor_in_its_events_and_by_the_command() {
         assert!(own.contains("detection.deaths "), "{own}");
         assert!(own.contains("detection.false_deaths "), "{own}");
     }
-    assert!(deciders > 0, "somebody has decided");
+    assert!(deciders > 0, "no agent decided the death itself");
 }
 
 #[test]
 fn an_unknown_member_is_an_error_and_json_matches_the_api() {
     let agent = Agent::start("n1", &[]);
-    let missing = agent.get("/v1/members/n9/explain").expect("it serves");
+    let missing = agent.get("/v1/members/n9/explain").unwrap();
     assert_eq!(missing.status, 404, "{}", missing.body);
     let output = agent.command(&["explain", "n9"]);
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -149,7 +149,7 @@ fn an_unknown_member_is_an_error_and_json_matches_the_api() {
     );
     assert!(stderr.contains("n9"), "{stderr}");
     let output = agent.command(&["explain", "n1", "--format", "json"]);
-    let body: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let body: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(
         (&body["name"], &body["rule"]),
         (&"n1".into(), &"self".into())

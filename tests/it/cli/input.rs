@@ -14,7 +14,7 @@ fn rumord(arguments: &[&str]) -> Command {
 
 fn stdout(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).expect("UTF-8")
+    String::from_utf8(output.stdout).unwrap()
 }
 
 fn run(agent: &Agent, line: &str) -> String {
@@ -31,7 +31,7 @@ fn names(table: &str) -> Vec<&str> {
 
 #[test]
 fn help_and_version_are_also_commands() {
-    let text = |arguments: &[&str]| stdout(rumord(arguments).output().expect("runs"));
+    let text = |arguments: &[&str]| stdout(rumord(arguments).output().unwrap());
     assert_eq!(text(&["version"]), text(&["--version"]));
     assert_eq!(text(&["help"]), text(&["--help"]));
     assert_eq!(
@@ -119,11 +119,7 @@ fn agent_and_client_use_the_same_default_port() {
     let host = own_address().ip().to_string();
     let agent = Agent::start("n1", &["--http", &host]);
     assert_eq!(agent.http, format!("{host}:7481"));
-    let table = stdout(
-        rumord(&["members", "--http", &host])
-            .output()
-            .expect("runs"),
-    );
+    let table = stdout(rumord(&["members", "--http", &host]).output().unwrap());
     assert_eq!(names(&table), ["n1"]);
 }
 
@@ -133,20 +129,18 @@ fn requests_keep_the_path_prefix() {
         (&["info"][..], "GET /prefix/v1/self "),
         (&["bench", "charge"], "GET /prefix/metrics "),
     ] {
-        let proxy = TcpListener::bind("127.0.0.1:0").expect("loopback");
-        proxy.set_nonblocking(true).expect("a socket");
-        let url = format!("http://{}/prefix/", proxy.local_addr().expect("bound"));
+        let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+        proxy.set_nonblocking(true).unwrap();
+        let url = format!("http://{}/prefix/", proxy.local_addr().unwrap());
         let mut child = rumord(command)
             .args(["--http", &url])
             .stderr(Stdio::null())
             .spawn()
-            .expect("runs");
+            .unwrap();
         let (stream, _) = poll("a request", || proxy.accept().ok());
         let mut request = String::new();
-        BufReader::new(stream)
-            .read_line(&mut request)
-            .expect("a request line");
-        child.wait().expect("exits");
+        BufReader::new(stream).read_line(&mut request).unwrap();
+        child.wait().unwrap();
         assert!(request.starts_with(expected), "{request}");
     }
 }

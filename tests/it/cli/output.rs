@@ -21,14 +21,14 @@ fn url(agent: &Agent) -> String {
 
 /// Runs `command` with stdout or stderr connected to a closed pipe.
 fn without_reader(mut command: Command, of_stderr: bool) -> Output {
-    let (reader, writer) = pipe().expect("a pipe");
+    let (reader, writer) = pipe().unwrap();
     drop(reader);
     match of_stderr {
         true => command.stderr(writer).stdout(Stdio::piped()),
         false => command.stdout(writer).stderr(Stdio::piped()),
     };
-    let child = command.spawn().expect("the program starts");
-    child.wait_with_output().expect("it is ours")
+    let child = command.spawn().unwrap();
+    child.wait_with_output().unwrap()
 }
 
 /// `rumord members | head -1` must succeed.
@@ -74,7 +74,7 @@ fn piped_output_is_coloured_only_when_forced() {
         let escapes = |variables: &[(&str, &str)]| {
             let mut command = rumord(&line);
             command.envs(variables.iter().copied());
-            let output = command.output().expect("the program runs");
+            let output = command.output().unwrap();
             assert!(output.status.success(), "{output:?}");
             output.stdout.contains(&0x1b)
         };
@@ -144,7 +144,7 @@ fn the_member_columns_keep_their_order() {
     assert_eq!(heading[..promised.len()], promised);
 }
 
-/// One line on stderr that begins with the program's name, whatever is wrong.
+/// Every error is one line on stderr, prefixed with the program's name.
 #[test]
 fn errors_are_one_line_with_the_exit_code_of_their_kind() {
     let agent = Agent::start("n1", &[]);
@@ -166,7 +166,7 @@ fn errors_are_one_line_with_the_exit_code_of_their_kind() {
         (78, &["info", "--token-file", token, "--http", &url]),
         (78, &["config", "check", "/nonexistent/file"]),
     ] {
-        let output = rumord(line).output().expect("the program runs");
+        let output = rumord(line).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{line:?} {error}");
         assert!(error.starts_with("rumord: "), "{line:?} {error}");
@@ -176,7 +176,7 @@ fn errors_are_one_line_with_the_exit_code_of_their_kind() {
 
 #[test]
 fn top_requires_a_terminal() {
-    let output = rumord(&["top"]).output().expect("the program runs");
+    let output = rumord(&["top"]).output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("must be a terminal"), "{error}");
     assert!(error.contains("rumord members --watch"), "{error}");
@@ -186,7 +186,7 @@ fn top_requires_a_terminal() {
 #[test]
 fn completions_and_the_manual_have_every_command() {
     let text = |line: &[&str]| {
-        let output = rumord(line).output().expect("the program runs");
+        let output = rumord(line).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };

@@ -18,7 +18,7 @@ fn join_nodes(runtime: &Runtime, agent: &Agent) -> [Node; 2] {
             .service(name, 80);
         runtime
             .block_on(builder.join([agent.gossip.as_str()]).spawn())
-            .expect("the node starts")
+            .unwrap()
     });
     agent.wait_for("three alive", |table| count(table, "alive") == 3);
     nodes

@@ -16,10 +16,10 @@ fn owners(agent: &Agent, key: &str) -> Vec<String> {
     ]);
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{error}");
-    let body: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    let owners = body["owners"].as_array().expect("a list").iter();
+    let body: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let owners = body["owners"].as_array().unwrap().iter();
     owners
-        .map(|owner| owner["name"].as_str().expect("a name").to_owned())
+        .map(|owner| owner["name"].as_str().unwrap().to_owned())
         .collect()
 }
 
@@ -51,11 +51,11 @@ fn agents_agree_on_owners_and_successors() {
     let at = ["n2", "n3", "n1"]
         .iter()
         .position(|name| *name == reported[0]);
-    let mut owner = agents.remove(at.expect("one of them"));
+    let mut owner = agents.remove(at.unwrap());
     owner.kill();
     for agent in &agents {
-        agent.wait_for("its death", |table| table["counts"]["dead"] == 1);
-        poll("both that are left own it", || {
+        agent.wait_for("the death", |table| table["counts"]["dead"] == 1);
+        poll("both survivors as owners", || {
             let successors = owners(agent, key);
             (successors.len() == 2 && !successors.contains(&reported[0])).then_some(())
         });

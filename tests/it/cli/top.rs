@@ -18,7 +18,7 @@ fn script(http: &str, pid_file: &str) -> String {
     format!("sh -c '{top}'; echo \"ended with $?\"; stty -a; exec cat")
 }
 
-/// Whether the terminal is as it was before.
+/// Whether the terminal's modes and screen are restored.
 fn is_restored(screen: &str) -> bool {
     terminal::is_restored(screen) && !screen.contains("members, by")
 }
@@ -42,12 +42,12 @@ fn top_shows_a_failure_and_restores_the_terminal() {
     n3.kill();
     terminal.wait_for("n3 dead", |screen| row(screen, "n3").contains("dead"));
     terminal.wait_for("the event", |screen| screen.contains("member-dead      n3"));
-    // The dead are first, so n3 is chosen by `Home`.
+    // Dead members sort first, so `Home` selects n3.
     terminal.keys(&["Home", "Enter"]);
-    terminal.wait_for("why", |screen| screen.contains("n3 is dead"));
+    terminal.wait_for("the explanation", |screen| screen.contains("n3 is dead"));
     terminal.keys(&["Escape"]);
 
-    // It gets smaller, and too small.
+    // Shrink the terminal, finally below the minimum size.
     terminal.tmux(&["resize-window", "-x", "44", "-y", "12"]);
     let screen = terminal.wait_for("fewer columns", |screen| {
         !screen.contains("ADDRESS") && row(screen, "n3").contains("dead")
@@ -63,7 +63,7 @@ fn top_shows_a_failure_and_restores_the_terminal() {
     // The agent stops and restarts.
     let (http, gossip) = (n1.http.clone(), n1.gossip.clone());
     n1.kill();
-    terminal.wait_for("the loss, and what was known", |screen| {
+    terminal.wait_for("the disconnection with the last table", |screen| {
         screen.contains("DISCONNECTED for") && row(screen, "n3").contains("dead")
     });
     let again = [
@@ -75,11 +75,11 @@ fn top_shows_a_failure_and_restores_the_terminal() {
         "local",
     ];
     let _n1 = Agent::start("n1", &[&again[..], &["--join", &n2.gossip]].concat());
-    terminal.wait_for("the return", |screen| {
+    terminal.wait_for("the reconnection", |screen| {
         !screen.contains("DISCONNECTED") && row(screen, "n2").contains("alive")
     });
     terminal.keys(&["q"]);
-    terminal.wait_for("its end", |screen| {
+    terminal.wait_for("the end", |screen| {
         screen.contains("ended with 0") && is_restored(screen)
     });
 }
@@ -94,22 +94,17 @@ fn a_signal_or_an_unreachable_agent_leaves_the_terminal_usable() {
         return;
     };
     terminal.wait_for("the members", |screen| row(screen, "n1").contains("alive"));
-    let pid = std::fs::read_to_string(&pid_file).expect("it was written");
-    let pid = pid
-        .trim()
-        .parse()
-        .ok()
-        .and_then(Pid::from_raw)
-        .expect("a number");
-    kill_process(pid, Signal::TERM).expect("it is ours");
-    terminal.wait_for("its end", |screen| {
+    let pid = std::fs::read_to_string(&pid_file).unwrap();
+    let pid = pid.trim().parse().ok().and_then(Pid::from_raw).unwrap();
+    kill_process(pid, Signal::TERM).unwrap();
+    terminal.wait_for("the end", |screen| {
         screen.contains("ended with 0") && is_restored(screen)
     });
     drop(terminal);
 
     drop(n1);
-    let terminal = Terminal::open(&script(&http, &pid_file), (90, 30)).expect("tmux is here");
-    terminal.wait_for("its end", |screen| {
+    let terminal = Terminal::open(&script(&http, &pid_file), (90, 30)).unwrap();
+    terminal.wait_for("the end", |screen| {
         screen.contains("ended with 69")
             && is_restored(screen)
             && screen.contains("cannot reach an agent")

@@ -1,4 +1,4 @@
-//! Exit codes and messages of the program where no cluster is needed.
+//! Exit codes and messages that need no cluster.
 
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
@@ -100,8 +100,8 @@ fn invalid_usage_exits_2_and_invalid_environment_78() {
 
 #[test]
 fn a_taken_http_port_is_named_with_the_remedy() {
-    let holder = TcpListener::bind("127.0.0.1:0").expect("loopback");
-    let address = holder.local_addr().expect("bound").to_string();
+    let holder = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = holder.local_addr().unwrap().to_string();
     let agent = [
         "agent",
         "--name",
@@ -118,8 +118,8 @@ fn a_taken_http_port_is_named_with_the_remedy() {
 
 #[test]
 fn a_taken_gossip_port_is_named_with_the_remedy() {
-    let holder = UdpSocket::bind("127.0.0.1:0").expect("loopback");
-    let address = holder.local_addr().expect("bound").to_string();
+    let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = holder.local_addr().unwrap().to_string();
     let agent = ["agent", "--name", "n1", "--bind", &address, "--http", "off"];
     let output = binary::run(&agent, &[]);
     assert_fails(&output, 1, &[&address, "choose another with --bind"]);

@@ -48,7 +48,7 @@ fn a_quick_restart_is_one_event_and_drops_the_old_tags() {
         await_kinds(agent, before, "n2", &["member-restarted"]);
         let all = events(agent, before);
         let event = all.iter().find(|event| event["kind"] == "member-restarted");
-        assert!(event.expect("just seen")["generation"].as_u64() > generation);
+        assert!(event.unwrap()["generation"].as_u64() > generation);
     }
 }
 
@@ -65,7 +65,7 @@ fn rejoining_after_a_leave_is_one_event() {
     let mut second = Agent::start("n2", &join);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
     let (bind, earlier) = (second.gossip.clone(), generation(&first));
-    second.post("/v1/leave", "").expect("it serves");
+    second.post("/v1/leave", "").unwrap();
     second.wait_for_end();
     first.wait_for("one left", |table| count(table, "left") == 1);
     let before = head(&first);
@@ -83,7 +83,7 @@ fn rejoining_after_a_leave_is_one_event() {
     }
 }
 
-/// `rumord watch`, and the lines that it prints.
+/// A running `rumord watch` and its output.
 struct Watch {
     _process: Process,
     lines: Receiver<String>,
@@ -94,7 +94,7 @@ impl Watch {
         let mut command = binary::command();
         command.args(["watch", "--http", http]).args(arguments);
         let mut process = Process::spawn_logged("watch", command.stdout(Stdio::piped()));
-        let stdout = process.stdout.take().expect("it is piped");
+        let stdout = process.stdout.take().unwrap();
         let (sender, lines) = channel();
         thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
@@ -120,7 +120,7 @@ impl Watch {
                 return line;
             }
         }
-        panic!("never printed: {what}");
+        panic!("timed out waiting for: {what}");
     }
 }
 
@@ -133,20 +133,22 @@ fn watch_follows_over_a_restart_of_the_agent_and_shows_the_reset() {
     let _second = Agent::start("n2", &["--join", &gossip]);
     first.wait_for("two alive", |table| count(table, "alive") == 2);
     let text = Watch::start(&http, &["--after", "0"]);
-    text.until("the past", |line| {
+    text.until("an earlier event", |line| {
         line.contains("member-up") && line.contains(" n2 ")
     });
     let json = Watch::start(&http, &["--after", "0", "--format", "json"]);
-    json.until("the past as JSON", |line| line.contains("\"member-up\""));
+    json.until("an earlier event as JSON", |line| {
+        line.contains("\"member-up\"")
+    });
     first.kill();
     let line = ["--data-dir", &data, "--bind", &gossip, "--http", &http];
     let _first = Agent::start("n1", &line);
     text.until("the reset", |line| line.starts_with("-- reset (gap)"));
-    text.until("the present", |line| {
+    text.until("the current members", |line| {
         line.contains(" n2 ") && line.contains("member-up")
     });
     let line = json.until("the reset as JSON", |line| line.contains("\"reset\""));
-    let reset: Value = serde_json::from_str(&line).expect("JSON");
+    let reset: Value = serde_json::from_str(&line).unwrap();
     assert_eq!(reset["reason"], "gap");
 }
 

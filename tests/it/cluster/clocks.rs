@@ -64,7 +64,7 @@ fn the_remedy_for_a_fast_clock_works() {
     let flags = ["--join", &seed.gossip, "--data-dir", &dir.path("data")];
     let remedy = wait_for_refusal(&start_with_clock("FAKETIME=+3d", "fast", &flags));
     assert!(remedy.contains("empty data directory"), "{remedy}");
-    std::fs::remove_dir_all(dir.path("data")).expect("the agent has stopped");
+    std::fs::remove_dir_all(dir.path("data")).unwrap();
     let corrected = Agent::start("fast", &flags);
     all_alive(&[seed, corrected]);
 }
@@ -76,7 +76,7 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
     }
     let dir = Dir::new();
     let offset = dir.path("offset");
-    std::fs::write(&offset, "-3d\n").expect("writable");
+    std::fs::write(&offset, "-3d\n").unwrap();
     let setting = format!("FAKETIME_TIMESTAMP_FILE={offset}");
     let wrapper = [
         &tools::with_fake_clock(&setting)[..],
@@ -86,6 +86,6 @@ fn a_join_succeeds_once_the_seeds_clock_is_set() {
     let seed = Starting::spawn_by(&wrapper, "seed", &[]).ready();
     let joiner = Agent::start("joiner", &["--join", &seed.gossip]);
     wait_for_refusal(&joiner);
-    std::fs::write(&offset, "+0\n").expect("writable");
+    std::fs::write(&offset, "+0\n").unwrap();
     all_alive(&[seed, joiner]);
 }

@@ -1,4 +1,4 @@
-//! Two agents of one name: what each of them says, and how it ends.
+//! Name conflicts: their reports and their resolution.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 use support::{Agent, Dir, count, member, poll};
 
 fn own(agent: &Agent) -> Value {
-    let answer = agent.get("/v1/self").expect("it serves");
+    let answer = agent.get("/v1/self").unwrap();
     answer.json()
 }
 
@@ -25,20 +25,20 @@ fn assert_names_both(text: &str, one: &Agent, other: &Agent) {
 }
 
 /// docker-archive/classicswarm#1114, weaveworks/weave#2767: a machine was cloned with its identity.
-/// The copy is the later start; the original says what has happened, and comes back when an
-/// operator has stopped the copy.
+/// The copy starts later. The original reports the conflict and can rejoin once the copy is
+/// stopped.
 #[test]
-fn of_two_agents_with_one_data_directory_the_earlier_falls_silent() {
+fn a_cloned_data_directory_silences_the_original() {
     let dir = Dir::new();
     let other = Agent::start("n2", &[]);
     let join = ["--join", other.gossip.as_str()];
     let start = |data: &str| Agent::start("n1", &[&join[..], &["--data-dir", data]].concat());
     let original = start(&dir.path("a"));
     other.wait_for("two alive", |table| count(table, "alive") == 2);
-    fs::create_dir_all(dir.path("b")).expect("a directory");
-    for file in fs::read_dir(dir.path("a")).expect("it is there") {
-        let file = file.expect("readable");
-        fs::copy(file.path(), dir.as_ref().join("b").join(file.file_name())).expect("copied");
+    fs::create_dir_all(dir.path("b")).unwrap();
+    for file in fs::read_dir(dir.path("a")).unwrap() {
+        let file = file.unwrap();
+        fs::copy(file.path(), dir.as_ref().join("b").join(file.file_name())).unwrap();
     }
     let mut copy = start(&dir.path("b"));
     other.wait_for("the copy", |table| {
@@ -49,7 +49,7 @@ fn of_two_agents_with_one_data_directory_the_earlier_falls_silent() {
     let readiness = original.wait_for_status("/readyz", 503);
     assert_names_both(&readiness.body, &original, &copy);
     assert!(readiness.body.contains("data-dir"), "{}", readiness.body);
-    let verbose = copy.get("/readyz?verbose").expect("it serves");
+    let verbose = copy.get("/readyz?verbose").unwrap();
     assert_eq!(verbose.status, 200, "{}", verbose.body);
     assert_names_both(&verbose.body, &original, &copy);
     assert_eq!(own(&original)["readiness"], "conflict");
@@ -77,7 +77,7 @@ fn a_taken_name_is_reported_by_both_and_the_join_ends() {
         + &String::from_utf8_lossy(&joined.stdout);
     assert!(said.contains("already uses this name"), "{said}");
     assert_names_both(&said, &first, &intruder);
-    assert_eq!(first.get("/readyz").expect("it serves").status, 200);
+    assert_eq!(first.get("/readyz").unwrap().status, 200);
     let conflicts = first.metric("rumord_events_total", &["kind=\"conflict\""]);
     assert_eq!(conflicts, 1.0, "once a minute at most");
 }

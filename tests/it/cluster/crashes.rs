@@ -1,4 +1,4 @@
-//! Agents that are killed at random moments while clients send events, and retry.
+//! Agents are killed at random moments while clients send and retry events.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -13,15 +13,15 @@ use support::event_log::user_events;
 use support::http::Client;
 use support::{Agent, BOUND, Cluster, poll};
 
-/// Clients that send at a time.
+/// Concurrent clients.
 const CLIENTS: u64 = 4;
-/// Pause of a client between two events, so that the logs hold all of them.
+/// Delay between a client's events, so that the logs retain all of them.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Longest time between two kills, in milliseconds.
 const LIFE_MS_MAX: u64 = 400;
 
 #[test]
-fn a_killed_agent_loses_and_doubles_no_event_that_it_has_answered() {
+fn kills_neither_lose_nor_duplicate_accepted_events() {
     kill_repeatedly(8, 1);
 }
 
@@ -31,8 +31,8 @@ fn two_hundred_kills_lose_and_double_no_event() {
     kill_repeatedly(200, 2);
 }
 
-/// One of three agents is killed so often, at moments drawn from `rng_seed`. Each time it is back,
-/// all that was answered has to be everywhere, once.
+/// Kills one of three agents `kills` times, at moments drawn from `rng_seed`. After each restart,
+/// every accepted event must be in every log exactly once.
 fn kill_repeatedly(kills: u32, rng_seed: u64) {
     let cluster = Cluster::new(&["--profile", "local"]).persistent();
     let [mut victim, others @ ..] = cluster.start::<3>();
@@ -49,23 +49,27 @@ fn kill_repeatedly(kills: u32, rng_seed: u64) {
             thread::sleep(life);
             victim.kill();
             victim = cluster.launch(0, &["--bind", &gossip, "--http", &http]);
-            let answered = answered.lock().expect("unpoisoned").clone();
+            let answered = answered.lock().unwrap().clone();
             for agent in [&victim, &others[0], &others[1]] {
                 check(agent, &answered, &over);
             }
         }
         over.store(true, Ordering::Relaxed);
     });
-    let answered = answered.into_inner().expect("unpoisoned");
+    let answered = answered.into_inner().unwrap();
     assert!(answered.len() as u32 >= kills, "{} answers", answered.len());
     for agent in [&victim, &others[0], &others[1]] {
         let times = check(agent, &answered, &over);
-        assert_eq!(times, answered.len(), "nothing that was not sent");
+        assert_eq!(
+            times,
+            answered.len(),
+            "the log has an event that was not sent"
+        );
     }
 }
 
-/// Waits until every event that was answered is in the log; none is there twice. How many there
-/// are.
+/// Waits until the log has every accepted event, asserts that none is duplicated, and returns the
+/// number of events.
 fn check(agent: &Agent, answered: &[String], over: &AtomicBool) -> usize {
     let times = until_all(agent, answered, over);
     let wrong: Vec<_> = times.iter().filter(|(_, times)| **times != 1).collect();
@@ -73,7 +77,7 @@ fn check(agent: &Agent, answered: &[String], over: &AtomicBool) -> usize {
     times.len()
 }
 
-/// Sends events until it is over, each until it is answered.
+/// Sends events until `over` is set, retrying each until it is accepted.
 fn send(http: &str, over: &AtomicBool, next: &AtomicU64, answered: &Mutex<Vec<String>>) {
     let client = Client::with_timeout(http, Duration::from_secs(5));
     while !over.load(Ordering::Relaxed) {
@@ -81,16 +85,16 @@ fn send(http: &str, over: &AtomicBool, next: &AtomicU64, answered: &Mutex<Vec<St
         let body = json!({ "name": "charge", "payload": key }).to_string();
         poll("an answer", || {
             let status = client.post_once("/v1/events", &body, &key)?.status;
-            // One that ran out of patience comes again while its first request still runs.
+            // A retry after a timeout can overlap the first request, which gives 409.
             assert!(matches!(status, 200 | 201 | 409 | 429 | 503), "{status}");
             (status < 300).then_some(())
         });
-        answered.lock().expect("unpoisoned").push(key);
+        answered.lock().unwrap().push(key);
         thread::sleep(PAUSE);
     }
 }
 
-/// How often each event is in the log, once all that were answered are.
+/// Waits until the log has every accepted event, and counts the occurrences of each.
 fn until_all(agent: &Agent, answered: &[String], over: &AtomicBool) -> BTreeMap<String, u32> {
     let began = Instant::now();
     loop {
@@ -103,9 +107,9 @@ fn until_all(agent: &Agent, answered: &[String], over: &AtomicBool) -> BTreeMap<
             return times;
         }
         if began.elapsed() > BOUND {
-            // The clients are not to go on while this is told.
+            // Stop the clients, or their scope would never end.
             over.store(true, Ordering::Relaxed);
-            panic!("never came: {missing:?} to {}", agent.http);
+            panic!("{missing:?} never reached {}", agent.http);
         }
         thread::sleep(Duration::from_millis(50));
     }
@@ -115,7 +119,7 @@ fn until_all(agent: &Agent, answered: &[String], over: &AtomicBool) -> BTreeMap<
 fn times(agent: &Agent) -> BTreeMap<String, u32> {
     let mut times = BTreeMap::new();
     for event in user_events(agent) {
-        let key = event["payload"].as_str().expect("text").to_owned();
+        let key = event["payload"].as_str().unwrap().to_owned();
         *times.entry(key).or_default() += 1;
     }
     times

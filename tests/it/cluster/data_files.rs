@@ -33,20 +33,18 @@ impl Data {
     }
 
     fn connect(&self) -> Connection {
-        Connection::open(self.file("rumord.db")).expect("open the database")
+        Connection::open(self.file("rumord.db")).unwrap()
     }
 
     /// Takes a backup with the statement from the manual.
     fn back_up(&self) -> String {
         let backup = self.dir.path("backup.db");
-        self.connect()
-            .execute("VACUUM INTO ?1", [&backup])
-            .expect("back up");
+        self.connect().execute("VACUUM INTO ?1", [&backup]).unwrap();
         backup
     }
 
     fn has_file(&self, part: &str) -> bool {
-        let mut files = fs::read_dir(&self.path).expect("list files").flatten();
+        let mut files = fs::read_dir(&self.path).unwrap().flatten();
         files.any(|file| file.file_name().to_string_lossy().contains(part))
     }
 }
@@ -54,9 +52,7 @@ impl Data {
 /// Posts an event whose payload is also its idempotency key.
 fn post(agent: &Agent, payload: &str) -> Answer {
     let body = json!({"name": "deploy", "payload": payload}).to_string();
-    agent
-        .post_once("/v1/events", &body, payload)
-        .expect("a response")
+    agent.post_once("/v1/events", &body, payload).unwrap()
 }
 
 fn send(agent: &Agent, payload: &str) {
@@ -92,10 +88,10 @@ fn newer_schema_in_the_wal_is_refused_without_changes() {
     let newer = data.connect();
     newer
         .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
-        .expect("keep the WAL");
+        .unwrap();
     newer
         .execute_batch("alter table member rename to peer; pragma user_version = 77")
-        .expect("migrate");
+        .unwrap();
     drop(newer);
     let contents =
         || ["rumord.db", "rumord.db-wal"].map(|name| fs::read(data.file(name)).expect(name));
@@ -124,11 +120,11 @@ fn backup_taken_under_load_restores_over_a_crashed_database() {
             send_next();
             backup.is_finished().then_some(())
         });
-        backup.join().expect("a backup")
+        backup.join().unwrap()
     });
     send_next();
     agent.kill();
-    fs::copy(backup, data.file("rumord.db")).expect("restore");
+    fs::copy(backup, data.file("rumord.db")).unwrap();
 
     let agent = data.start();
     let restored = payloads(&agent);
@@ -155,7 +151,7 @@ fn restored_backup_does_not_reuse_event_ids() {
     send(&agent, "v1");
     let used = head(&agent);
     agent.kill();
-    fs::copy(backup, data.file("rumord.db")).expect("restore");
+    fs::copy(backup, data.file("rumord.db")).unwrap();
     let agent = data.start();
     send(&agent, "v2");
     assert!(user_events(&agent)[0]["id"].as_u64() > Some(used));
@@ -167,7 +163,7 @@ fn stale_wal_is_not_applied_to_a_new_database() {
     let mut agent = data.start();
     send(&agent, "old");
     agent.kill();
-    fs::remove_file(data.file("rumord.db")).expect("delete");
+    fs::remove_file(data.file("rumord.db")).unwrap();
     let mut agent = data.start();
     send(&agent, "new");
     agent.kill();
@@ -214,11 +210,11 @@ fn events_are_refused_while_the_data_directory_is_missing() {
     let mut agent = data.start();
     send(&agent, "before");
     let removed = data.dir.path("removed");
-    fs::rename(&data.path, &removed).expect("move away");
-    fs::remove_dir_all(removed).expect("delete");
+    fs::rename(&data.path, &removed).unwrap();
+    fs::remove_dir_all(removed).unwrap();
     assert_eq!(post(&agent, "refused").status, 503);
     wait_for_readiness(&agent, "data directory is missing");
-    fs::create_dir(&data.path).expect("recreate");
+    fs::create_dir(&data.path).unwrap();
     wait_for_readiness(&agent, "[+]store ok");
     send(&agent, "after");
     agent.kill();
@@ -232,7 +228,7 @@ fn database_replaced_while_in_use_is_reported_and_not_overwritten() {
     send(&agent, "saved");
     let backup = data.back_up();
     send(&agent, "later");
-    fs::rename(backup, data.file("rumord.db")).expect("restore");
+    fs::rename(backup, data.file("rumord.db")).unwrap();
     assert_eq!(post(&agent, "refused").status, 503);
     wait_for_readiness(&agent, "replaced while in use");
     agent.signal(Signal::TERM);

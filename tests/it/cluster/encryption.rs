@@ -1,4 +1,4 @@
-//! Sealed clusters: keys that fit, keys that do not, and how they are changed.
+//! Encrypted clusters: matching keys, mismatched keys and rotation.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -18,11 +18,11 @@ fn keys(agent: &Agent) -> Value {
     agent.json("/v1/keys")
 }
 
-/// The stranger at `address`, once `agent` names one.
+/// Waits until `agent` reports a key mismatch with `address`.
 fn stranger(agent: &Agent, address: &str) -> Value {
-    poll("a stranger is named", || {
+    poll("a reported key mismatch", || {
         let info = info(agent);
-        let strangers = info["sealing"]["strangers"].as_array().expect("a list");
+        let strangers = info["sealing"]["strangers"].as_array().unwrap();
         strangers
             .iter()
             .find(|it| it["address"] == address)
@@ -31,9 +31,9 @@ fn stranger(agent: &Agent, address: &str) -> Value {
 }
 
 fn no_strangers(agent: &Agent) {
-    poll("no stranger is left", || {
+    poll("no reported key mismatch", || {
         let info = info(agent);
-        let strangers = info["sealing"]["strangers"].as_array().expect("a list");
+        let strangers = info["sealing"]["strangers"].as_array().unwrap();
         strangers.is_empty().then_some(())
     });
 }
@@ -41,25 +41,22 @@ fn no_strangers(agent: &Agent) {
 fn done(output: &Output) -> String {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{error}");
-    String::from_utf8(output.stdout.clone()).expect("text")
+    String::from_utf8(output.stdout.clone()).unwrap()
 }
 
 fn refused(output: &Output) -> String {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    String::from_utf8(output.stderr.clone()).expect("text")
+    String::from_utf8(output.stderr.clone()).unwrap()
 }
 
-/// The id of the only key of a file, as its agent shows it.
+/// The id of the agent's primary key.
 fn primary(agent: &Agent) -> String {
     let info = info(agent);
-    info["sealing"]["primary"]
-        .as_str()
-        .expect("an id")
-        .to_owned()
+    info["sealing"]["primary"].as_str().unwrap().to_owned()
 }
 
-/// hashicorp/consul#719, #8129, #4163: who joined once with a wrong key could never join with the
-/// right one. Both sides name the other, and it is in the moment its key is right.
+/// hashicorp/consul#719, #8129, #4163: a node that once joined with a wrong key could never join
+/// with the right one.
 #[test]
 fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
     let dir = Dir::new();
@@ -89,7 +86,7 @@ fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
         assert_eq!(named["reason"], "key");
         assert!(named["frames"].as_u64().is_some_and(|frames| frames > 0));
     }
-    assert_eq!(n2.get("/readyz").expect("it serves").status, 503);
+    assert_eq!(n2.get("/readyz").unwrap().status, 503);
     let output = n2.command(&["join", &n1.gossip]);
     refused(&output);
     let reasons = String::from_utf8_lossy(&output.stdout);
@@ -106,14 +103,14 @@ fn a_wrong_key_is_named_on_both_sides_and_the_right_one_joins() {
         member(table, "n2")["status"] == "dead"
     });
 
-    // A member that comes back with another key is named.
+    // A member that returns with another key is reported by name.
     let n2 = start(&wrong, &address);
     assert_eq!(stranger(&n1, &address)["member"], "n2");
     stranger(&n2, &n1.gossip);
 }
 
 #[test]
-fn who_does_not_seal_and_who_does_name_each_other() {
+fn plaintext_and_encrypted_agents_report_each_other() {
     let dir = Dir::new();
     let file = key_file(&dir, "keys", &[&keygen()]);
     let n1 = Agent::start("n1", &["--profile", "local", "--key-file", &file]);
@@ -122,7 +119,7 @@ fn who_does_not_seal_and_who_does_name_each_other() {
     assert_eq!(stranger(&n2, &n1.gossip)["reason"], "no-key");
     assert_eq!(info(&n2)["sealing"]["mode"], "off");
     for agent in [&n1, &n2] {
-        agent.wait_for("it is alone", |table| count(table, "alive") == 1);
+        agent.wait_for("one alive", |table| count(table, "alive") == 1);
     }
     let error = refused(&n2.command(&["keys", "list"]));
     assert!(
@@ -156,7 +153,7 @@ fn the_keys_of_a_running_cluster_are_rotated() {
 
     let shown = done(&agents[1].command(&["keys", "use", &new]));
     assert!(shown.contains("3 of 3"), "{shown}");
-    // Repeated, through another member, and after the fact, a step is no error.
+    // Each step is idempotent, through any member.
     done(&agents[2].command(&["keys", "use", &new]));
     done(&agents[2].command(&["keys", "remove", &old_id]));
     done(&agents[0].command(&["keys", "remove", &old_id]));
@@ -175,9 +172,9 @@ fn the_keys_of_a_running_cluster_are_rotated() {
         }
     }
 
-    // The key file now contradicts the ring, which is said; without it the ring counts.
+    // The outdated key file is refused. Without it, the stored keyring is used.
     let (data, join) = (dir.path("n3"), agents[0].gossip.clone());
-    let mut n3 = agents.pop().expect("three");
+    let mut n3 = agents.pop().unwrap();
     n3.kill();
     let flags = ["--data-dir", &data, "--join", &join];
     let error = unstartable(&[&flags[..], &["--key-file", &file]].concat());
@@ -190,7 +187,8 @@ fn the_keys_of_a_running_cluster_are_rotated() {
 }
 
 /// hashicorp/serf#194, hashicorp/memberlist#11: a member that was down during a rotation could not
-/// decrypt afterwards. It gets the new key as long as its own is in the ring; else it is named.
+/// decrypt afterwards. It gets the new key if its own is still in the keyring, and is reported
+/// otherwise.
 #[test]
 fn a_member_that_was_away_gets_the_new_key() {
     let dir = Dir::new();
@@ -218,7 +216,7 @@ fn a_member_that_was_away_gets_the_new_key() {
         (primary(&n2) == primary(&n1)).then_some(())
     });
     assert_eq!(info(&n2)["sealing"]["source"], "ring");
-    poll("both hold it", || {
+    poll("both members have the key", || {
         (keys(&n1)["keys"][0]["held_by"] == 2).then_some(())
     });
 
@@ -228,9 +226,9 @@ fn a_member_that_was_away_gets_the_new_key() {
     });
     let ids: Vec<String> = keys(&n1)["keys"]
         .as_array()
-        .expect("a list")
+        .unwrap()
         .iter()
-        .map(|key| key["id"].as_str().expect("an id").to_owned())
+        .map(|key| key["id"].as_str().unwrap().to_owned())
         .collect();
     done(&n1.command(&["keys", "install", &third]));
     done(&n1.command(&["keys", "use", &third]));
@@ -241,11 +239,10 @@ fn a_member_that_was_away_gets_the_new_key() {
     let n2 = Agent::start("n2", &at);
     assert_eq!(stranger(&n1, &address)["member"], "n2");
     stranger(&n2, &n1.gossip);
-    assert_eq!(count(&n1.members(0).expect("it serves"), "alive"), 1);
+    assert_eq!(count(&n1.members(0).unwrap(), "alive"), 1);
 }
 
-/// Sealing is switched on in a running cluster, one member after the other and in three steps,
-/// without anybody's being taken for dead.
+/// Three rolling restarts enable encryption without a false death.
 #[test]
 fn sealing_is_switched_on_in_three_steps() {
     let dir = Dir::new();
@@ -271,7 +268,7 @@ fn sealing_is_switched_on_in_three_steps() {
         all_alive([&n1, &n2]);
         assert_eq!(info(&n1)["sealing"]["mode"], mode);
         let plain = n1.metric("rumord_plain_accepted_total", &[]);
-        // The last step comes when nobody sends plain messages any more.
+        // By the last step, no member sends plaintext.
         assert_eq!(plain > 0.0, mode != "require", "{mode}: {plain}");
         no_strangers(&n1);
     }
@@ -281,12 +278,12 @@ fn sealing_is_switched_on_in_three_steps() {
     }
 }
 
-/// Keys that others may read, and files that hold no key, stop the start with the remedy.
+/// An exposed, empty or missing key file fails startup with a remedy.
 #[test]
 fn unusable_key_files_stop_the_start() {
     let dir = Dir::new();
     let exposed = key_file(&dir, "exposed", &[&keygen()]);
-    fs::set_permissions(&exposed, fs::Permissions::from_mode(0o644)).expect("set");
+    fs::set_permissions(&exposed, fs::Permissions::from_mode(0o644)).unwrap();
     let empty = key_file(&dir, "empty", &[]);
     let absent = dir.path("absent");
     for (file, part) in [

@@ -16,14 +16,14 @@ use support::{Agent, BOUND, Dir, binary, count, own_address, poll, three};
 /// The payloads, in log order.
 fn payloads(agent: &Agent) -> Vec<String> {
     let events = user_events(agent);
-    let said = |event: &Value| event["payload"].as_str().expect("text").to_owned();
+    let said = |event: &Value| event["payload"].as_str().unwrap().to_owned();
     events.iter().map(said).collect()
 }
 
 /// Sends an event without a key.
 fn publish(agent: &Agent, payload: &str) -> Value {
     let body = json!({ "name": "deploy", "payload": payload }).to_string();
-    let answer = agent.post("/v1/events", &body).expect("it serves");
+    let answer = agent.post("/v1/events", &body).unwrap();
     assert_eq!(answer.status, 201, "{}", answer.body);
     answer.json()
 }
@@ -36,7 +36,7 @@ fn an_agent_without_a_data_directory_waits_out_its_first_second() {
         let agent = Agent::start("n1", &["--profile", "local"]);
         let generation = publish(&agent, "early")["origin_generation"].as_u64();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.expect("after 1970").as_secs();
+        let now = now.unwrap().as_secs();
         assert!(generation.is_some_and(|it| it < now), "{generation:?}");
     }
 }
@@ -55,7 +55,7 @@ fn every_node_logs_and_acknowledges_an_event() {
             let all = payloads(agent);
             (all.len() >= wanted.len()).then_some(all)
         });
-        assert!(all == wanted, "in the order of their sender");
+        assert!(all == wanted, "events are missing or out of order");
     }
     let path = format!("/v1/events/{}", last["id"]);
     let one = poll("acknowledged by all", || {
@@ -64,13 +64,13 @@ fn every_node_logs_and_acknowledges_an_event() {
     });
     assert_eq!(one["delivered"], json!(["n1", "n2", "n3"]));
     assert_eq!(one["owed"], json!([]));
-    let there = user_events(second).pop().expect("it is there");
+    let there = user_events(second).pop().unwrap();
     assert_eq!(there["uid"], last["uid"]);
     let path = format!("/v1/events/{}", there["id"]);
-    let elsewhere = second.get(&path).expect("it serves").body;
+    let elsewhere = second.get(&path).unwrap().body;
     assert!(
         !elsewhere.contains("\"delivered\""),
-        "only its sender knows"
+        "only the origin tracks delivery"
     );
 }
 
@@ -109,44 +109,44 @@ fn a_restarted_receiver_catches_up_without_duplicates() {
     }
     let second = start(&bind);
     let wanted: Vec<String> = (0..25).map(|n| n.to_string()).collect();
-    let after = poll("what it missed", || {
+    let after = poll("the missed events", || {
         let all = payloads(&second);
         (all.len() >= 25).then_some(all)
     });
     assert_eq!(after, wanted, "each once, in order");
     // No duplicate arrives before the next event.
     publish(&first, "25");
-    let all = poll("the next", || {
+    let all = poll("the next event", || {
         let all = payloads(&second);
         all.contains(&"25".to_owned()).then_some(all)
     });
     assert_eq!(all.len(), 26);
 }
 
-/// hashicorp/serf#369, psviderski/uncloud PR#291, moby#5456: a stream that nobody read held up
-/// everything, or took all memory.
+/// hashicorp/serf#369, psviderski/uncloud PR#291, moby#5456: an unread stream blocked the agent or
+/// exhausted its memory.
 #[test]
 fn a_stalled_stream_resumes_or_gets_a_reset() {
     let agent = Agent::start("n1", &[]);
     let from = head(&agent);
-    let mut stream = TcpStream::connect(&agent.http).expect("it serves");
+    let mut stream = TcpStream::connect(&agent.http).unwrap();
     let request = format!(
         "GET /v1/events?after={from} HTTP/1.1\r\nHost: {}\r\nAccept: text/event-stream\r\n\r\n",
         agent.http
     );
-    stream.write_all(request.as_bytes()).expect("sent");
+    stream.write_all(request.as_bytes()).unwrap();
     // Publish more than the in-memory log holds while the client is not reading.
     let load = agent.command(&["bench", "charge", "--seconds", "3", "--connections", "16"]);
     assert!(load.status.success(), "{}", text(&load.stderr));
-    let end = publish(&agent, "end")["id"].as_u64().expect("a number");
-    assert_eq!(agent.get("/livez").expect("it serves").status, 200);
+    let end = publish(&agent, "end")["id"].as_u64().unwrap();
+    assert_eq!(agent.get("/livez").unwrap().status, 200);
     let resident = agent.resident_kib();
     assert!(resident < 256 * 1024, "{resident} KiB");
-    stream.set_read_timeout(Some(BOUND)).expect("set");
+    stream.set_read_timeout(Some(BOUND)).unwrap();
     let (mut seen, mut resets, mut line) = (from, 0, Vec::new());
     let mut bytes = vec![0; 65_536];
     while seen < end {
-        let count = stream.read(&mut bytes).expect("it goes on");
+        let count = stream.read(&mut bytes).unwrap();
         assert!(count > 0, "ended at {seen} of {end}");
         for &byte in &bytes[..count] {
             if byte != b'\n' {
@@ -158,7 +158,7 @@ fn a_stalled_stream_resumes_or_gets_a_reset() {
             if said == "event: reset" {
                 resets += 1;
             } else if let Some(id) = said.strip_prefix("id: ") {
-                let id: u64 = id.trim().parse().expect("a number");
+                let id: u64 = id.trim().parse().unwrap();
                 // A reset names the id before the next event.
                 let jumps = id > seen + 1;
                 assert!(id >= seen, "{id} after {seen}");
@@ -167,7 +167,7 @@ fn a_stalled_stream_resumes_or_gets_a_reset() {
             }
         }
     }
-    assert_eq!(resets, 0, "every gap is told, and nothing else");
+    assert_eq!(resets, 0, "expected exactly one reset per gap");
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -181,7 +181,7 @@ fn client_input_creates_no_metric_series() {
     let agent = Agent::start("n1", &[]);
     publish(&agent, "warm");
     let series = || {
-        let metrics = agent.get("/metrics").expect("it serves").body;
+        let metrics = agent.get("/metrics").unwrap().body;
         let names = metrics.lines().filter(|line| !line.starts_with('#'));
         names
             .filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned()))
@@ -198,7 +198,7 @@ fn client_input_creates_no_metric_series() {
     let after = series();
     let fresh: Vec<_> = after.symmetric_difference(&before).collect();
     assert!(fresh.is_empty(), "{fresh:?}");
-    let metrics = agent.get("/metrics").expect("it serves").body;
+    let metrics = agent.get("/metrics").unwrap().body;
     assert!(
         !metrics.contains("chosen-") && !metrics.contains("key-7"),
         "{metrics}"
@@ -229,7 +229,7 @@ fn the_command_sends_shows_and_repeats() {
         "--format",
         "json",
     ];
-    let answer: Value = serde_json::from_slice(&agent.command(&most).stdout).expect("JSON");
+    let answer: Value = serde_json::from_slice(&agent.command(&most).stdout).unwrap();
     assert_eq!(answer["sequence"], 1);
     let piped = piped(&agent, &[0, 159, 146, 150]);
     assert!(piped.status.success(), "{}", text(&piped.stderr));
@@ -246,7 +246,7 @@ fn the_command_sends_shows_and_repeats() {
     );
 }
 
-/// `rumord event bin -`, with these bytes at its stdin.
+/// Runs `rumord event bin -` with `payload` on stdin.
 fn piped(agent: &Agent, payload: &[u8]) -> Output {
     let mut child = binary::command()
         .args(["event", "bin", "-", "--http", &agent.http])
@@ -254,11 +254,11 @@ fn piped(agent: &Agent, payload: &[u8]) -> Output {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("it starts");
-    let mut stdin = child.stdin.take().expect("it is piped");
-    stdin.write_all(payload).expect("it reads");
+        .unwrap();
+    let mut stdin = child.stdin.take().unwrap();
+    stdin.write_all(payload).unwrap();
     drop(stdin);
-    child.wait_with_output().expect("it ends")
+    child.wait_with_output().unwrap()
 }
 
 /// Events survive even if no other member has received them.
@@ -271,16 +271,19 @@ fn accepted_events_survive_a_crash_of_the_sender() {
     for n in 0..5 {
         publish(&first, &n.to_string());
     }
-    // Nobody else was there.
+    // No other member has the events.
     first.kill();
     let line = ["--profile", "local", "--data-dir", &data, "--bind", &bind];
     let first = Agent::start("n1", &line);
     assert_eq!(payloads(&first), ["0", "1", "2", "3", "4"]);
     let began = Instant::now();
     while began.elapsed() < Duration::from_millis(300) {
-        assert_eq!(payloads(&first).len(), 5, "none is doubled");
+        assert_eq!(payloads(&first).len(), 5, "an event was duplicated");
         thread::sleep(Duration::from_millis(50));
     }
     let again = publish(&first, "5");
-    assert_eq!(again["sequence"], 1, "a new life counts anew");
+    assert_eq!(
+        again["sequence"], 1,
+        "a new generation restarts the sequence"
+    );
 }

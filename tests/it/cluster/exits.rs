@@ -37,7 +37,7 @@ fn every_agent_learns_of_a_kill_and_then_of_one_restart() {
                 explained["decision"]["phi"].as_f64() >= Some(4.0),
                 "{explained:#}"
             );
-            let summary = explained["summary"].as_str().expect("a summary");
+            let summary = explained["summary"].as_str().unwrap();
             assert!(summary.contains("Its process exited"), "{summary}");
         }
         let again = ["--bind", &victim.gossip, "--join", &others[0].gossip];
@@ -82,7 +82,7 @@ fn a_stopped_agent_with_a_full_backlog_has_not_exited() {
         let (stopped, others) = cluster(2, &[&PATIENT[..], encryption].concat());
         await_watches(&stopped, 2);
         stopped.signal(Signal::STOP);
-        let address = stopped.gossip.parse().expect("an address");
+        let address = stopped.gossip.parse().unwrap();
         let is_full = |_| TcpStream::connect_timeout(&address, Duration::from_millis(500)).is_err();
         assert!((0..10_000).any(is_full));
         for agent in &others {

@@ -1,4 +1,4 @@
-//! What an operator sees who removes a member for good.
+//! Permanent removal of members with `rumord forget`.
 
 use std::process::Output;
 
@@ -11,7 +11,7 @@ fn forget(agent: &Agent, arguments: &[&str]) -> Output {
     agent.command(&[&["forget"], arguments].concat())
 }
 
-/// What it prints when it succeeds.
+/// Asserts success and returns stdout.
 fn done(agent: &Agent, arguments: &[&str]) -> String {
     let output = forget(agent, arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -19,7 +19,7 @@ fn done(agent: &Agent, arguments: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Its one line of stderr when it fails with code 1.
+/// Asserts exit code 1 and returns the single line of stderr.
 fn refused(agent: &Agent, arguments: &[&str]) -> String {
     let output = forget(agent, arguments);
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -67,7 +67,7 @@ fn a_dead_member_is_gone_from_every_table_and_a_repeat_is_no_error() {
 #[test]
 fn an_unknown_name_and_the_node_itself_are_errors_that_change_nothing() {
     let first = Agent::start("n1", &[]);
-    let index = |agent: &Agent| agent.members(0).expect("it serves")["index"].clone();
+    let index = |agent: &Agent| agent.members(0).unwrap()["index"].clone();
     let before = index(&first);
     for name in ["nosuch", "n-1", "no such", "../self", ""] {
         let stderr = refused(&first, &[name]);
@@ -84,7 +84,7 @@ fn an_unknown_name_and_the_node_itself_are_errors_that_change_nothing() {
 /// redis/redis#1410, hashicorp/serf#359, consul#13379: removing a running node said ok, and left
 /// it "leaving" on some nodes for days, or it came back after a minute.
 #[test]
-fn a_running_member_is_asked_stays_and_the_repeat_says_so() {
+fn a_running_member_is_probed_and_not_forgotten() {
     let agents = three("lan");
     let [first, second, _] = &agents;
     let asked = done(first, &["n3"]);
@@ -105,10 +105,10 @@ fn a_running_member_is_asked_stays_and_the_repeat_says_so() {
     }
 }
 
-/// valkey-io/valkey PR#4090: a node that was removed while it stood still was never told, and went
-/// on as if it were a member.
+/// valkey-io/valkey PR#4090: a node that was removed while paused was never told, and kept acting
+/// as a member.
 #[test]
-fn who_was_removed_while_it_stood_still_says_so_and_comes_back_by_joining() {
+fn a_member_forgotten_while_paused_reports_it_and_can_rejoin() {
     let dir = Dir::new();
     let data = dir.path("n3");
     let first = Agent::start("n1", &[]);
@@ -127,24 +127,23 @@ fn who_was_removed_while_it_stood_still_says_so_and_comes_back_by_joining() {
     for words in ["[-]membership", "removed from the cluster", "rumord join"] {
         assert!(answer.body.contains(words), "{}", answer.body);
     }
-    let own: Value =
-        serde_json::from_str(&third.get("/v1/self").expect("it serves").body).expect("JSON");
+    let own: Value = serde_json::from_str(&third.get("/v1/self").unwrap().body).unwrap();
     assert_eq!(own["readiness"], "forgotten");
     for agent in [&first, &second] {
-        assert!(!is_listed(&agent.members(0).expect("it serves")));
+        assert!(!is_listed(&agent.members(0).unwrap()));
     }
     let body = format!("{{\"addresses\": [\"{}\"]}}", first.gossip);
-    let joined = third.post("/v1/join", &body).expect("it serves");
+    let joined = third.post("/v1/join", &body).unwrap();
     assert_eq!(joined.status, 200, "{}", joined.body);
     third.wait_for_status("/readyz", 200);
     for agent in [&first, &second, &third] {
         let table = agent.wait_for("three alive", |table| count(table, "alive") == 3);
         assert!(life(&table) > life(&before), "{table:#}");
     }
-    let returned = life(&first.members(0).expect("it serves"));
+    let returned = life(&first.members(0).unwrap());
     third.kill();
     let third = Agent::start("n3", &arguments);
-    third.wait_for("a later life", |table| {
+    third.wait_for("a later generation", |table| {
         count(table, "alive") == 3 && life(table) > returned
     });
 }

@@ -25,8 +25,8 @@ struct Post {
 /// Starts a webhook receiver. It sends `responses` (a status and optional headers) in order, and
 /// then repeats the last one.
 fn server(responses: &'static [&str]) -> (String, Receiver<Post>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
-    let url = format!("http://{}/hook", listener.local_addr().expect("bound"));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/hook", listener.local_addr().unwrap());
     let (sender, posts) = channel();
     thread::spawn(move || {
         let requests = listener
@@ -68,8 +68,8 @@ fn read_post(stream: &TcpStream) -> Option<Post> {
 
 /// Returns the idempotency key and the body of the next request.
 fn next(posts: &Receiver<Post>) -> (String, Value) {
-    let post = posts.recv_timeout(BOUND).expect("a request");
-    let body = serde_json::from_str(&post.body).expect("JSON");
+    let post = posts.recv_timeout(BOUND).unwrap();
+    let body = serde_json::from_str(&post.body).unwrap();
     (post.headers["idempotency-key"].clone(), body)
 }
 
@@ -79,14 +79,14 @@ fn webhook(name: &str, url: &str, kind: &str) -> String {
 
 fn configured(dir: &Dir, text: &str) -> String {
     let path = dir.path("rumord.toml");
-    std::fs::write(&path, text).expect("a fresh directory");
+    std::fs::write(&path, text).unwrap();
     path
 }
 
 fn calls(agent: &Agent) -> Vec<Value> {
-    let body = agent.get("/v1/outbox").expect("a response").body;
-    let json: Value = serde_json::from_str(&body).expect("JSON");
-    json["calls"].as_array().expect("a list").clone()
+    let body = agent.get("/v1/outbox").unwrap().body;
+    let json: Value = serde_json::from_str(&body).unwrap();
+    json["calls"].as_array().unwrap().clone()
 }
 
 fn send(agent: &Agent, name: &str, payload: &str) {
@@ -189,15 +189,15 @@ fn calls_are_listed_page_by_page_and_can_be_discarded() {
     let page = |arguments: &[&str]| {
         let line = [&["outbox", "list", "--format", "json"][..], arguments].concat();
         let output = agent.command(&line);
-        let page: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        let page: Value = serde_json::from_slice(&output.stdout).unwrap();
         (page, String::from_utf8_lossy(&output.stderr).into_owned())
     };
     let (first, said) = page(&["--limit", "2"]);
-    let next = first["next"].as_str().expect("there is one more");
+    let next = first["next"].as_str().unwrap();
     assert!(said.contains(&format!("--after {next}")), "{said}");
     let (last, said) = page(&["--after", next]);
     assert_eq!((last.get("next"), said.as_str()), (None, ""));
-    let pages = [&first, &last].map(|page| page["calls"].as_array().expect("a list").clone());
+    let pages = [&first, &last].map(|page| page["calls"].as_array().unwrap().clone());
     assert_eq!(pages.concat(), all);
     for call in all {
         let id = call["id"].to_string();
@@ -259,7 +259,7 @@ fn delivery_survives_a_crash() {
     let mut agent = Agent::start("n1", &arguments);
     send(&agent, "deploy", "v1");
     agent.kill();
-    std::fs::write(&gate, "").expect("ours");
+    std::fs::write(&gate, "").unwrap();
     let agent = Agent::start("n1", &arguments);
     poll("the handler runs", || {
         let text = std::fs::read_to_string(Path::new(&output)).unwrap_or_default();
@@ -279,7 +279,7 @@ fn keys_differ_between_targets_and_agents_that_use_the_same_event_id() {
         &(webhook("a", &url, "user") + &webhook("b", &url, "user")),
     );
     let mut deliveries = BTreeMap::new();
-    let generation = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs() + 3600;
+    let generation = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
     for name in ["n1", "n2"] {
         // Clones of one data directory continue with the same event ids.
         let data = dir.path(name);
@@ -291,7 +291,7 @@ fn keys_differ_between_targets_and_agents_that_use_the_same_event_id() {
                     [generation.cast_signed()],
                 )
             })
-            .expect("set the generation");
+            .unwrap();
         let agent = Agent::start(name, &["--config", &config, "--data-dir", &data]);
         send(&agent, "deploy", name);
         for (key, event) in [next(&posts), next(&posts)] {
@@ -360,7 +360,7 @@ fn retry_after_pauses_every_delivery_to_the_webhook() {
     let agent = Agent::start("n1", &["--config", &config]);
     send(&agent, "deploy", "v1");
     send(&agent, "deploy", "v2");
-    let [refused, retried] = [(); 2].map(|()| posts.recv_timeout(BOUND).expect("a request"));
+    let [refused, retried] = [(); 2].map(|()| posts.recv_timeout(BOUND).unwrap());
     assert!(retried.received - refused.received >= Duration::from_secs(3));
     assert_eq!(retried.body, refused.body);
     assert_eq!(next(&posts).1["payload"], "v2");
@@ -373,10 +373,7 @@ fn is_signed_with(post: &Post, secrets: &[&str]) -> bool {
     );
     assert_eq!(*id, post.headers["idempotency-key"]);
     let sign = |secret: &&str| {
-        let key = hmac::Key::new(
-            hmac::HMAC_SHA256,
-            &BASE64_STANDARD.decode(secret).expect("base64"),
-        );
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64_STANDARD.decode(secret).unwrap());
         let tag = hmac::sign(&key, format!("{id}.{time}.{}", post.body).as_bytes());
         format!("v1,{}", BASE64_STANDARD.encode(tag))
     };
@@ -403,7 +400,7 @@ fn requests_are_signed_and_secrets_can_be_rotated() {
             .then_some(())
     });
     key_file(&dir, "secret", &[&old, &new]);
-    let receive = || posts.recv_timeout(BOUND).expect("a request");
+    let receive = || posts.recv_timeout(BOUND).unwrap();
     assert!(is_signed_with(&receive(), &[&old, &new]));
     configured(&dir, &format!("{hook}secret = 'whsec_{new}'"));
     agent.signal(Signal::HUP);
@@ -432,7 +429,7 @@ fn shell_handler_reads_a_line_and_leaves_a_background_job() {
     poll("the handler exits", || {
         calls(&agent).is_empty().then_some(())
     });
-    std::fs::write(&gate, "").expect("write");
+    std::fs::write(&gate, "").unwrap();
     let event: Value = poll("the background job finishes", || {
         serde_json::from_slice(&std::fs::read(&output).ok()?).ok()
     });

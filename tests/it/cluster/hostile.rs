@@ -1,4 +1,4 @@
-//! Peers that break off, floods, and names written another way: what sockets and tables must bear.
+//! Aborted connections, floods and changes to a name's case.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -9,14 +9,13 @@ use support::{Agent, count, member, poll, three};
 
 use crate::payload;
 
-/// Less than the agent grants a request that is under way, so that an agent that waits for
-/// nothing is told from one that closes.
+/// Shorter than the agent's read timeout, to tell a prompt close from a timeout.
 const BEFORE_PATIENCE_ENDS: Duration = Duration::from_secs(9);
 
-/// How long an agent that is flooded may take for an answer, on a machine that is busy besides.
+/// Maximum HTTP latency during a flood, on a busy machine.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Sends `bytes`, says that nothing follows, and reads until the agent closes.
+/// Sends `bytes`, shuts down the write side, and reads until the agent closes.
 fn converse(agent: &Agent, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(&agent.gossip)?;
     stream.set_read_timeout(Some(BEFORE_PATIENCE_ENDS))?;
@@ -26,22 +25,22 @@ fn converse(agent: &Agent, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
     stream.read_to_end(&mut answer).map(|_| answer)
 }
 
-/// Every health check of the port held one of the places for streams for ten seconds.
+/// A TCP health check of the port must not hold a stream slot.
 #[test]
-fn a_stream_that_deserves_no_answer_is_closed() {
+fn an_empty_or_invalid_stream_is_closed() {
     let agent = Agent::start("n1", &[]);
-    let nothing = converse(&agent, b"").expect("closed, not timed out");
+    let nothing = converse(&agent, b"").expect("the agent must close the stream");
     assert_eq!(nothing, b"");
-    let garbage = converse(&agent, b"\0\0\0\x08garbage!").expect("closed, not timed out");
+    let garbage = converse(&agent, b"\0\0\0\x08garbage!").expect("the agent must close the stream");
     assert_eq!(garbage, b"");
     poll("the garbage counted", || {
         (agent.metric("rumord_rejected_total", &["reason=\"not-ours\""]) >= 1.0).then_some(())
     });
 }
 
-/// The first spelling stuck everywhere but at the node itself.
+/// Peers must not keep the name's previous spelling.
 #[test]
-fn a_name_written_another_way_after_a_restart_is_shown_that_way_by_all() {
+fn a_restart_changes_the_case_of_a_name_everywhere() {
     let first = Agent::start("n1", &[]);
     let mut second = Agent::start("N2", &["--join", &first.gossip]);
     first.wait_for("N2", |table| count(table, "alive") == 2);
@@ -58,12 +57,12 @@ fn a_name_written_another_way_after_a_restart_is_shown_that_way_by_all() {
 }
 
 /// hashicorp/memberlist#236, hashicorp/consul#206, #3700: a short form of `cargo bench --bench
-/// hostile`, which also says how fast all of it is. Mutated messages come from many hosts, so that
-/// the rate of strangers stops none of them, and garbage from one, so that it does.
+/// hostile`. Mutated messages come from many hosts, to stay below the per-host rate limit. Garbage
+/// comes from one, to exceed it.
 #[test]
 fn a_flood_changes_nothing_and_kills_nobody() {
     let agents = three("lan");
-    let to = agents[0].gossip.parse().expect("it says where it is");
+    let to = agents[0].gossip.parse().unwrap();
     let flood = |payload, hosts| Flood {
         to,
         payload,
@@ -75,9 +74,9 @@ fn a_flood_changes_nothing_and_kills_nobody() {
 
     let mut mutated = flood(payload::mutations(&agents[0], None, 1), 250);
     let mut garbage = flood(payload::garbage(1), 1);
-    // What a starved agent does not read in time is lost on the way.
+    // A starved agent loses packets in the kernel, so repeat until enough have arrived.
     let ((), lengths) = poll_during(&agents[0], || {
-        poll("enough has arrived", || {
+        poll("enough dropped packets", || {
             mutated.run();
             garbage.run();
             (AgentSnapshot::of(&agents[0]).dropped() > before.dropped() + 10_000).then_some(())

@@ -1,12 +1,11 @@
-//! Joins that an operator asks for: every address is answered, in parallel and in bounded time.
+//! `rumord join` tries all addresses concurrently and reports each in bounded time.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use support::{Agent, NOBODY, binary, count};
 
-/// An address that does not answer is given up after ten seconds; three in a row would take longer
-/// than this.
+/// Each address times out after ten seconds, so three sequential attempts would exceed this.
 const PATIENCE: Duration = Duration::from_secs(25);
 
 /// `rumord join`: exit code, and the outcome printed for each address.
@@ -16,7 +15,7 @@ fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)
         .args(addresses)
         .env("RUMORD_HTTP", format!("http://{}", agent.http))
         .output()
-        .expect("the program starts");
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let rows = said.lines().filter_map(|line| {
         let mut words = line.split_whitespace().map(str::to_owned);
@@ -28,14 +27,14 @@ fn join(agent: &Agent, addresses: &[&str]) -> (Option<i32>, Vec<(String, String)
 /// hashicorp/consul#1711, hashicorp/memberlist#58, grafana/dskit#195: only the first address was
 /// tried, or a failure of one was reported as the failure of all.
 #[test]
-fn one_that_refuses_and_one_that_is_silent_hide_no_third() {
+fn unreachable_addresses_do_not_hide_a_working_one() {
     let good = Agent::start("n1", &[]);
     let agent = Agent::start("n2", &[]);
-    // The system accepts for it, and nobody ever answers.
-    let silent = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    // The kernel accepts connections, but nothing responds.
+    let silent = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let silent = silent
         .each_ref()
-        .map(|listener| listener.local_addr().expect("bound").to_string());
+        .map(|listener| listener.local_addr().unwrap().to_string());
     let started = Instant::now();
     let all = [
         NOBODY,
@@ -48,7 +47,7 @@ fn one_that_refuses_and_one_that_is_silent_hide_no_third() {
     let (code, rows) = join(&agent, &all);
     let took = started.elapsed();
     assert_eq!(code, Some(0), "{rows:?}");
-    assert!(took < PATIENCE, "one after the other: {took:?}");
+    assert!(took < PATIENCE, "the attempts were sequential: {took:?}");
     let outcome = |address: &str| {
         let row = rows.iter().find(|(shown, _)| shown == address);
         row.map(|(_, outcome)| outcome.as_str())
@@ -62,7 +61,7 @@ fn one_that_refuses_and_one_that_is_silent_hide_no_third() {
     agent.wait_for("both alive", |table| count(table, "alive") == 2);
 }
 
-/// The same reports: and when none answers, that is an error, with each reason.
+/// If no address answers, the command fails and gives each reason.
 #[test]
 fn a_join_that_nobody_answers_fails_and_says_why() {
     let agent = Agent::start("n1", &[]);

@@ -59,7 +59,7 @@ fn forced_shutdown_logs_no_errors() {
         agent.wait_for_status("/readyz", 503);
         agent.signal(Signal::TERM);
         assert_eq!(agent.wait_for_end().code(), Some(128 + 15));
-        let text = fs::read_to_string(&log).expect("a log");
+        let text = fs::read_to_string(&log).unwrap();
         for unwanted in ["ERROR", "error=", "panicked"] {
             assert!(!text.contains(unwanted), "{text}");
         }

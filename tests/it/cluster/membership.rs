@@ -1,4 +1,4 @@
-//! Clusters of real agents: what an operator does to them, and what every table must then show.
+//! Joins, leaves, failures and restarts of real agents.
 
 use rustix::process::Signal;
 use serde_json::Value;
@@ -14,10 +14,8 @@ fn status(table: &Value, name: &str) -> String {
 }
 
 fn generation(agent: &Agent, name: &str) -> u64 {
-    let table = agent.members(0).expect("it serves");
-    member(&table, name)["generation"]
-        .as_u64()
-        .expect("it is listed")
+    let table = agent.members(0).unwrap();
+    member(&table, name)["generation"].as_u64().unwrap()
 }
 
 fn events(agent: &Agent, kind: &str) -> f64 {
@@ -51,7 +49,11 @@ fn a_killed_agent_is_suspected_then_dead_and_alive_again_after_a_restart() {
         );
     }
     for agent in [&first, &second] {
-        assert_eq!(events(agent, "member-dead"), 1.0, "only n3 ever was");
+        assert_eq!(
+            events(agent, "member-dead"),
+            1.0,
+            "only n3 may be declared dead"
+        );
     }
 }
 
@@ -64,7 +66,7 @@ fn a_restart_within_the_pause_tolerance_is_one_restart() {
     third.kill();
     let _third = Agent::start("n3", &["--join", &first.gossip]);
     for (agent, logged) in [&first, &second].into_iter().zip(logged) {
-        agent.wait_for("a new life of n3", |table| {
+        agent.wait_for("a new generation of n3", |table| {
             status(table, "n3") == "alive"
                 && member(table, "n3")["generation"].as_u64() > Some(before)
         });
@@ -72,10 +74,10 @@ fn a_restart_within_the_pause_tolerance_is_one_restart() {
     }
 }
 
-/// `rumord wait` ends when all agree, and names who does not when its time is over.
+/// `rumord wait` ends on convergence, and names the lagging members on timeout.
 #[test]
 fn agreement_is_waited_for_and_laggards_are_named() {
-    // Ten seconds of patience with a member that stands still.
+    // This profile tolerates a pause of ten seconds.
     let first = Agent::start("n1", &["--profile", "wan"]);
     let wan = ["--profile", "wan", "--join", &first.gossip];
     let [second, third] = ["n2", "n3"].map(|name| Agent::start(name, &wan));
@@ -87,15 +89,18 @@ fn agreement_is_waited_for_and_laggards_are_named() {
             "{waited:?}"
         );
     }
-    poll("the first says so too", || {
+    poll("convergence in readiness and metrics", || {
         let verbose = first.get("/readyz?verbose")?.body;
         let said = verbose.contains("[+]agreement 3 of 3");
         (said && first.metric("rumord_agreement_ratio", &[]) == 1.0).then_some(())
     });
     let looked = first.command(&["wait", "--alive", "3", "--converged", "--timeout", "0s"]);
-    assert!(looked.status.success(), "one look at both: {looked:?}");
+    assert!(
+        looked.status.success(),
+        "a zero timeout must check once: {looked:?}"
+    );
     third.signal(Signal::STOP);
-    // A newcomer changes the table; who stands still cannot have taken it over.
+    // The paused member cannot receive the table change that a join causes.
     let fourth = Agent::start("n4", &wan);
     for agent in [&first, &fourth] {
         agent.wait_for("four alive", |table| count(table, "alive") == 4);
@@ -110,7 +115,7 @@ fn agreement_is_waited_for_and_laggards_are_named() {
 }
 
 #[test]
-fn sigterm_is_a_leave_that_all_know_and_the_exit_code_is_0() {
+fn sigterm_leaves_gracefully_and_exits_0() {
     let [first, second, mut third] = three("lan");
     let logged = [&first, &second].map(head);
     third.signal(Signal::TERM);
@@ -122,9 +127,9 @@ fn sigterm_is_a_leave_that_all_know_and_the_exit_code_is_0() {
 }
 
 #[test]
-fn a_leave_over_http_says_how_many_know_and_ends_the_agent() {
+fn a_leave_over_http_counts_acks_and_ends_the_agent() {
     let [first, _second, mut third] = three("lan");
-    let answer = third.post("/v1/leave", "").expect("it serves");
+    let answer = third.post("/v1/leave", "").unwrap();
     assert_eq!(answer.status, 202, "{}", answer.body);
     let report: Value = answer.json();
     assert_eq!(
@@ -135,30 +140,29 @@ fn a_leave_over_http_says_how_many_know_and_ends_the_agent() {
     first.wait_for("n3 left", |table| status(table, "n3") == "left");
 }
 
-/// pathosDev/actor-ts#1452: an observer that stood still woke up and declared everybody dead.
+/// pathosDev/actor-ts#1452: an observer resumed from a pause and declared all others dead.
 #[test]
 fn an_agent_stopped_for_two_seconds_is_not_dead_and_declares_nobody_dead() {
-    // This test may be held up itself before it lets the agent go on.
+    // The long pause tolerance allows for delays in the test itself.
     let agents = three("wan");
     let [first, _, third] = &agents;
-    let beat =
-        |agent: &Agent| member(&agent.members(0).expect("it serves"), "n3")["version"].as_u64();
+    let beat = |agent: &Agent| member(&agent.members(0).unwrap(), "n3")["version"].as_u64();
     third.signal(Signal::STOP);
     let stopped = beat(first);
-    // Two of the others' own probe periods pass, whatever the load of this machine.
+    // Wait for two of the observer's probe periods, however busy the machine is.
     let periods = |agent: &Agent| agent.get("/v1/members/n1").map(|answer| answer.body);
     let version = |body: String| {
         let parsed: Value = serde_json::from_str(&body).ok()?;
         parsed["version"].as_u64()
     };
-    let start = periods(first).and_then(version).expect("a version");
+    let start = periods(first).and_then(version).unwrap();
     poll("two periods", || {
         periods(first)
             .and_then(version)
             .filter(|now| *now >= start + 2)
     });
     third.signal(Signal::CONT);
-    poll("n3 goes on", || {
+    poll("a new heartbeat from n3", || {
         beat(first).filter(|now| Some(*now) > stopped)
     });
     all_alive(&agents);
@@ -167,7 +171,8 @@ fn an_agent_stopped_for_two_seconds_is_not_dead_and_declares_nobody_dead() {
     }
 }
 
-/// grafana/mimir#10866, hashicorp/consul#2461: ready before joined, or never looking again.
+/// grafana/mimir#10866, hashicorp/consul#2461: nodes were ready before they had joined, or never
+/// retried the join.
 #[test]
 fn an_unreachable_join_address_keeps_the_agent_unready_and_is_tried_until_it_answers() {
     let first = Agent::start("n1", &[]);
@@ -177,7 +182,7 @@ fn an_unreachable_join_address_keeps_the_agent_unready_and_is_tried_until_it_ans
     let second = Agent::start("n2", &["--join", &address]);
     second.wait_for_status("/readyz", 503);
     second.wait_for_status("/livez", 200);
-    let verbose = second.get("/readyz?verbose").expect("it serves");
+    let verbose = second.get("/readyz?verbose").unwrap();
     assert!(
         verbose.status == 503 && verbose.body.contains("[-]"),
         "{}",
@@ -198,7 +203,7 @@ fn an_agent_that_joins_itself_is_alone_and_ready() {
     drop(probe);
     let agent = Agent::start("n1", &["--bind", &address, "--join", &address]);
     agent.wait_for_status("/readyz", 200);
-    agent.wait_for("itself alone", |table| count(table, "alive") == 1);
+    agent.wait_for("one alive", |table| count(table, "alive") == 1);
 }
 
 /// hashicorp/memberlist#241, grafana/agent PR#4988: clusters that merged, or refused with EOF.
@@ -207,7 +212,7 @@ fn another_cluster_is_refused_and_says_so() {
     let ours = Agent::start("n1", &["--cluster", "a"]);
     let theirs = Agent::start("n2", &["--cluster", "b"]);
     let body = format!("{{\"addresses\":[\"{}\"]}}", ours.gossip);
-    let answer = theirs.post("/v1/join", &body).expect("it serves");
+    let answer = theirs.post("/v1/join", &body).unwrap();
     assert_eq!(answer.status, 502, "{}", answer.body);
     assert!(answer.body.contains("cluster"), "{}", answer.body);
     let joined = theirs.command(&["join", &ours.gossip]);
@@ -216,7 +221,7 @@ fn another_cluster_is_refused_and_says_so() {
     assert_eq!(joined.status.code(), Some(1), "{joined:?}");
     assert!(said.contains("another cluster"), "{said}");
     for agent in [&ours, &theirs] {
-        let table = agent.members(0).expect("it serves");
+        let table = agent.members(0).unwrap();
         assert_eq!(table["members"].as_array().map(Vec::len), Some(1));
     }
     poll("the refusal counted", || {
@@ -232,14 +237,14 @@ fn a_second_agent_of_one_name_is_refused_and_the_first_untouched() {
     let readiness = intruder.wait_for_status("/readyz", 503);
     assert!(!readiness.body.is_empty());
     let body = format!("{{\"addresses\":[\"{}\"]}}", second.gossip);
-    let answer = intruder.post("/v1/join", &body).expect("it serves");
+    let answer = intruder.post("/v1/join", &body).unwrap();
     assert!(
         answer.status == 502 && answer.body.contains("already uses this name"),
         "{}",
         answer.body
     );
     let held = generation(&third, "n3");
-    first.wait_for("the third as it was", |table| {
+    first.wait_for("n3 unchanged", |table| {
         count(table, "alive") == 3 && member(table, "n3")["generation"] == held
     });
 }
@@ -255,7 +260,7 @@ fn garbage_is_counted_and_changes_nothing() {
         first.send_datagram(&vec![0xa5; length]);
         first.send_datagram(&[&frame[..], &vec![0xff; length]].concat());
     }
-    poll("all of it counted", || {
+    poll("all datagrams counted", || {
         (first.metric("rumord_rejected_total", &[]) >= 128.0).then_some(())
     });
     assert_eq!(AgentSnapshot::of(first).members, before);

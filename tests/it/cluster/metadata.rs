@@ -1,4 +1,4 @@
-//! What an operator says of a node while it runs, and how the others see it.
+//! Changes to tags, services and maintenance, and their propagation.
 
 use std::thread;
 
@@ -13,7 +13,7 @@ fn two() -> [Agent; 2] {
     [first, second]
 }
 
-/// What a client command that must succeed prints.
+/// Runs a client command, asserts success and returns stdout.
 fn done(agent: &Agent, arguments: &[&str]) -> String {
     let output = agent.command(arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -52,8 +52,8 @@ fn tags_and_services_change_on_all_nodes_and_filters_follow() {
                 agent,
                 &[&["members", "--format", "json"], &filter[..]].concat(),
             );
-            let listed: Value = serde_json::from_str(&listed).expect("JSON");
-            let names = listed["members"].as_array().expect("a list").iter();
+            let listed: Value = serde_json::from_str(&listed).unwrap();
+            let names = listed["members"].as_array().unwrap().iter();
             assert_eq!(
                 names.map(|member| &member["name"]).collect::<Vec<_>>(),
                 ["n1"]
@@ -73,7 +73,7 @@ fn tags_and_services_change_on_all_nodes_and_filters_follow() {
     assert!(stderr.contains("no service web"), "{stderr}");
 }
 
-/// Read, change and write by several at once: each only over what it has read.
+/// Each client's read-modify-write is conditional on the version that it read.
 #[test]
 fn concurrent_changes_of_different_tags_lose_none() {
     let [first, second] = two();
@@ -93,22 +93,22 @@ fn concurrent_changes_of_different_tags_lose_none() {
 fn a_maintenance_shows_on_all_nodes_until_it_is_ended() {
     let [first, second] = two();
     let on = ["maintenance", "on", "--for", "1h", "--reason", "new kernel"];
-    poll("all know, as the command says", || {
+    poll("confirmation by all members", || {
         let said = done(&first, &on);
         assert!(said.starts_with("maintenance until 20"), "{said}");
         said.ends_with("; confirmed by 2 of 2 members\n")
             .then_some(())
     });
     for agent in [&first, &second] {
-        let table = agent.members(0).expect("it serves");
+        let table = agent.members(0).unwrap();
         assert_eq!(
             member(&table, "n1")["maintenance"]["reason"],
             "new kernel",
-            "now the plug may be pulled"
+            "a confirmed maintenance must be visible everywhere"
         );
     }
     assert_eq!(done(&first, &["maintenance", "off"]), "maintenance ended\n");
-    second.wait_for("its end", |table| {
+    second.wait_for("the end", |table| {
         member(table, "n1")["maintenance"].is_null()
     });
     let long = first.command(&["maintenance", "on", "--for", "2days"]);
@@ -117,31 +117,31 @@ fn a_maintenance_shows_on_all_nodes_until_it_is_ended() {
     assert!(stderr.contains("at most 24 h"), "{stderr}");
 }
 
-/// A maintenance that is over is not shown, though nobody has said anything.
+/// Maintenance expires on every node without a message.
 #[test]
 fn a_maintenance_ends_by_itself() {
     let [first, second] = two();
-    // Long enough to be seen by a test that is held up.
+    // Long enough to be observed on a busy machine.
     done(&first, &["maintenance", "on", "--for", "6s"]);
     let begun = second.wait_for("a maintenance", |table| {
         member(table, "n1")["maintenance"].is_object()
     });
-    // Whoever had to refute a suspicion meanwhile has changed the table.
+    // A refuted suspicion also changes the fingerprint.
     let refuted = |table: &Value| ["n1", "n2"].map(|it| member(table, it)["incarnation"].clone());
     for agent in [&first, &second] {
-        let ended = agent.wait_for("its end", |table| {
+        let ended = agent.wait_for("the end", |table| {
             member(table, "n1")["maintenance"].is_null()
         });
         assert!(
             ended["fingerprint"] == begun["fingerprint"] || refuted(&ended) != refuted(&begun),
-            "its end changes no table"
+            "expiry changed the fingerprint"
         );
     }
 }
 
-/// 64 KiB of tags, as much as a member may have, and one byte more.
+/// Tags of exactly the 64 KiB limit propagate, and more are refused.
 #[test]
-fn as_many_tags_as_there_may_be_are_shown_by_all() {
+fn tags_of_the_maximum_size_reach_all_members() {
     let first = Agent::start("n1", &[]);
     let join = ["--join", first.gossip.as_str()];
     let others = ["n2", "n3", "n4"].map(|name| Agent::start(name, &join));
@@ -159,7 +159,7 @@ fn as_many_tags_as_there_may_be_are_shown_by_all() {
             member(table, "n2")["tags"]["big"] == value
         });
     }
-    // The next small one passes by it.
+    // Later small changes still propagate.
     done(&others[0], &["service", "add", "web", "--port", "80"]);
     done(&others[1], &["tags", "set", "zone=a"]);
     for agent in others.iter().chain([&first, &late]) {

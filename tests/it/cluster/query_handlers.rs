@@ -33,13 +33,13 @@ timeout = "100ms"
 
 fn start() -> Agent {
     let dir = Dir::new();
-    std::fs::write(dir.path("rumord.toml"), HANDLERS).expect("written");
+    std::fs::write(dir.path("rumord.toml"), HANDLERS).unwrap();
     Agent::start("n1", &["--config", &dir.path("rumord.toml")])
 }
 
 fn ask(agent: &Agent, name: &str, payload: &str) -> Value {
     let output = agent.command(&["query", "--format=json", "--timeout=50s", name, payload]);
-    serde_json::from_slice::<Value>(&output.stdout).expect("JSON")["replies"][0].take()
+    serde_json::from_slice::<Value>(&output.stdout).unwrap()["replies"][0].take()
 }
 
 #[test]
@@ -51,8 +51,7 @@ fn the_first_handler_with_output_responds() {
     assert_eq!(ask(&agent, "bytes", "65536")["payload"], "x".repeat(65536));
 
     let reply = ask(&agent, "echo", "hello");
-    let input: Value =
-        serde_json::from_str(reply["payload"].as_str().expect("text")).expect("JSON");
+    let input: Value = serde_json::from_str(reply["payload"].as_str().unwrap()).unwrap();
     let fields = ["kind", "name", "origin", "payload"].map(|field| &input[field]);
     assert_eq!(fields, ["query", "echo", "n1", "hello"]);
 }
@@ -69,7 +68,7 @@ fn a_failure_is_reported_to_the_origin_and_not_retried() {
         assert_eq!(reply["status"], "failed");
         assert!(reply.to_string().contains(cause), "{reply}");
     }
-    let outbox = agent.get("/v1/outbox").expect("it serves").body;
+    let outbox = agent.get("/v1/outbox").unwrap().body;
     assert!(
         !outbox.contains("serf-") && !outbox.contains("stuck"),
         "{outbox}"

@@ -19,7 +19,7 @@ impl Configured {
     fn start(dir: &Dir, name: &str, text: &str) -> Self {
         let settings = dir.path(&format!("{name}.toml"));
         let log = dir.path(&format!("{name}.log"));
-        fs::write(&settings, text).expect("a fresh directory");
+        fs::write(&settings, text).unwrap();
         let redirect = format!("exec \"$@\" 2>{log}");
         let wrapper = ["sh", "-c", &redirect, "sh"];
         let agent = Starting::spawn_by(&wrapper, name, &["--config", &settings]).ready();
@@ -32,12 +32,12 @@ impl Configured {
 
     /// Replaces the configuration file and sends SIGHUP.
     fn reload(&self, text: &str) {
-        fs::write(&self.settings, text).expect("write");
+        fs::write(&self.settings, text).unwrap();
         self.agent.signal(Signal::HUP);
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(&self.log).expect("a log")
+        fs::read_to_string(&self.log).unwrap()
     }
 
     fn wait_for_log(&self, wanted: &str) {
@@ -58,7 +58,7 @@ impl Configured {
 }
 
 fn json(text: &str) -> Value {
-    serde_json::from_str(text).expect("JSON")
+    serde_json::from_str(text).unwrap()
 }
 
 #[test]
@@ -92,11 +92,11 @@ fn settings_that_need_a_restart_are_logged() {
     assert!(node.log().contains(named), "{}", node.log());
     node.reload(changed);
     let twice = || (node.log().matches(named).count() == 2).then_some(());
-    poll("named again", twice);
+    poll("the second warning", twice);
     assert_eq!(node.own()["cluster"], "default");
     node.reload("log_level = \"info\"\n");
     let read = "reloaded the configuration";
-    poll("read three times", || {
+    poll("the third reload", || {
         (node.log().matches(read).count() == 3).then_some(())
     });
     assert_eq!(node.log().matches("need a restart").count(), 2);
@@ -120,15 +120,15 @@ fn invalid_file_is_logged_and_changes_nothing() {
         assert!(node.log().contains(problem), "{problem} in {}", node.log());
         assert_eq!(node.own()["tags"], json(r#"{"zone": "a"}"#));
     }
-    fs::remove_file(&node.settings).expect("it is there");
+    fs::remove_file(&node.settings).unwrap();
     node.agent.signal(Signal::HUP);
     node.wait_for_log("cannot be read");
     // Opening a FIFO without a writer would block.
     let mode = Mode::RUSR | Mode::WUSR;
-    mkfifoat(CWD, &node.settings, mode).expect("a free name");
+    mkfifoat(CWD, &node.settings, mode).unwrap();
     node.agent.signal(Signal::HUP);
     node.wait_for_log("only regular files");
-    fs::remove_file(&node.settings).expect("it is there");
+    fs::remove_file(&node.settings).unwrap();
     node.reload("tags = [\"zone=c\"]\n");
     node.wait_for("/tags", &json(r#"{"zone": "c"}"#));
 }
@@ -137,14 +137,14 @@ fn invalid_file_is_logged_and_changes_nothing() {
 fn sighup_during_startup_is_not_fatal() {
     let dir = Dir::new();
     let settings = dir.path("settings");
-    mkfifoat(CWD, &settings, Mode::RUSR | Mode::WUSR).expect("a free name");
+    mkfifoat(CWD, &settings, Mode::RUSR | Mode::WUSR).unwrap();
     let starting = Starting::spawn("n1", &["--config", &settings]);
     // This returns once the agent has opened the FIFO.
-    let mut pipe = fs::File::create(&settings).expect("somebody reads");
+    let mut pipe = fs::File::create(&settings).unwrap();
     starting.signal(Signal::HUP);
-    pipe.write_all(b"tags = [\"zone=a\"]\n").expect("it reads");
+    pipe.write_all(b"tags = [\"zone=a\"]\n").unwrap();
     drop(pipe);
-    let own = starting.ready().get("/v1/self").expect("a response").body;
+    let own = starting.ready().get("/v1/self").unwrap().body;
     assert_eq!(json(&own)["tags"], json(r#"{"zone": "a"}"#));
 }
 
@@ -167,13 +167,13 @@ fn the_log_level_follows_the_file() {
     let handler = "[[handler]]\nname = \"h\"\ncommand = [\"true\"]\n";
     let tell = || {
         assert!(node.agent.command(&["event", "x"]).status.success());
-        poll("the handler was told", || {
+        poll("the handler ran", || {
             let outbox = node.agent.get("/v1/outbox")?.body;
             (json(&outbox)["calls"] == json("[]")).then_some(())
         });
     };
     node.reload(&format!("log_level = \"rumord=debug\"\n{handler}"));
-    poll("a line of debug", || {
+    poll("a debug line", || {
         tell();
         (debug() > 0).then_some(())
     });
@@ -221,26 +221,28 @@ fn handlers_are_added_changed_and_removed() {
     node.reload(&handler(&second));
     reloads(2);
     assert!(node.agent.command(&["event", "two"]).status.success());
-    poll("its successor", || (said(&second) == "two\n").then_some(()));
+    poll("the changed handler", || {
+        (said(&second) == "two\n").then_some(())
+    });
     node.reload(&format!("{}# the same\n", handler(&second)));
     reloads(3);
     assert!(node.agent.command(&["event", "three"]).status.success());
-    poll("it goes on", || {
+    poll("the unchanged handler", || {
         (said(&second) == "two\nthree\n").then_some(())
     });
     assert_eq!(said(&first), "one\n");
-    let calls = || json(&node.agent.get("/v1/outbox").expect("a response").body)["calls"].clone();
+    let calls = || json(&node.agent.get("/v1/outbox").unwrap().body)["calls"].clone();
     // Removing a handler before its result is stored would leave the delivery in the outbox.
-    poll("all is settled", || (calls() == json("[]")).then_some(()));
+    poll("an empty outbox", || (calls() == json("[]")).then_some(()));
     node.reload("# No handler any more.\n");
     reloads(4);
     assert!(node.agent.command(&["event", "four"]).status.success());
-    assert_eq!(calls(), json("[]"), "nobody is to be told");
+    assert_eq!(calls(), json("[]"), "a removed handler got a delivery");
 }
 
 /// Returns the key ids, primary first.
 fn ring(agent: &Agent) -> Vec<String> {
-    let answer = agent.get("/v1/keys").expect("a response");
+    let answer = agent.get("/v1/keys").unwrap();
     let keys = json(&answer.body);
     let mut ids: Vec<(bool, String)> = keys["keys"]
         .as_array()
@@ -248,7 +250,7 @@ fn ring(agent: &Agent) -> Vec<String> {
         .unwrap_or_default()
         .iter()
         .map(|key| {
-            let id = key["id"].as_str().expect("an id").to_owned();
+            let id = key["id"].as_str().unwrap().to_owned();
             (key["primary"] != true, id)
         })
         .collect();
@@ -270,13 +272,13 @@ fn new_first_key_is_installed_and_used_cluster_wide() {
     let old = ring(&node.agent);
     write_keys(&keys, &[&one, &two]);
     node.agent.signal(Signal::HUP);
-    poll("both keys at the other", || {
+    poll("both keys on the peer", || {
         let ring = ring(&other);
         (ring.len() == 2 && ring[0] == old[0]).then_some(())
     });
     write_keys(&keys, &[&two, &one]);
     node.agent.signal(Signal::HUP);
-    poll("the other key seals", || {
+    poll("the new primary key", || {
         let ring = ring(&other);
         (ring.len() == 2 && ring[0] != old[0]).then_some(())
     });
@@ -285,7 +287,7 @@ fn new_first_key_is_installed_and_used_cluster_wide() {
     assert!(back.status.success());
     node.agent.signal(Signal::HUP);
     let read = "reloaded the configuration";
-    poll("read again", || {
+    poll("the third reload", || {
         (node.log().matches(read).count() == 3).then_some(())
     });
     assert!(

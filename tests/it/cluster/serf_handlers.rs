@@ -30,7 +30,7 @@ struct Recorder(Dir);
 impl Recorder {
     fn new() -> Self {
         let dir = Dir::new();
-        fs::write(dir.path("handler"), RECORDER).expect("written");
+        fs::write(dir.path("handler"), RECORDER).unwrap();
         Recorder(dir)
     }
 
@@ -39,11 +39,11 @@ impl Recorder {
     }
 
     fn calls(&self) -> Vec<Call> {
-        let files = fs::read_dir(self.0.path("")).expect("listed").flatten();
+        let files = fs::read_dir(self.0.path("")).unwrap().flatten();
         let mut calls = Vec::new();
         for file in files.filter(|file| file.file_name().to_string_lossy().ends_with(".call")) {
-            let text = fs::read_to_string(file.path()).expect("text");
-            let (variables, input) = text.split_once("\n\n").expect("two parts");
+            let text = fs::read_to_string(file.path()).unwrap();
+            let (variables, input) = text.split_once("\n\n").unwrap();
             let inputs = if variables.contains("SERF_EVENT=member-") {
                 input.split_inclusive('\n').map(sort_tags).collect()
             } else {
@@ -68,8 +68,8 @@ impl Recorder {
 
 /// Serf lists tags in random order.
 fn sort_tags(line: &str) -> String {
-    let line = line.strip_suffix('\n').expect("a complete line");
-    let (fields, tags) = line.rsplit_once('\t').expect("four fields");
+    let line = line.strip_suffix('\n').unwrap();
+    let (fields, tags) = line.rsplit_once('\t').unwrap();
     let mut tags: Vec<_> = tags.split(',').collect();
     tags.sort_unstable();
     format!("{fields}\t{}", tags.join(","))
@@ -111,7 +111,7 @@ impl Member for Agent {
             name,
             payload,
         ]);
-        serde_json::from_str::<Value>(&output).expect("JSON")["replies"][0]["payload"].take()
+        serde_json::from_str::<Value>(&output).unwrap()["replies"][0]["payload"].take()
     }
 }
 
@@ -158,7 +158,7 @@ impl Member for Serf {
     fn cli(&self, arguments: &[&str]) -> String {
         let arguments = [&[arguments[0], &self.rpc_flag], &arguments[1..]].concat();
         // `serf leave` can fail because the agent exits before it replies.
-        String::from_utf8(run("serf", &arguments, "").stdout).expect("text")
+        String::from_utf8(run("serf", &arguments, "").stdout).unwrap()
     }
 
     fn set_tag(&self, tag: &str) {
@@ -225,10 +225,7 @@ fn a_script_gets_the_same_variables_and_input_as_under_serf() {
     let ips = [(); 3].map(|()| own_address().ip());
     std::thread::scope(|scope| {
         let serf = scope.spawn(|| record_every_event::<Serf>(ips));
-        assert_eq!(
-            record_every_event::<Agent>(ips),
-            serf.join().expect("Serf's calls")
-        );
+        assert_eq!(record_every_event::<Agent>(ips), serf.join().unwrap());
     });
 }
 
@@ -247,7 +244,7 @@ fn a_failed_script_is_retried_with_the_tags_of_a_large_member() {
         n1.get("/v1/outbox")
             .filter(|outbox| outbox.body.contains("exit status: 1"))
     });
-    fs::write(gate, "").expect("written");
+    fs::write(gate, "").unwrap();
     recorder.wait("member-join", "n1");
     let line = format!("n2\t{ip}\t\t{tag}");
     assert_eq!(recorder.wait("member-join", "n2").input, line);
@@ -282,7 +279,7 @@ fn handlers_from_tables_and_from_several_files_are_added_by_a_reload() {
         ("b.toml", list(second)),
         ("c.toml", table),
     ] {
-        fs::write(config.path(file), text).expect("written");
+        fs::write(config.path(file), text).unwrap();
     }
     agent.signal(Signal::HUP);
     for recorder in &recorders {

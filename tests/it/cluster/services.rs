@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use support::{Agent, Dir, member, own_address, poll, unstartable};
 
 fn get(agent: &Agent, path: &str) -> Value {
-    serde_json::from_str(&agent.wait_for_status(path, 200).body).expect("JSON")
+    serde_json::from_str(&agent.wait_for_status(path, 200).body).unwrap()
 }
 
 fn put(agent: &Agent, path: &str, body: &Value) -> (u16, String) {
     let response = agent
         .put(&format!("/v1/self/{path}"), &body.to_string())
-        .expect("a response");
+        .unwrap();
     (response.status, response.body)
 }
 
@@ -28,7 +28,7 @@ fn run(agent: &Agent, line: &str) -> String {
 /// All instances as `ID:HEALTH`, separated by spaces.
 fn states(agent: &Agent) -> String {
     let list = get(agent, "/v1/services");
-    let instances = list["instances"].as_array().expect("a list").iter();
+    let instances = list["instances"].as_array().unwrap().iter();
     let states: Vec<_> = instances
         .map(|one| format!("{}:{}", one["id"], one["health"]))
         .collect();
@@ -41,7 +41,7 @@ fn wait_for_states(agent: &Agent, expected: &str) {
 
 fn settings(dir: &Dir, name: &str, text: &str) -> String {
     let path = dir.path(&format!("{name}.toml"));
-    fs::write(&path, text).expect("a fresh directory");
+    fs::write(&path, text).unwrap();
     path
 }
 

@@ -42,7 +42,7 @@ fn agents_rejoin_after_a_power_cut_and_list_missing_members() {
     }
     let third = restart(2);
     all_alive([&first, &second, &third]);
-    let table = first.members(0).expect("it serves");
+    let table = first.members(0).unwrap();
     assert!(member(&table, "n3").get("rule").is_none());
 }
 
@@ -92,9 +92,9 @@ fn reused_data_directory_does_not_merge_clusters() {
     let in_b = ["--cluster", "b", "--data-dir", &other, "--bind", &bind];
     let mut second = Agent::start("n2", &in_b);
     let body = format!("{{\"addresses\":[\"{}\"]}}", second.gossip);
-    let answer = first.post("/v1/join", &body).expect("it serves");
+    let answer = first.post("/v1/join", &body).unwrap();
     assert_eq!(answer.status, 502, "{}", answer.body);
-    let table = second.members(0).expect("it serves");
+    let table = second.members(0).unwrap();
     assert_eq!(count(&table, "alive"), 1, "{table:#}");
     second.kill();
     let second = Agent::start("n2", &["--cluster", "a", "--data-dir", &data]);
@@ -115,7 +115,7 @@ fn database_survives_kills_at_any_moment() {
         assert_eq!(
             *identity.get_or_insert(id.clone()),
             id,
-            "a new identity: it was damaged"
+            "the identity changed, so the database was damaged"
         );
         let log = events(&agent, 0);
         for pair in log.windows(2) {
@@ -135,7 +135,7 @@ fn database_survives_kills_at_any_moment() {
         seen.extend(events(&agent, 0));
         agent.kill();
     }
-    let files = std::fs::read_dir(&data).expect("there").flatten();
+    let files = std::fs::read_dir(&data).unwrap().flatten();
     let damaged = files.filter(|file| file.file_name().to_string_lossy().contains("damaged"));
     assert_eq!(damaged.count(), 0);
     // Finally, kill an agent after it has saved everything.
@@ -186,5 +186,5 @@ fn limit_files(agent: &Agent, bytes: Option<u64>) {
         current: bytes,
         maximum: None,
     };
-    prlimit(pid, Resource::Fsize, limit).expect("it is ours");
+    prlimit(pid, Resource::Fsize, limit).unwrap();
 }

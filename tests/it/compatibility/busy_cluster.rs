@@ -41,7 +41,7 @@ impl Owner {
     }
 
     fn put(&self, path: &str, body: &Value) {
-        let response = self.agent.put(path, &body.to_string()).expect("a response");
+        let response = self.agent.put(path, &body.to_string()).unwrap();
         assert!(response.status < 300, "{}: {}", self.name, response.body);
     }
 
@@ -75,10 +75,7 @@ impl Owner {
                 &format!("/v1/self/checks/service:s{port}"),
                 &json!({"status": health}),
             );
-            self.instances
-                .get_mut(&port)
-                .expect("a registered port")
-                .health = health;
+            self.instances.get_mut(&port).unwrap().health = health;
         }
     }
 

@@ -80,9 +80,7 @@ fn fields(document: &Value, schema: &Value, path: &str, names: &mut Names) {
 
 fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     match value["$ref"].as_str() {
-        Some(reference) => document
-            .pointer(&reference[1..])
-            .expect("the reference resolves"),
+        Some(reference) => document.pointer(&reference[1..]).unwrap(),
         None => value,
     }
 }
@@ -140,7 +138,7 @@ fn the_released_settings_file_is_accepted() {
     for released in released_programs() {
         let dir = Dir::new();
         let file = dir.path("rumord.toml");
-        std::fs::write(&file, output(&released, &["config", "default"])).expect("writable");
+        std::fs::write(&file, output(&released, &["config", "default"])).unwrap();
         let checked = tools::run(binary::path(), &["config", "check", &file], "");
         assert!(checked.status.success(), "{checked:?}");
     }

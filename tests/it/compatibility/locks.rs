@@ -33,7 +33,10 @@ fn a_rolling_upgrade_and_a_rollback_lose_no_lock() {
         let path = format!("/v1/locks/lock-{}", held.len());
         let request = json!({"holder": "the-only-holder-0001", "ttl": "5m"});
         let (_, lock) = Api::new(&gateway.http).send("POST", &path, &request);
-        held.push((path, lock["token"].as_u64().expect("the lock is granted")));
+        held.push((
+            path,
+            lock["token"].as_u64().expect("the lock must be granted"),
+        ));
         agents[index] = start(index, program, &["--bind", &agents[index].gossip]);
     }
     assert!(held.is_sorted_by(|a, b| a.1 < b.1), "{held:?}");

@@ -31,15 +31,11 @@ impl Upgrade {
     }
 
     fn with_agent<T>(&self, index: usize, action: impl FnOnce(&Agent) -> T) -> Option<T> {
-        self.agents[index]
-            .lock()
-            .expect("not poisoned")
-            .as_ref()
-            .map(action)
+        self.agents[index].lock().unwrap().as_ref().map(action)
     }
 
     fn accepted(&self, index: usize) -> Vec<String> {
-        self.accepted[index].lock().expect("not poisoned").clone()
+        self.accepted[index].lock().unwrap().clone()
     }
 
     /// Publishes one event at every running agent. Every fifth is too large for a datagram.
@@ -48,10 +44,10 @@ impl Upgrade {
         let payload = format!("{round}{}", " ".repeat(padding));
         let request = json!({"name": "tick", "payload": payload}).to_string();
         for (index, accepted) in self.accepted.iter().enumerate() {
-            let post = |agent: &Agent| agent.post("/v1/events", &request).expect("a response");
+            let post = |agent: &Agent| agent.post("/v1/events", &request).unwrap();
             if let Some(response) = self.with_agent(index, post) {
                 assert_eq!(response.status, 201, "{}", response.body);
-                accepted.lock().expect("not poisoned").push(payload.clone());
+                accepted.lock().unwrap().push(payload.clone());
             }
         }
     }
@@ -66,14 +62,8 @@ impl Upgrade {
     /// Restarts an agent as `program`, with the same address and data directory.
     fn replace(&self, index: usize, program: &str, signal: Signal) {
         let peer = (index + 1) % NAMES.len();
-        let seed = self
-            .with_agent(peer, |agent| agent.gossip.clone())
-            .expect("it runs");
-        let mut old = self.agents[index]
-            .lock()
-            .expect("not poisoned")
-            .take()
-            .expect("it runs");
+        let seed = self.with_agent(peer, |agent| agent.gossip.clone()).unwrap();
+        let mut old = self.agents[index].lock().unwrap().take().unwrap();
         let node_id = get_json(&old, "/v1/self")["node_id"].clone();
         old.signal(signal);
         old.wait_for_end();
@@ -88,7 +78,7 @@ impl Upgrade {
         assert_eq!(get_json(&new, "/v1/self")["node_id"], node_id);
         // Agents of 0.1.0 do not order events across a sender's restarts.
         self.assert_delivered(index);
-        *self.agents[index].lock().expect("not poisoned") = Some(new);
+        *self.agents[index].lock().unwrap() = Some(new);
         self.wait_for_more_events(index);
     }
 
@@ -155,7 +145,7 @@ fn attributes_and_capabilities_pass_through_a_released_agent() {
         return;
     };
     let full_name = "gke-production-europe-west1-default-pool-4f9c2a1b-x7kq.c.example.internal";
-    let short_name = rumord::member::NodeName::shorten(full_name).expect("a valid name");
+    let short_name = rumord::member::NodeName::shorten(full_name).unwrap();
     let forwarder = Starting::spawn_program(&[&released], "old", &[]).ready();
     let origin = Agent::start(full_name, &["--join", &forwarder.gossip]);
     let agents = [forwarder, origin];

@@ -12,24 +12,24 @@ use super::{Release, get_json};
 
 /// A response that the released agent gave before it was killed.
 fn recorded(release: Release, file: &str) -> Value {
-    let text = fs::read_to_string(release.fixture(file)).expect("the fixture exists");
-    serde_json::from_str(&text).expect("the fixture is JSON")
+    let text = fs::read_to_string(release.fixture(file)).unwrap();
+    serde_json::from_str(&text).unwrap()
 }
 
 /// Copies a file or directory for its owner only. Git does not keep file modes.
 fn copy_private(from: &Path, to: &Path) {
     let mode = if from.is_dir() {
-        fs::create_dir(to).expect("the directory is new");
-        for entry in fs::read_dir(from).expect("the fixture is readable") {
-            let name = entry.expect("the fixture is readable").file_name();
+        fs::create_dir(to).unwrap();
+        for entry in fs::read_dir(from).unwrap() {
+            let name = entry.unwrap().file_name();
             copy_private(&from.join(&name), &to.join(&name));
         }
         0o700
     } else {
-        fs::copy(from, to).expect("the fixture exists");
+        fs::copy(from, to).unwrap();
         0o600
     };
-    fs::set_permissions(to, fs::Permissions::from_mode(mode)).expect("chmod");
+    fs::set_permissions(to, fs::Permissions::from_mode(mode)).unwrap();
 }
 
 /// Starts the current agent as `n1` on a copy of the fixture.
@@ -48,10 +48,8 @@ fn start(release: Release, dir: &Dir, wrapper: &[&str], flags: &[&str]) -> Agent
 /// Returns `None` if the test is to be skipped.
 fn start_after_recording(release: Release, dir: &Dir) -> Option<Agent> {
     tools::find("faketime", "faketime")?;
-    let recorded_at = recorded(release, "recorded-at")
-        .as_i64()
-        .expect("Unix seconds");
-    let now = UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+    let recorded_at = recorded(release, "recorded-at").as_i64().unwrap();
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
     let offset = format!("FAKETIME={:+}", recorded_at + 60 - now.cast_signed());
     Some(start(release, dir, &tools::with_fake_clock(&offset), &[]))
 }
@@ -83,7 +81,7 @@ fn identity_and_keyring_are_kept() {
         assert!(now["generation"].as_u64() > before["generation"].as_u64());
         assert_contains(&now["sealing"], &before["sealing"], "sealing");
         let ids = |keyring: Value| -> Vec<Value> {
-            let keys = keyring["keys"].as_array().expect("a list of keys");
+            let keys = keyring["keys"].as_array().unwrap();
             keys.iter().map(|key| key["id"].clone()).collect()
         };
         assert_eq!(
@@ -116,11 +114,9 @@ fn events_deliveries_idempotency_keys_and_peers_are_kept() {
         assert_eq!(member(&table, "n2")["address"], "127.0.9.2:7480");
 
         let request = r#"{"name":"charge","payload":"250"}"#;
-        let replay = agent
-            .post_once("/v1/events", request, "order-1")
-            .expect("a response");
+        let replay = agent.post_once("/v1/events", request, "order-1").unwrap();
         assert_eq!(replay.status, 200, "{}", replay.body);
-        let replay: Value = serde_json::from_str(&replay.body).expect("JSON");
+        let replay: Value = serde_json::from_str(&replay.body).unwrap();
         assert_eq!(replay, recorded(release, "published.json"));
     }
 }
@@ -138,12 +134,7 @@ fn registrations_checks_and_saved_tags_are_kept() {
         "registrations",
     );
     let mut checks = recorded(release, "checks.json");
-    for (index, check) in checks
-        .as_array_mut()
-        .expect("a list")
-        .iter_mut()
-        .enumerate()
-    {
+    for (index, check) in checks.as_array_mut().unwrap().iter_mut().enumerate() {
         // These run again, and the wording of their errors may change.
         if check["kind"] == "tcp" || check["kind"] == "http" {
             check["output"] = poll("a result for the saved target", || {

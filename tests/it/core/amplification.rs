@@ -79,7 +79,10 @@ fn udp_replies_to_non_members_are_no_larger_than_requests() {
         let transmits = machine.datagram(from, frame);
         let sent = bytes_to(&transmits, from);
         assert!(sent <= frame.len(), "{sent} bytes for {}", frame.len());
-        assert!(!opens_to(&transmits, from), "a stream to a stranger");
+        assert!(
+            !opens_to(&transmits, from),
+            "opened a stream to a non-member"
+        );
         answered += usize::from(sent > 0);
     });
     assert!(
@@ -93,8 +96,15 @@ fn non_members_are_answered_only_on_their_own_stream() {
     let mut answered = 0;
     flood(20_000, |machine, from, frame| {
         let transmits = machine.request(from, false, frame);
-        assert_eq!(bytes_to(&transmits, from), 0, "a datagram to a stranger");
-        assert!(!opens_to(&transmits, from), "a stream to a stranger");
+        assert_eq!(
+            bytes_to(&transmits, from),
+            0,
+            "sent a datagram to a non-member"
+        );
+        assert!(
+            !opens_to(&transmits, from),
+            "opened a stream to a non-member"
+        );
         let answers = transmits
             .iter()
             .filter(|transmit| matches!(transmit, Transmit::Answer { .. }));
@@ -123,7 +133,7 @@ fn asked(from: u16, member: NameHash, generation: Generation, gossip: Gossip) ->
 fn indirect_probes_target_only_members() {
     let newcomer = MEMBERS + 1;
     let Message::News(news) = announce_members(newcomer..newcomer + 1) else {
-        panic!("news are news");
+        panic!("expected a news message");
     };
     let (third, stranger_name) = (name(3).hash(), name(newcomer).hash());
     let none = Gossip::default;
@@ -145,7 +155,7 @@ fn indirect_probes_target_only_members() {
             .iter()
             .map(|transmit| match transmit {
                 Transmit::Datagram { to, .. } | Transmit::Open { to, .. } => *to,
-                Transmit::Answer { .. } => panic!("nobody asked on a stream"),
+                Transmit::Answer { .. } => panic!("unexpected stream response"),
             })
             .collect();
         assert_eq!(destinations, pinged, "case {number}");
@@ -163,7 +173,7 @@ fn an_ack_from_another_address_triggers_no_traffic_to_it() {
         assert_eq!(bytes_to(&transmits, stranger(number)), 0);
         told += transmits.len();
     }
-    assert!(told > 0, "nobody was told what the tables differ in");
+    assert!(told > 0, "no follow-up was sent");
 }
 
 /// A late ack after a nack is forwarded to the requester's recorded address only.
@@ -180,7 +190,7 @@ fn two_answers_to_one_ping_req_are_not_longer_than_it() {
         assert_eq!(bytes_to(&transmits, stranger(1)), 0);
         late += transmits.iter().filter(|it| is_relayed_ack(it)).count();
     }
-    assert_eq!(late, 1, "the late answer was not passed on");
+    assert_eq!(late, 1, "the late ack was not forwarded");
 }
 
 fn is_relayed_ack(transmit: &Transmit) -> bool {

@@ -93,7 +93,7 @@ fn an_implausible_incarnation_is_rejected_and_counted() {
     assert_eq!(node.status_of(&name("n2")), Some(Status::Alive));
     assert_eq!(node.stats().refutations, 0);
     hand(&mut node, &news(vec![about("n1", 1, 65_536)]));
-    let own = node.record_of(&name("n1")).expect("listed").standing;
+    let own = node.record_of(&name("n1")).unwrap().standing;
     assert_eq!(
         (own.incarnation, own.status),
         (Incarnation(65_537), Status::Alive)
@@ -107,7 +107,7 @@ fn a_new_generation_replaces_all_old_state() {
     let mut node = node();
     let told = |generation: u64, version: u32, tags: &[(&str, &str)]| {
         let mut told = record("n3", Generation(GENERATION.0 + generation), 3);
-        let mut metadata = told.metadata.as_deref().cloned().expect("it has some");
+        let mut metadata = told.metadata.as_deref().cloned().unwrap();
         metadata.version = version;
         let pair = |(key, value): &(&str, &str)| (key.to_string(), value.to_string());
         metadata.tags = tags.iter().map(pair).collect();
@@ -134,8 +134,8 @@ fn a_new_generation_replaces_all_old_state() {
     let shown = node
         .members(NOW)
         .find(|member| member.name == name("n3"))
-        .expect("listed");
-    let tags = &shown.metadata.expect("told").tags;
+        .unwrap();
+    let tags = &shown.metadata.unwrap().tags;
     assert_eq!(*tags, Tags::from([("a".into(), "2".into())]));
     assert_eq!(shown.heartbeat.version, Version(3));
     assert_eq!(shown.generation, Generation(GENERATION.0 + 2));
@@ -176,14 +176,18 @@ fn a_late_death_date_is_corrected() {
         let sender = sender("n2", 1);
         hand_at(&mut node, later, &Message::News(News { sender, gossip }))
     };
-    assert!(tell(30).is_empty(), "the first to tell is right");
-    assert!(tell(27).is_empty(), "a little is the way it took");
+    assert!(tell(30).is_empty(), "the earliest date wins");
+    assert!(tell(27).is_empty(), "a small difference is transit delay");
     let answers = tell(0);
     let [(to, answer)] = &answers[..] else {
         panic!("{answers:?}")
     };
-    assert_eq!(*to, super::address(2), "where the teller is listed");
-    let answer = wire::decode(cluster(), answer, Carrier::Datagram).expect("well formed");
+    assert_eq!(
+        *to,
+        super::address(2),
+        "the correction goes to the sender's recorded address"
+    );
+    let answer = wire::decode(cluster(), answer, Carrier::Datagram).unwrap();
     let Message::News(News { gossip, .. }) = answer else {
         panic!("{answer:?}")
     };

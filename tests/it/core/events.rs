@@ -20,7 +20,7 @@ fn event(origin: &str, generation: Generation, sequence: u64) -> Arc<UserEvent> 
         sequence,
         key: None,
         unix_ms: 0,
-        name: EventName::new("e").expect("valid"),
+        name: EventName::new("e").unwrap(),
         payload: vec![7; 50],
     }
     .into()
@@ -82,7 +82,7 @@ fn events_need_a_member_as_origin_and_sender() {
         (tell(sender("n9", 1), good(1), vec![]), "an unknown sender"),
         (
             tell(other_life, good(1), vec![]),
-            "another life of a sender",
+            "another generation of the sender",
         ),
         (
             tell(sender("n2", 1), vec![event("n9", GENERATION, 1)], vec![]),
@@ -90,7 +90,7 @@ fn events_need_a_member_as_origin_and_sender() {
         ),
         (
             tell(sender("n2", 1), vec![event("n3", later, 1)], vec![]),
-            "a life that has not begun",
+            "a future generation",
         ),
         (
             tell(sender("n2", 1), vec![event("n3", GENERATION, 0)], vec![]),
@@ -143,7 +143,7 @@ fn absurd_numbers_take_no_memory_and_silence_nobody() {
     assert_eq!(
         rejected(&node, Rejection::Unsolicited),
         1,
-        "nobody was asked"
+        "the events were not requested"
     );
 }
 
@@ -155,7 +155,7 @@ fn impossible_acks_are_rejected() {
     let events = [own.clone()];
     node.handle(NOW, Input::Publish { events: &events }, &mut Outbox::new());
     let reference = own.event_ref();
-    let owed = |node: &Node| node.delivery(&reference).expect("kept").owed;
+    let owed = |node: &Node| node.delivery(&reference).unwrap().owed;
     let ack = |from: Sender, own: Vec<EventHead>, sets: Vec<AckSet>| {
         Message::EventAcks(EventAcks {
             sender: from,
@@ -207,7 +207,11 @@ fn impossible_acks_are_rejected() {
         &mut node,
         &ack(sender("n2", 1), vec![], vec![set(places(table + 1, 4))]),
     );
-    assert_eq!(owed(&node).len(), 3, "places in another table are nobody");
+    assert_eq!(
+        owed(&node).len(),
+        3,
+        "a bitmap for another table must be ignored"
+    );
     hand(
         &mut node,
         &ack(sender("n2", 1), vec![head("n1", 1)], vec![]),
@@ -232,7 +236,7 @@ fn ack_requests_cannot_amplify_traffic() {
     let [Transmit::Datagram { to, payload }] = &sent[..] else {
         panic!("one answer: {sent:?}");
     };
-    assert_eq!(*to, address(2), "not to who claims to be n2");
+    assert_eq!(*to, address(2), "the reply must go to the recorded address");
     assert!(payload.len() <= asked, "{} for {asked}", payload.len());
     let before = rejected(&node, Rejection::Event);
     let of_another = tell(sender("n2", 1), vec![], vec![head("n3", 3)]);
@@ -242,7 +246,7 @@ fn ack_requests_cannot_amplify_traffic() {
 
 /// Replies to an unverified address are no larger than the request.
 #[test]
-fn heads_are_answered_in_no_more_bytes_than_they_took() {
+fn replies_to_heads_are_no_larger_than_the_request() {
     let mut node = member();
     for sequence in 1..=2 {
         for origin in ["n2", "n3", "n4"] {

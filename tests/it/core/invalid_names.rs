@@ -63,7 +63,7 @@ fn in_a_configuration_file() {
     for (name, good) in agent_names() {
         let Some(text) = text(name) else { continue };
         // What JSON escapes, TOML escapes in the same way.
-        let quoted = serde_json::to_string(text).expect("text is JSON");
+        let quoted = serde_json::to_string(text).unwrap();
         let checked = check_text(&format!("name = {quoted}\n"));
         assert_eq!(checked.is_ok(), good, "{name:?}: {checked:?}");
         if let Err(error) = checked {
@@ -80,9 +80,9 @@ fn on_the_command_line() {
             continue;
         }
         if good {
-            let name = text(name).expect("good names are ASCII");
+            let name = text(name).unwrap();
             let agent = Agent::start(name, &[]);
-            let own = agent.get("/v1/self").expect("it serves").body;
+            let own = agent.get("/v1/self").unwrap().body;
             assert!(own.contains(&format!("\"{name}\"")), "{own}");
             continue;
         }
@@ -91,7 +91,7 @@ fn on_the_command_line() {
             .arg(OsStr::from_bytes(name))
             .stdin(Stdio::null())
             .output()
-            .expect("the program runs");
+            .unwrap();
         assert_eq!(output.status.code(), Some(2), "{name:?}: {output:?}");
         is_plain(&String::from_utf8_lossy(&output.stderr));
     }
@@ -104,7 +104,7 @@ fn over_http() {
     for (name, good) in NAMES {
         let encoded: String = name.iter().map(|byte| format!("%{byte:02X}")).collect();
         let path = format!("/v1/self/services/{encoded}");
-        let answer = agent.put(&path, "{\"port\":80}").expect("it serves");
+        let answer = agent.put(&path, "{\"port\":80}").unwrap();
         // An empty last segment matches another route.
         let refused = if name.is_empty() { 404 } else { 400 };
         let expected: &[u16] = if good { &[200, 201] } else { &[refused] };
@@ -115,7 +115,7 @@ fn over_http() {
         );
         is_plain(&answer.body);
     }
-    let own = agent.get("/v1/self").expect("it serves").body;
+    let own = agent.get("/v1/self").unwrap().body;
     is_plain(&own);
 }
 
@@ -125,9 +125,9 @@ fn on_the_wire() {
     let place = template
         .windows(7)
         .position(|window| window == b"\x06marked")
-        .expect("a name stands as its length and its bytes");
+        .unwrap();
     for (name, good) in NAMES {
-        let length = u8::try_from(name.len()).expect("one byte says it");
+        let length = u8::try_from(name.len()).unwrap();
         let mut frame = template[..place].to_vec();
         frame.push(length);
         frame.extend(name);

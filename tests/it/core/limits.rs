@@ -82,14 +82,14 @@ fn indirect_probes_require_members_at_both_ends() {
     let known = record("n3", GENERATION, 3);
     hand(&mut other, &news(vec![known]));
     let sent = hand(&mut other, &ask("n3", GENERATION, Gossip::default()));
-    assert!(sent.is_empty(), "a stranger asked: {sent:?}");
+    assert!(sent.is_empty(), "a non-member was served: {sent:?}");
 }
 
-/// A member that was removed for good is no target any more.
+/// A forgotten member is no longer a valid target.
 #[test]
 fn forgotten_members_are_not_probed_indirectly() {
     let mut node = relay();
-    let held = node.record_of(&name("n3")).expect("listed").standing;
+    let held = node.record_of(&name("n3")).unwrap().standing;
     let gone = held.with_status(Status::Dead).forgotten();
     let told = wire::Update::Status(StatusUpdate::of(name("n3").hash(), &gone, wire::Age(0)));
     let gossip = Gossip {
@@ -137,7 +137,7 @@ fn indirect_probes_have_concurrency_and_rate_limits() {
     assert_eq!(rejected(&node, Rejection::Limit), dropped);
     let mut node = relay();
     let sent: usize = (0..5_000).map(|_| hand(&mut node, &request).len()).sum();
-    assert_eq!(sent, 128, "so many wait for an answer");
+    assert_eq!(sent, 128, "pending indirect probes");
     assert_eq!(node.state().relaying, 128);
 }
 

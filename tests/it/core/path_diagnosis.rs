@@ -44,13 +44,13 @@ fn report(outbox: &Outbox) -> Option<PathsReport> {
 }
 
 fn decoded(frame: &[u8], carrier: Carrier) -> Message {
-    wire::decode(cluster(), frame, carrier).expect("an honest message")
+    wire::decode(cluster(), frame, carrier).unwrap()
 }
 
 type Datagrams = Vec<(Message, usize)>;
 type Streams = Vec<(ExchangeId, Message)>;
 
-/// What went to `to`: datagrams, with their lengths, and streams.
+/// The datagrams, with their lengths, and the streams sent to `to`.
 fn sent(outbox: &Outbox, to: SocketAddr) -> (Datagrams, Streams) {
     let (mut datagrams, mut streams) = (Vec::new(), Vec::new());
     for transmit in &outbox.transmits {
@@ -99,7 +99,11 @@ fn answer_all(
         let answer = match message {
             Message::Ping(ping) => ack(member, ping.seq),
             Message::PingReq(request) => {
-                assert_eq!(request.target.member, name("n1").hash(), "the asker itself");
+                assert_eq!(
+                    request.target.member,
+                    name("n1").hash(),
+                    "the requester itself"
+                );
                 let extensions: List<Extension, 16> = match has_mark(&request.gossip.extensions) {
                     true => vec![Extension::mark(Extension::BY_STREAM)].into(),
                     false => List::default(),
@@ -158,7 +162,7 @@ fn every_transport_is_probed_and_success_is_reported_immediately() {
     let first = answer_all(&mut node, soon, "n2", &asked, address(2));
     assert_eq!(report(&first), None, "n3 has not answered");
     let second = answer_all(&mut node, soon, "n3", &asked, address(3));
-    let report = report(&second).expect("all have answered");
+    let report = report(&second).unwrap();
     assert_eq!((report.others, report.paths.len()), (2, 2));
     for (path, n) in report.paths.iter().zip(2..) {
         assert_eq!(path.member, name(&format!("n{n}")));
@@ -175,7 +179,7 @@ fn a_silent_member_is_reported_after_bounded_retries() {
     let mut node = knowing();
     node.handle(NOW, Input::Examine, &mut Outbox::new());
     let outbox = run(&mut node, NOW + LONG);
-    let report = report(&outbox).expect("it ends");
+    let report = report(&outbox).unwrap();
     for path in &report.paths {
         assert_eq!(
             (path.datagram, path.stream, path.largest_bytes),
@@ -203,11 +207,11 @@ fn a_lone_node_sends_no_probes() {
     let mut node = node();
     node.handle(NOW, Input::Examine, &mut Outbox::new());
     let outbox = run(&mut node, NOW + Duration::from_millis(1));
-    let report = report(&outbox).expect("at once");
+    let report = report(&outbox).unwrap();
     assert_eq!((report.paths.len(), report.others), (0, 0));
 }
 
-/// A request of n2 to ping `target`, by stream.
+/// A request from n2 to ping `target` over TCP.
 fn by_stream(target: &str, seq: u32) -> Message {
     let gossip = Gossip {
         extensions: vec![Extension::mark(Extension::BY_STREAM)].into(),
@@ -246,7 +250,7 @@ fn reverse_tcp_probes_go_only_to_the_requester() {
         panic!("{streams:?}");
     };
     let clock = ping.gossip.extensions.iter().find_map(Extension::as_clock);
-    assert!(clock.is_some(), "it says what its clock shows");
+    assert!(clock.is_some(), "the reply must carry the clock");
     let mut confirmed = Outbox::new();
     let frame = wire::encode(cluster(), &ack("n2", ping.seq));
     let input = Input::Reply {
@@ -263,7 +267,11 @@ fn reverse_tcp_probes_go_only_to_the_requester() {
 
     let outbox = hand_all(&mut node, &by_stream("n3", 8));
     let (datagrams, streams) = sent(&outbox, address(3));
-    assert_eq!((datagrams.len(), streams.len()), (1, 0), "as for others");
+    assert_eq!(
+        (datagrams.len(), streams.len()),
+        (1, 0),
+        "another target is probed over UDP"
+    );
 }
 
 #[test]
@@ -277,7 +285,7 @@ fn reverse_tcp_probes_are_limited() {
     }
     assert_eq!(opened, 16);
     assert_eq!(node.stats().dropped.get(Queue::Relays), 24);
-    // Once they are over there is room again.
+    // Finished probes free their slots.
     run(&mut node, NOW + LONG);
     let payload = wire::encode(cluster(), &by_stream("n2", 99));
     let input = Input::Datagram {

@@ -15,7 +15,7 @@ use crate::core::{GENERATION, NOW, address, cluster, hand, name, news, node, rec
 /// Maximum concurrent table transfers.
 const SERVED_MAX: u64 = 8;
 
-/// A node that knows so many others, `n2` on port 2 and so on.
+/// A node with the given number of peers: `n2` on port 2 and so on.
 fn acquainted(others: u16) -> Node {
     let mut node = node();
     for n in 2..2 + others {
@@ -46,7 +46,7 @@ fn request(node: &mut Node, stream: u64, message: &Message) -> Vec<Message> {
         });
     let decode = |frame: Vec<u8>| wire::decode(cluster(), &frame, Carrier::Stream);
     let decoded = answers.flatten().map(decode);
-    decoded.map(|answer| answer.expect("well formed")).collect()
+    decoded.map(|answer| answer.unwrap()).collect()
 }
 
 fn close(node: &mut Node, stream: u64) {
@@ -124,7 +124,7 @@ fn nothing() -> Summary {
     Summary::Records(vec![ShortId(1); 2].into())
 }
 
-/// Hands a digest over as a datagram from `from`; the answers, and their bytes.
+/// Delivers a digest as a datagram from `from`. Returns the responses and their size.
 fn ask(node: &mut Node, from: SocketAddr, message: &Message) -> (Vec<Difference>, usize) {
     let mut outbox = Outbox::new();
     let payload = &wire::encode(cluster(), message);
@@ -183,7 +183,7 @@ fn large_responses_use_tcp() {
     let [Message::Difference(told)] = &answer[..] else {
         panic!("{} messages", answer.len())
     };
-    assert_eq!(told.records.len(), 301, "nothing is left out");
+    assert_eq!(told.records.len(), 301, "the response must be complete");
 }
 
 /// A flood of digests costs a bounded amount of hashing; the rest is dropped and counted.
@@ -207,10 +207,10 @@ fn a_flood_of_digests_is_cut_off() {
         .transmits
         .iter()
         .any(|it| matches!(it, Transmit::Datagram { .. }));
-    assert!(answered, "it serves again");
+    assert!(answered, "the limit must recover");
 }
 
-/// Answers that nobody asked for change nothing.
+/// Unsolicited responses change nothing.
 #[test]
 fn an_unsolicited_difference_is_dropped() {
     let mut node = acquainted(3);

@@ -36,7 +36,7 @@ impl Walk {
         let settings = dir.path("rumord.toml");
         let handler = "[[handler]]\nname = \"bad\"\ncommand = [\"false\"]\nattempts = 1\n\
                        kinds = [\"user\"]\n";
-        fs::write(&settings, handler).expect("a fresh directory");
+        fs::write(&settings, handler).unwrap();
         let own = [
             "--key-file",
             &keys,
@@ -48,7 +48,7 @@ impl Walk {
             "api=9000",
         ];
         let agent = Agent::start("n1", &own);
-        let text = agent.get("/openapi.json").expect("it serves").body;
+        let text = agent.get("/openapi.json").unwrap().body;
         Walk {
             document: Document::parse(&text),
             agent,
@@ -219,7 +219,7 @@ impl Walk {
         self.expect(202, route, &forget("n3"));
         self.expect(202, route, &forget("n2"));
         let address = self.agent.http.clone();
-        poll("the refusal of one that runs", || {
+        poll("the refusal to forget a running member", || {
             (self.send(&address, route, &forget("n2")).status == 409).then_some(())
         });
         let leave = Request::new("POST", "/v1/leave").json("{}");
@@ -269,7 +269,7 @@ impl Walk {
                     "415" => Request::new(&method, &path).text("{}"),
                     _ => continue,
                 };
-                let number = status.parse().expect("a number");
+                let number = status.parse().unwrap();
                 self.expect(number, &route, &wrong);
             }
         }
@@ -383,14 +383,14 @@ fn every_response_matches_the_openapi_document() {
 #[test]
 fn examples_are_as_described() {
     let agent = Agent::start("n1", &[]);
-    let text = agent.get("/openapi.json").expect("it serves").body;
+    let text = agent.get("/openapi.json").unwrap().body;
     Document::parse(&text).check_examples();
 }
 
 #[test]
 fn readiness_errors_match_the_openapi_document() {
     let agent = Agent::start("n1", &["--join", "127.0.0.1:1"]);
-    let text = agent.get("/openapi.json").expect("it serves").body;
+    let text = agent.get("/openapi.json").unwrap().body;
     let document = Document::parse(&text);
     for path in ["/readyz", "/readyz?verbose"] {
         let answer = Request::new("GET", path).send(&agent.http);

@@ -36,10 +36,10 @@ fn offer(name: &str, join: Option<&str>, arguments: &[&str]) -> Agent {
     given.extend(join.iter().flat_map(|address| ["--join", *address]));
     given.extend(arguments);
     let agent = Agent::start(name, &given);
-    let port = agent.http.rsplit(':').next().expect("a port");
+    let port = agent.http.rsplit(':').next().unwrap();
     let service = format!("{{\"port\":{port},\"tags\":{{\"v\":\"2\",\"green\":\"\"}}}}");
     let added = agent.put("/v1/self/services/web", &service);
-    assert_eq!(added.expect("it serves").status, 201);
+    assert_eq!(added.unwrap().status, 201);
     agent
 }
 

@@ -19,7 +19,7 @@ fn body(payload: &str) -> String {
 fn uids(agent: &Agent) -> BTreeMap<String, usize> {
     let mut uids = BTreeMap::new();
     for event in user_events(agent) {
-        let uid = event["uid"].as_str().expect("a uid").to_owned();
+        let uid = event["uid"].as_str().unwrap().to_owned();
         *uids.entry(uid).or_default() += 1;
     }
     uids
@@ -38,11 +38,11 @@ fn the_same_key_at_three_nodes_at_once_is_one_event_everywhere() {
             };
             let senders: Vec<_> = agents.iter().map(send).collect();
             let answers = senders.into_iter().map(|sender| sender.join());
-            answers.map(|answer| answer.expect("no panic")).collect()
+            answers.map(|answer| answer.unwrap()).collect()
         });
         let uid = |answer: &Answer| {
             let json: Value = answer.json();
-            json["uid"].as_str().expect("a uid").to_owned()
+            json["uid"].as_str().unwrap().to_owned()
         };
         let first = uid(&sent[0]);
         for answer in &sent {
@@ -63,7 +63,7 @@ fn the_same_key_at_three_nodes_at_once_is_one_event_everywhere() {
 }
 
 fn agent_post(agent: &Agent, body: &str, key: &str) -> Answer {
-    agent.post_once("/v1/events", body, key).expect("it serves")
+    agent.post_once("/v1/events", body, key).unwrap()
 }
 
 /// The key also covers an event received from another node.
@@ -111,10 +111,7 @@ fn conflicting_events_with_one_key_resolve_to_one_winner() {
     let before = support::event_log::head(&second);
     publish_other(&first);
     let join = json!({ "addresses": [first.gossip] }).to_string();
-    assert_eq!(
-        second.post("/v1/join", &join).expect("it serves").status,
-        200
-    );
+    assert_eq!(second.post("/v1/join", &join).unwrap().status, 200);
     let conflict = poll("the conflict", || {
         let events = support::event_log::events(&second, before);
         events.into_iter().find(|event| event["kind"] == "conflict")
@@ -143,7 +140,7 @@ fn conflicting_events_with_one_key_resolve_to_one_winner() {
 
 /// Events from before the merge are not retried; the keyed ones arrive with later events.
 fn publish_other(agent: &Agent) {
-    let answer = agent.post("/v1/events", &body("other")).expect("it serves");
+    let answer = agent.post("/v1/events", &body("other")).unwrap();
     assert_eq!(answer.status, 201);
 }
 
@@ -154,21 +151,15 @@ fn a_repeated_change_of_tags_is_one_change() {
     let data = dir.path("n1");
     let agent = Agent::start("n1", &["--data-dir", &data]);
     let join = json!({ "addresses": [agent.gossip] }).to_string();
-    let first = agent.post_once("/v1/join", &join, "j").expect("it serves");
-    let again = agent.post_once("/v1/join", &join, "j").expect("it serves");
+    let first = agent.post_once("/v1/join", &join, "j").unwrap();
+    let again = agent.post_once("/v1/join", &join, "j").unwrap();
     assert_eq!((first.status, again.status), (200, 200));
     assert_eq!(first.body, again.body);
     let lease = json!({ "for": "60s" }).to_string();
-    let first = agent
-        .post_once("/v1/maintenance", &lease, "m")
-        .expect("it serves");
-    let again = agent
-        .post_once("/v1/maintenance", &lease, "m")
-        .expect("it serves");
+    let first = agent.post_once("/v1/maintenance", &lease, "m").unwrap();
+    let again = agent.post_once("/v1/maintenance", &lease, "m").unwrap();
     assert_eq!(first.body, again.body, "not a new lease");
-    let other = agent
-        .post_once("/v1/maintenance", &lease, "j")
-        .expect("it serves");
+    let other = agent.post_once("/v1/maintenance", &lease, "j").unwrap();
     assert_eq!(other.status, 422);
     assert_eq!(agent.metric("rumord_idempotency_keys", &[]), 2.0);
 }
@@ -203,12 +194,12 @@ fn a_leave_whose_client_hung_up_is_done_once() {
     for round in 0..10 {
         let key = format!("leave-{round}");
         let mut agent = Agent::start("n1", &arguments);
-        let mut stream = std::net::TcpStream::connect(&agent.http).expect("it serves");
+        let mut stream = std::net::TcpStream::connect(&agent.http).unwrap();
         let request = format!(
             "POST /v1/leave HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: {key}\r\n\
              Content-Length: 0\r\n\r\n"
         );
-        stream.write_all(request.as_bytes()).expect("it is read");
+        stream.write_all(request.as_bytes()).unwrap();
         thread::sleep(std::time::Duration::from_micros(200 * round));
         drop(stream);
         // Retry if the agent never read the request.
@@ -216,9 +207,9 @@ fn a_leave_whose_client_hung_up_is_done_once() {
         assert!(asked.is_none_or(|answer| [202, 409].contains(&answer.status)));
         agent.wait_for_end();
         let again = Agent::start("n1", &arguments);
-        let repeat = again.post_once("/v1/leave", "", &key).expect("it serves");
+        let repeat = again.post_once("/v1/leave", "", &key).unwrap();
         assert_eq!(repeat.status, 202);
-        let own = again.get("/readyz").expect("it serves");
-        assert_eq!(own.status, 200, "it has not left again: {}", own.body);
+        let own = again.get("/readyz").unwrap();
+        assert_eq!(own.status, 200, "the agent left again: {}", own.body);
     }
 }

@@ -11,7 +11,7 @@ fn the_curl_examples_print_what_the_manual_shows() {
     let n1 = Agent::start("n1", &["--tag", "zone=a"]);
     let n2 = Agent::start("n2", &["--tag", "zone=b"]);
     let manual = std::fs::read_to_string(repository("docs/http-api.md"))
-        .expect("the manual exists")
+        .unwrap()
         .replace("127.0.0.1:7480", &n1.gossip)
         .replace("127.0.0.1:7481", &n1.http)
         .replace("127.0.0.1:7490", &n2.gossip)

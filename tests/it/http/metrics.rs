@@ -61,7 +61,7 @@ const PROCESS: [&str; 7] = [
 ];
 
 fn metrics(agent: &Agent) -> String {
-    agent.get("/metrics").expect("it serves").body
+    agent.get("/metrics").unwrap().body
 }
 
 /// The names of series with their labels, without values.
@@ -69,7 +69,7 @@ fn series(text: &str) -> BTreeSet<String> {
     let samples = text
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let series = samples.map(|line| line.rsplit_once(' ').expect("a value").0.to_owned());
+    let series = samples.map(|line| line.rsplit_once(' ').unwrap().0.to_owned());
     series.collect()
 }
 
@@ -152,15 +152,15 @@ impl Random {
 
 /// Sends random requests on one connection, and reads what comes back.
 fn send(address: &str, random: &mut Random) {
-    let mut stream = TcpStream::connect(address).expect("it serves");
-    stream.set_read_timeout(Some(BOUND)).expect("a length");
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(BOUND)).unwrap();
     stream
         .set_write_timeout(Some(Duration::from_secs(5)))
-        .expect("a length");
+        .unwrap();
     let requests: String = (1..=PIPELINED)
         .map(|number| request(random, address, number == PIPELINED))
         .collect();
-    let mut reader = BufReader::new(stream.try_clone().expect("a second handle"));
+    let mut reader = BufReader::new(stream.try_clone().unwrap());
     let reading = std::thread::spawn(move || {
         let mut answers = 0;
         let mut line = Vec::new();
@@ -176,10 +176,7 @@ fn send(address: &str, random: &mut Random) {
     });
     // The server may close the connection before reading everything.
     let _ = stream.write_all(requests.as_bytes());
-    assert!(
-        reading.join().expect("no panic") > 0,
-        "nothing was answered"
-    );
+    assert!(reading.join().unwrap() > 0, "nothing was answered");
 }
 
 /// Generates a plausible request.

@@ -1,4 +1,4 @@
-//! The example of a consumer, killed at any point.
+//! The example consumer survives being killed at any point.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -12,23 +12,23 @@ use crate::examples::debit::{Account, follow};
 const AGENT: &str = "DEBIT_TEST_AGENT";
 const DATABASE: &str = "DEBIT_TEST_DATABASE";
 
-/// Charges that are sent, each of another amount.
+/// Number of charges, each with a different amount.
 const CHARGES: i64 = 40;
 /// How often the consumer is killed.
 const KILLS: u64 = 25;
 
-/// The consumer as a process of its own: the other test runs it.
+/// The consumer process, which the test below runs.
 #[test]
 #[ignore = "is the process that another test kills"]
 fn the_consumer_itself() {
     let (Ok(agent), Ok(database)) = (std::env::var(AGENT), std::env::var(DATABASE)) else {
         return;
     };
-    follow(&agent, Path::new(&database)).expect("it never ends by itself");
+    follow(&agent, Path::new(&database)).expect("the consumer must run until it is killed");
 }
 
 fn consumer(agent: &Agent, database: &str) -> Child {
-    let program = std::env::current_exe().expect("it runs");
+    let program = std::env::current_exe().unwrap();
     Command::new(program)
         .args([
             "--exact",
@@ -40,7 +40,7 @@ fn consumer(agent: &Agent, database: &str) -> Child {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .expect("it starts")
+        .unwrap()
 }
 
 fn charge(agent: &Agent, amount: i64) {
@@ -61,20 +61,20 @@ fn a_consumer_that_is_killed_at_any_point_debits_each_charge_once() {
     let dir = Dir::new();
     let database = dir.path("account.db");
     let agent = Agent::start("n1", &["--data-dir", &dir.path("n1")]);
-    drop(Account::open(Path::new(&database)).expect("a fresh file"));
+    drop(Account::open(Path::new(&database)).unwrap());
     thread::scope(|scope| {
         scope.spawn(|| (1..=CHARGES).for_each(|amount| charge(&agent, amount)));
         for kill in 0..KILLS {
             let mut child = consumer(&agent, &database);
-            // Moments that fall before, within and after its work, the same in every run.
+            // Deterministic delays that end before, during and after its work.
             thread::sleep(Duration::from_millis(5 + kill * 37 % 101));
-            child.kill().expect("ours");
-            child.wait().expect("it was killed");
+            child.kill().unwrap();
+            child.wait().unwrap();
         }
     });
     let mut child = consumer(&agent, &database);
     let owed = -CHARGES * (CHARGES + 1) / 2;
-    let account = Account::open(Path::new(&database)).expect("it is there");
+    let account = Account::open(Path::new(&database)).unwrap();
     poll("every charge is debited", || {
         let balance = account.balance().ok()?;
         assert!(
@@ -83,9 +83,9 @@ fn a_consumer_that_is_killed_at_any_point_debits_each_charge_once() {
         );
         (balance == owed).then_some(())
     });
-    child.kill().expect("ours");
-    child.wait().expect("it was killed");
-    let cursor = account.cursor().expect("readable");
+    child.kill().unwrap();
+    child.wait().unwrap();
+    let cursor = account.cursor().unwrap();
     let last = format!("/v1/events/{cursor}");
     assert_eq!(agent.get(&last).map(|answer| answer.status), Some(200));
 }

@@ -19,11 +19,7 @@ fn get(service: &Service, path: &str) -> String {
     let response = client()
         .get(format!("http://{}{path}", service.http))
         .call();
-    response
-        .expect(path)
-        .body_mut()
-        .read_to_string()
-        .expect("text")
+    response.expect(path).body_mut().read_to_string().unwrap()
 }
 
 /// Starts the example. Tasks of a previous run may hold the directory's lock for a moment.
@@ -37,7 +33,7 @@ fn start(
     let (data, gossip) = (dir.path(name), own_address());
     poll("the directory to be unlocked", || {
         let started = runtime.block_on(Service::start(name, &data, gossip, key, join));
-        match started.map_err(|error| *error.downcast::<OpenError>().expect("an OpenError")) {
+        match started.map_err(|error| *error.downcast::<OpenError>().unwrap()) {
             Err(OpenError::Store(StoreError::InUse { .. })) => None,
             result => Some(result),
         }
@@ -52,12 +48,12 @@ fn wait_for_alive(service: &Service, alive: usize) {
 
 #[test]
 fn the_example_service_answers_queries_and_survives_a_restart() {
-    let (runtime, dir) = (Runtime::new().expect("threads"), Dir::new());
+    let (runtime, dir) = (Runtime::new().unwrap(), Dir::new());
     let (key, new_key) = (keygen(), keygen());
     let agent = Agent::start("agent", &["--key-file", &key_file(&dir, "key", &[&key])]);
     let [first, second] = ["w1", "w2"].map(|name| {
         let join = [agent.gossip.clone()];
-        start(&runtime, &dir, name, &format!("{key}\n"), &join).expect("starts")
+        start(&runtime, &dir, name, &format!("{key}\n"), &join).unwrap()
     });
     agent.wait_for("both instances", |table| count(table, "alive") == 3);
     for service in [&first, &second, &second] {
@@ -68,12 +64,12 @@ fn the_example_service_answers_queries_and_survives_a_restart() {
 
     runtime
         .block_on(second.agent.send_event("deploy", "release-7"))
-        .expect("stored");
+        .unwrap();
     for operation in ["install", "use"] {
         clean(&agent.command(&["keys", operation, &new_key]));
     }
-    let before = second.agent.member("w2").expect("listed");
-    runtime.block_on(second.shut_down()).expect("leaves");
+    let before = second.agent.member("w2").unwrap();
+    runtime.block_on(second.shut_down()).unwrap();
     agent.wait_for("the leave", |table| count(table, "left") == 1);
 
     let outdated = start(&runtime, &dir, "w2", &key, &[]).err();
@@ -81,9 +77,9 @@ fn the_example_service_answers_queries_and_survives_a_restart() {
         matches!(outdated, Some(OpenError::KeyConflict { .. })),
         "{outdated:?}"
     );
-    let second = start(&runtime, &dir, "w2", &new_key, &[]).expect("restarts");
+    let second = start(&runtime, &dir, "w2", &new_key, &[]).unwrap();
     wait_for_alive(&second, 3);
-    let after = second.agent.member("w2").expect("listed");
+    let after = second.agent.member("w2").unwrap();
     assert_eq!(after.node_id, before.node_id);
     assert!(after.generation > before.generation);
     assert!(get(&second, "/cluster/v1/events").contains("release-7"));
@@ -91,8 +87,8 @@ fn the_example_service_answers_queries_and_survives_a_restart() {
 
 #[test]
 fn the_status_router_serves_the_page_below_its_prefix_and_accepts_no_writes() {
-    let (runtime, dir) = (Runtime::new().expect("threads"), Dir::new());
-    let service = start(&runtime, &dir, "w1", &keygen(), &[]).expect("starts");
+    let (runtime, dir) = (Runtime::new().unwrap(), Dir::new());
+    let service = start(&runtime, &dir, "w1", &keygen(), &[]).unwrap();
     let page = get(&service, "/cluster");
     assert!(page.contains("page/app.js"), "{page}");
     let scripts = ["app", "live"].map(|name| get(&service, &format!("/cluster/page/{name}.js")));
@@ -108,7 +104,7 @@ fn the_status_router_serves_the_page_below_its_prefix_and_accepts_no_writes() {
     }
     assert!(get(&service, "/cluster/v1/members/w1/explain").contains("w1"));
     assert!(get(&service, "/cluster/metrics").contains("rumord_members{status=\"alive\"} 1"));
-    let local: Value = serde_json::from_str(&get(&service, "/cluster/v1/self")).expect("JSON");
+    let local: Value = serde_json::from_str(&get(&service, "/cluster/v1/self")).unwrap();
     assert_eq!(local["sealing"]["mode"], "require");
 
     let url = |path| format!("http://{}/cluster/v1/{path}", service.http);
@@ -123,23 +119,23 @@ fn the_status_router_serves_the_page_below_its_prefix_and_accepts_no_writes() {
     let stream = client()
         .get(url("events"))
         .header("Accept", "text/event-stream");
-    let _stream = stream.call().expect("a stream");
+    let _stream = stream.call().unwrap();
     let shutdown =
         runtime.block_on(async { tokio::time::timeout(BOUND, service.shut_down()).await });
-    shutdown.expect("the server stops").expect("leaves");
+    shutdown
+        .expect("an open stream must not block shutdown")
+        .unwrap();
 }
 
 #[test]
 fn metrics_count_events_with_and_without_a_store() {
-    let runtime = Runtime::new().expect("threads");
+    let runtime = Runtime::new().unwrap();
     let builder = |name| Node::builder().name(name).bind(own_address());
     let (node, metrics) = runtime
         .block_on(builder("n1").spawn_with_metrics())
-        .expect("starts");
+        .unwrap();
     let second = builder("n2").join([node.snapshot().node.bound.to_string()]);
-    let agent = runtime
-        .block_on(EmbeddedAgent::in_memory(second))
-        .expect("starts");
+    let agent = runtime.block_on(EmbeddedAgent::in_memory(second)).unwrap();
     poll("both to count the join", || {
         let pages = [metrics.render(&node.snapshot()), agent.metrics()];
         let line = "rumord_events_total{kind=\"member-up\"} 1";

@@ -27,21 +27,21 @@ async fn node(name: &str, join: &[&Node]) -> Node {
         .iter()
         .map(|node| node.snapshot().node.bound.to_string());
     let spawned = builder.join(addresses).spawn().await;
-    spawned.expect("loopback sockets are free")
+    spawned.unwrap()
 }
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     let outcome = timeout(BOUND, future).await;
-    outcome.unwrap_or_else(|_| panic!("never: {what}"))
+    outcome.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
 /// Runs an ignored test in its own process, because it measures process-wide resources.
 fn alone(test: &str) -> String {
-    let program = std::env::current_exe().expect("it runs");
+    let program = std::env::current_exe().unwrap();
     let output = Command::new(program)
         .args(["--exact", test, "--ignored", "--nocapture"])
         .output()
-        .expect("it starts");
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}\n{error}");
@@ -51,7 +51,7 @@ fn alone(test: &str) -> String {
 
 /// Open files, sockets among them.
 fn files() -> usize {
-    let open = std::fs::read_dir("/proc/self/fd").expect("there is /proc");
+    let open = std::fs::read_dir("/proc/self/fd").unwrap();
     open.count()
 }
 
@@ -75,7 +75,7 @@ fn fifty_nodes_converge_in_one_process() {
 #[test]
 #[ignore = "counts its whole process: the other test runs it"]
 fn the_fifty_nodes() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().unwrap();
     runtime.block_on(async {
         let own = sockets();
         let began = Instant::now();
@@ -88,14 +88,10 @@ fn the_fifty_nodes() {
         let mut nodes = starting.join_all().await;
         nodes.push(first);
         for node in &nodes {
-            soon("all are alive", node.wait_for(NODES))
-                .await
-                .expect("it runs");
+            soon("all are alive", node.wait_for(NODES)).await.unwrap();
         }
         let (known, worked) = (began.elapsed(), processor_time());
-        let snapshot = soon("all agree", nodes[0].wait_converged())
-            .await
-            .expect("it runs");
+        let snapshot = soon("all agree", nodes[0].wait_converged()).await.unwrap();
         let agreed = began.elapsed();
         assert_eq!(snapshot.agreement.agree, NODES);
         // A node starved of CPU may have refuted a suspicion in the meantime.
@@ -112,7 +108,7 @@ fn the_fifty_nodes() {
         );
         assert!(worked < CONVERGENCE, "{worked:?}");
         for node in &nodes {
-            soon("it stops", node.stop()).await;
+            soon("the node stops", node.stop()).await;
         }
         all_tasks_end().await;
         assert_eq!(sockets(), own, "a socket is left");
@@ -122,12 +118,12 @@ fn the_fifty_nodes() {
 /// The CPU time used by this process.
 fn processor_time() -> Duration {
     let used = clock_gettime(ClockId::ProcessCPUTime);
-    Duration::try_from(used).expect("it only grows")
+    Duration::try_from(used).unwrap()
 }
 
 /// Open sockets; the runtime has some of its own.
 fn sockets() -> usize {
-    let open = std::fs::read_dir("/proc/self/fd").expect("there is /proc");
+    let open = std::fs::read_dir("/proc/self/fd").unwrap();
     let links = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
     links
         .filter(|link| link.to_string_lossy().starts_with("socket:"))
@@ -142,22 +138,22 @@ fn starting_and_stopping_leaves_nothing_behind() {
 #[test]
 #[ignore = "counts its whole process: the other test runs it"]
 fn the_rounds() {
-    let runtime = Runtime::new().expect("a runtime");
+    let runtime = Runtime::new().unwrap();
     runtime.block_on(async {
         let (own, mut before) = (sockets(), None);
         for round in 0..ROUNDS {
             let first = node("n1", &[]).await;
             let second = node("n2", &[&first]).await;
-            soon("they meet", first.wait_for(2)).await.expect("it runs");
+            soon("both members alive", first.wait_for(2)).await.unwrap();
             let mut subscription = second.subscribe();
             match round % 3 {
                 0 => {
-                    soon("it leaves", second.leave()).await.expect("it runs");
-                    soon("it stops", first.stop()).await;
+                    soon("the node leaves", second.leave()).await.unwrap();
+                    soon("the node stops", first.stop()).await;
                 }
                 1 => {
-                    soon("it stops", second.stop()).await;
-                    soon("it stops", first.stop()).await;
+                    soon("the node stops", second.stop()).await;
+                    soon("the node stops", first.stop()).await;
                 }
                 _ => {
                     let (mut one, mut other) = (first.changes(), second.changes());
@@ -195,44 +191,39 @@ async fn a_program_publishes_metadata_and_finds_peers() {
         .service("web", 8080)
         .spawn()
         .await
-        .expect("free sockets");
+        .unwrap();
     let second = node("n2", &[&first]).await;
-    soon("they meet", second.wait_for(2))
+    soon("both members alive", second.wait_for(2))
         .await
-        .expect("it runs");
+        .unwrap();
     let told = |it: &rumord::node::MemberView| it.metadata.is_some();
     let described = second.wait_until(|snapshot| snapshot.member("n1").is_some_and(told));
-    soon("it is described", described).await.expect("it runs");
+    soon("the peer's metadata", described).await.unwrap();
     let in_a = second.alive_with_tag("zone", "a");
     assert_eq!(in_a.len(), 1);
-    let web = in_a[0].service_address("web").expect("it offers it");
+    let web = in_a[0].service_address("web").unwrap();
     assert_eq!(web.port(), 8080);
     assert_eq!(second.member("N1").map(|it| it.status), Some(Status::Alive));
     assert_eq!(second.members().len(), 2);
     let db = Service {
-        name: "db".parse().expect("valid"),
+        name: "db".parse().unwrap(),
         port: 5432,
         tags: Tags::new(),
     };
-    second
-        .register_service(db.clone())
-        .await
-        .expect("it is valid");
+    second.register_service(db.clone()).await.unwrap();
     second
         .set_tags(Tags::from([("zone".into(), "b".into())]))
         .await
-        .expect("valid");
+        .unwrap();
     let offers = Selection::all().with_service("db").with_tag("zone", "b");
     let seen = first.wait_until(|snapshot| snapshot.alive(&offers).count() == 1);
-    soon("n1 sees it", seen).await.expect("it runs");
+    soon("the change on n1", seen).await.unwrap();
     let ring = first.ring(&offers);
     assert_eq!(ring.owner("any").map(|it| it.as_str()), Some("n2"));
-    second.remove_service(db.name).await.expect("it runs");
+    second.remove_service(db.name).await.unwrap();
     let seen = first.wait_until(|snapshot| snapshot.alive(&offers).count() == 0);
-    soon("n1 sees it", seen).await.expect("it runs");
-    let agreed = soon("they agree", first.wait_converged())
-        .await
-        .expect("it runs");
+    soon("the change on n1", seen).await.unwrap();
+    let agreed = soon("they agree", first.wait_converged()).await.unwrap();
     assert_eq!(agreed.agreement.agree, 2);
     assert_eq!(first.agreement().laggards.len(), 0);
 }
@@ -257,12 +248,10 @@ async fn transition(subscription: &mut Subscription, kind: EventKind) -> String 
 #[tokio::test]
 async fn a_node_without_storage_sends_events_after_its_first_second() {
     let node = node("n1", &[]).await;
-    soon("it is ready", node.wait_for(1))
-        .await
-        .expect("it runs");
-    let sent = node.send_event("early", "").await.expect("ready");
+    soon("the node is ready", node.wait_for(1)).await.unwrap();
+    let sent = node.send_event("early", "").await.unwrap();
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.expect("after 1970").as_secs();
+    let now = now.unwrap().as_secs();
     assert!(sent.generation.0 < now, "{sent:?}");
 }
 
@@ -280,10 +269,8 @@ async fn a_subscription_yields_the_table_transitions_and_events() {
         transition(&mut subscription, EventKind::MemberUp).await,
         "n2"
     );
-    soon("it is ready", second.wait_for(2))
-        .await
-        .expect("it runs");
-    second.send_event("deploy", "v1").await.expect("ready");
+    soon("the node is ready", second.wait_for(2)).await.unwrap();
+    second.send_event("deploy", "v1").await.unwrap();
     let told = async {
         loop {
             if let Some(Notice::Event(entry)) = subscription.next().await
@@ -298,7 +285,7 @@ async fn a_subscription_yields_the_table_transitions_and_events() {
         ("deploy".to_owned(), b"v1".to_vec())
     );
     let cursor = subscription.cursor();
-    second.leave().await.expect("it runs");
+    second.leave().await.unwrap();
     assert_eq!(
         transition(&mut subscription, EventKind::MemberLeft).await,
         "n2"
@@ -323,14 +310,14 @@ async fn subscribers_can_call_back_into_the_node() {
             if let Notice::Event(entry) = notice
                 && matches!(&entry.what, Logged::Member(event) if event.kind == EventKind::MemberUp)
             {
-                asking.set_tags(Tags::new()).await.expect("it runs");
+                asking.set_tags(Tags::new()).await.unwrap();
                 return asking.members().len();
             }
         }
         0
     });
     let _second = node("n2", &[&first]).await;
-    assert_eq!(soon("it asked", asked).await.expect("no panic"), 2);
+    assert_eq!(soon("the subscriber's calls", asked).await.unwrap(), 2);
 }
 
 #[tokio::test]
@@ -345,7 +332,7 @@ async fn a_stopped_node_says_so_and_shows_its_last_table() {
     assert!(handle.set_tags(Tags::new()).await.is_err());
     assert_eq!(handle.leave().await, Err(Stopped));
     assert_eq!(handle.members().len(), 1);
-    handle.report_failed(&"n2".parse().expect("valid"));
+    handle.report_failed(&"n2".parse().unwrap());
 }
 
 /// Dropping a pending future loses only its result.
@@ -365,7 +352,7 @@ async fn commands_can_be_cancelled() {
         }
     }
     let tags = Tags::from([("k".into(), "v".into())]);
-    only.set_tags(tags).await.expect("it runs");
+    only.set_tags(tags).await.unwrap();
     assert_eq!(only.alive_with_tag("k", "v").len(), 1);
 }
 
@@ -374,7 +361,7 @@ async fn commands_can_be_cancelled() {
 async fn reports_are_hints() {
     let first = node("n1", &[]).await;
     let second = node("n2", &[&first]).await;
-    soon("they meet", first.wait_for(2)).await.expect("it runs");
+    soon("both members alive", first.wait_for(2)).await.unwrap();
     let peer = second.snapshot().local.clone();
     for _ in 0..1000 {
         first.report_failed(&peer);
@@ -402,8 +389,8 @@ fn the_readme_shows_what_the_documentation_runs() {
         include_str!("../../../README.md"),
         include_str!("../../../src/embedding.md"),
     );
-    let after = readme.split_once("```rust\n").expect("a program").1;
-    let program = after.split_once("```").expect("its end").0;
+    let after = readme.split_once("```rust\n").unwrap().1;
+    let program = after.split_once("```").unwrap().0;
     assert!(program.lines().count() >= 10);
     assert!(chapter.contains(program), "{program}");
 }

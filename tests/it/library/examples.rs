@@ -1,4 +1,4 @@
-//! The examples, run over real sockets, each showing what it claims.
+//! The examples, run over real sockets.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,13 +16,13 @@ use crate::examples::{self, members, shards};
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     let outcome = timeout(BOUND, future).await;
-    outcome.unwrap_or_else(|_| panic!("never: {what}"))
+    outcome.unwrap_or_else(|_| panic!("timed out waiting for: {what}"))
 }
 
 /// Hosts join over channels and detect a crash.
 #[test]
 fn the_core_runs_on_threads_and_channels() {
-    let lines = examples::core::run_demo(BOUND).expect("it ends well");
+    let lines = examples::core::run_demo(BOUND).unwrap();
     for line in [
         "n1: n2 is alive",
         "n2: n3 is alive",
@@ -37,17 +37,11 @@ fn the_core_runs_on_threads_and_channels() {
 }
 
 async fn get(address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("it serves");
+    let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .expect("it reads");
+    stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
-    stream
-        .read_to_string(&mut answer)
-        .await
-        .expect("it answers");
+    stream.read_to_string(&mut answer).await.unwrap();
     answer
 }
 
@@ -55,13 +49,11 @@ async fn get(address: SocketAddr, path: &str) -> String {
 async fn a_web_service_knows_its_peers() {
     let (first, one) = members::serve("w1", own_address(), Vec::new())
         .await
-        .expect("free ports");
+        .unwrap();
     let join = vec![first.snapshot().node.bound.to_string()];
-    let (second, other) = members::serve("w2", own_address(), join)
-        .await
-        .expect("free ports");
+    let (second, other) = members::serve("w2", own_address(), join).await.unwrap();
     for node in [&first, &second] {
-        soon("they meet", node.wait_for(2)).await.expect("it runs");
+        soon("both members alive", node.wait_for(2)).await.unwrap();
     }
     let both = async {
         loop {
@@ -89,7 +81,7 @@ async fn worker(name: &str, join: Option<&Node>) -> Node {
         .service(shards::SERVICE, 1)
         .spawn()
         .await;
-    spawned.expect("free sockets")
+    spawned.unwrap()
 }
 
 /// Waits until every shard has exactly one owner, and returns each worker's shards.
@@ -118,16 +110,16 @@ async fn shards_move_no_more_than_they_must() {
         nodes.push(next);
     }
     for node in &nodes {
-        soon("all meet", node.wait_for(4)).await.expect("it runs");
+        soon("all members alive", node.wait_for(4)).await.unwrap();
     }
     let before = divided(&nodes).await;
     let mut watcher = shards::Worker::new(nodes[0].clone());
-    let begun = soon("it begins", watcher.next()).await.expect("it runs");
+    let begun = soon("the first assignment", watcher.next()).await.unwrap();
     assert_eq!(begun.taken, before[0]);
     let newcomer = worker("n4", nodes.first()).await;
     nodes.push(newcomer);
     for node in &nodes {
-        soon("all meet", node.wait_for(5)).await.expect("it runs");
+        soon("all members alive", node.wait_for(5)).await.unwrap();
     }
     let after = divided(&nodes).await;
     let most = |instances: f64| (f64::from(shards::SHARDS) * (1.0 / instances + 0.1)) as usize;
@@ -140,10 +132,10 @@ async fn shards_move_no_more_than_they_must() {
     for (held, once) in after.iter().zip(&before) {
         assert!(
             held.is_subset(once),
-            "a shard moved between those that stayed"
+            "a shard moved between existing instances"
         );
     }
-    let moves = soon("it gives", watcher.next()).await.expect("it runs");
+    let moves = soon("the released shards", watcher.next()).await.unwrap();
     assert!(
         moves.taken.is_empty() && moves.given.is_subset(&after[4]),
         "{moves:?}"
@@ -152,30 +144,26 @@ async fn shards_move_no_more_than_they_must() {
     gone.stop().await;
     for node in &nodes {
         let dead = node.wait_until(|snapshot| snapshot.count(Status::Dead) == 1);
-        soon("its death", dead).await.expect("it runs");
+        soon("the death", dead).await.unwrap();
     }
     let last = divided(&nodes).await;
     assert!(after[1].len() <= most(5.0));
     let kept: Vec<&BTreeSet<u32>> = [0, 2, 3, 4].map(|place| &after[place]).into();
     for (held, once) in last.iter().zip(kept) {
-        assert!(held.is_superset(once), "who stays keeps what it has");
+        assert!(held.is_superset(once), "a surviving instance lost a shard");
     }
 }
 
-/// A client that retries loses no request when a backend is killed, and does not even try it once
-/// its node has seen that it is gone.
+/// A retrying client loses no request when a backend is killed, and avoids the backend once its
+/// node has detected the failure.
 #[cfg(feature = "tower")]
 #[tokio::test]
 async fn a_balanced_client_survives_a_kill() {
     use crate::examples::balance::{Backend, Client};
 
-    let first = Backend::start("b1", None).await.expect("free ports");
-    let second = Backend::start("b2", Some(&first.node))
-        .await
-        .expect("free ports");
-    let third = Backend::start("b3", Some(&first.node))
-        .await
-        .expect("free ports");
+    let first = Backend::start("b1", None).await.unwrap();
+    let second = Backend::start("b2", Some(&first.node)).await.unwrap();
+    let third = Backend::start("b3", Some(&first.node)).await.unwrap();
     let node = Node::builder()
         .name("client")
         .bind(own_address())
@@ -183,18 +171,18 @@ async fn a_balanced_client_survives_a_kill() {
         .join([first.node.snapshot().node.bound.to_string()])
         .spawn()
         .await
-        .expect("free sockets");
+        .unwrap();
     let offered = |snapshot: &rumord::node::Snapshot| {
         let web = rumord::node::Selection::all().with_service("web");
         snapshot.alive(&web).count() == 3
     };
-    soon("all offer it", node.wait_until(offered))
+    soon("three instances", node.wait_until(offered))
         .await
-        .expect("it runs");
+        .unwrap();
     let mut client = Client::new(&node);
     let mut answered = BTreeSet::new();
     while answered.len() < 3 {
-        answered.insert(soon("an answer", client.get()).await.expect("all are well"));
+        answered.insert(soon("an answer", client.get()).await.unwrap());
     }
     assert_eq!(client.failed_attempts, 0);
     second.kill().await;
@@ -212,10 +200,10 @@ async fn a_balanced_client_survives_a_kill() {
             after += 1;
             assert_eq!(
                 client.failed_attempts, failed,
-                "it asked one that is {status:?}"
+                "a request went to a backend that is {status:?}"
             );
         }
-        assert!(killed.elapsed() < BOUND, "its node never noticed");
+        assert!(killed.elapsed() < BOUND, "the failure was never detected");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     println!(

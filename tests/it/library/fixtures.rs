@@ -12,14 +12,14 @@ pub async fn node(name: &str, id: u64, join: &[&Node]) -> Node {
 }
 
 pub async fn node_on(bind: SocketAddr, name: &str, id: u64, join: &[&Node]) -> Node {
-    let name = name.parse().expect("a valid name");
+    let name = name.parse().unwrap();
     let mut options = Options::new(name, Generation(1_700_000_000), NodeId(id));
     options.bind = bind;
     options.join = join
         .iter()
         .map(|node| node.snapshot().node.bound.to_string())
         .collect();
-    start(options).await.expect("loopback sockets are free")
+    start(options).await.unwrap()
 }
 
 /// Waits until `node` shows `count` members of `status`.
@@ -27,10 +27,10 @@ pub async fn wait_for(node: &Node, status: Status, count: usize) {
     let mut changes = node.changes();
     let reached = async {
         while node.snapshot().count(status) != count {
-            changes.changed().await.expect("the node runs");
+            changes.changed().await.unwrap();
         }
     };
     timeout(BOUND, reached)
         .await
-        .unwrap_or_else(|_| panic!("never {count} {status}"));
+        .unwrap_or_else(|_| panic!("timed out waiting for {count} {status}"));
 }

@@ -14,13 +14,10 @@ async fn a_follower_outlives_its_agent_and_is_no_member() {
     let local = ["--profile", "local", "--service", "web=8080"];
     let mut first = Agent::start("n1", &local);
     let second = Agent::start("n2", &[&local[..], &["--join", &first.gossip]].concat());
-    let follower = Follower::start([&first.http, &second.http]).expect("addresses");
+    let follower = Follower::start([&first.http, &second.http]).unwrap();
     let web = Selection::all().with_service("web");
     let both = follower.wait_until(|view| view.alive(&web).count() == 2);
-    let view = timeout(BOUND, both)
-        .await
-        .expect("in time")
-        .expect("it runs");
+    let view = timeout(BOUND, both).await.unwrap().unwrap();
     assert_eq!(view.source, first.http);
     assert_eq!(view.ring(&web).len(), 2);
     for agent in [&first, &second] {
@@ -32,15 +29,12 @@ async fn a_follower_outlives_its_agent_and_is_no_member() {
         view.member("n1")
             .is_some_and(|member| member.status == Status::Dead)
     });
-    let view = timeout(BOUND, dead)
-        .await
-        .expect("in time")
-        .expect("it runs");
+    let view = timeout(BOUND, dead).await.unwrap().unwrap();
     assert_eq!(view.source, second.http);
     let current = async {
         while !follower.is_current() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(BOUND, current).await.expect("in time");
+    timeout(BOUND, current).await.unwrap();
 }

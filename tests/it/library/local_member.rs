@@ -19,38 +19,36 @@ async fn concurrent_tag_changes_are_all_applied() {
         .tag("old", "")
         .spawn()
         .await
-        .expect("starts");
+        .unwrap();
     let mut tasks = JoinSet::new();
     for number in 0..20 {
         let node = node.clone();
-        tasks.spawn(async move { node.set_tag(format!("k{number}"), "v").await.expect("set") });
+        tasks.spawn(async move { node.set_tag(format!("k{number}"), "v").await.unwrap() });
     }
-    node.remove_tag("old").await.expect("removed");
+    node.remove_tag("old").await.unwrap();
     tasks.join_all().await;
     assert!(node.set_tag("", "v").await.is_err());
-    let member = node.member("n1").expect("listed");
+    let member = node.member("n1").unwrap();
     assert!((0..20).all(|number| member.tag(&format!("k{number}")) == Some("v")));
     assert_eq!((member.tag("zone"), member.tag("old")), (Some("a"), None));
 }
 
 #[tokio::test]
 async fn maintenance_begins_and_ends() {
-    let node = builder("n1").spawn().await.expect("starts");
+    let node = builder("n1").spawn().await.unwrap();
     let hour = Duration::from_secs(3600);
     assert!(node.begin_maintenance(25 * hour, "").await.is_err());
-    node.begin_maintenance(hour, "upgrade")
-        .await
-        .expect("begins");
+    node.begin_maintenance(hour, "upgrade").await.unwrap();
     assert!(node.members()[0].maintenance_until.is_some());
-    node.end_maintenance().await.expect("ends");
+    node.end_maintenance().await.unwrap();
     assert_eq!(node.members()[0].maintenance_until, None);
 }
 
 #[tokio::test]
 async fn names_are_accepted_as_text_or_as_node_names() {
-    let first = builder("n1").spawn().await.expect("starts");
+    let first = builder("n1").spawn().await.unwrap();
     let second = builder("n2").join([first.snapshot().node.bound.to_string()]);
-    let second = second.spawn().await.expect("starts");
+    let second = second.spawn().await.unwrap();
     let name = second.snapshot().local.clone();
     assert!(first.peer("n 2").is_err());
     let forgotten = async {
@@ -60,13 +58,13 @@ async fn names_are_accepted_as_text_or_as_node_names() {
         first
             .wait_until(|snapshot| snapshot.count(Status::Left) == 1)
             .await?;
-        first.peer("N2").expect("a valid name").forget().await?;
+        first.peer("N2").unwrap().forget().await?;
         first
             .wait_until(|snapshot| snapshot.member(&name).is_none())
             .await
     };
     timeout(BOUND, forgotten)
         .await
-        .expect("n2 is forgotten")
-        .expect("n1 runs");
+        .expect("n2 must be forgotten")
+        .unwrap();
 }

@@ -19,11 +19,11 @@ async fn nodes_find_each_other_and_leave() {
     for node in [&first, &second, &third] {
         wait_for(node, Status::Alive, 3).await;
     }
-    let report = third.leave().await.expect("it runs");
+    let report = third.leave().await.unwrap();
     assert_eq!((report.acknowledged, report.expected), (2, 2));
     timeout(BOUND, third.stopped())
         .await
-        .expect("a node that has left stops");
+        .expect("a node must stop after leaving");
     for node in [&first, &second] {
         wait_for(node, Status::Left, 1).await;
     }
@@ -33,18 +33,18 @@ fn draft(key: Option<u8>, payload: &[u8]) -> Draft {
     Draft {
         delivery: Delivery::AtLeastOnce,
         key: key.map(|byte| EventKey([byte; 16])),
-        name: EventName::new("deploy").expect("valid"),
+        name: EventName::new("deploy").unwrap(),
         payload: payload.to_vec(),
     }
 }
 
 #[tokio::test]
-async fn a_program_sends_events_and_learns_who_has_them() {
+async fn a_program_sends_events_and_tracks_their_delivery() {
     let first = node("n1", 1, &[]).await;
     let second = node("n2", 2, &[&first]).await;
     wait_for(&first, Status::Alive, 2).await;
     wait_for(&second, Status::Alive, 2).await;
-    let sent = first.publish(draft(Some(7), b"v1")).await.expect("ready");
+    let sent = first.publish(draft(Some(7), b"v1")).await.unwrap();
     assert_eq!(first.publish(draft(Some(7), b"v1")).await, Ok(sent.clone()));
     let reused = Err(PublishError::Store(AcceptError::KeyReused));
     assert_eq!(first.publish(draft(Some(7), b"v2")).await, reused);
@@ -66,10 +66,10 @@ async fn a_program_sends_events_and_learns_who_has_them() {
             if !users.is_empty() {
                 return users;
             }
-            changes.changed().await.expect("it lives");
+            changes.changed().await.unwrap();
         }
     };
-    let arrived = timeout(BOUND, arrived).await.expect("in time");
+    let arrived = timeout(BOUND, arrived).await.unwrap();
     assert_eq!(arrived, [b"v1"]);
     let event = EventRef {
         origin: sent.origin.hash(),
@@ -81,17 +81,17 @@ async fn a_program_sends_events_and_learns_who_has_them() {
         while first
             .delivery(event)
             .await
-            .expect("it runs")
+            .unwrap()
             .is_none_or(|it| !it.owed.is_empty())
         {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(BOUND, known).await.expect("in time");
-    let has = first.delivery(event).await.expect("it runs").expect("kept");
+    timeout(BOUND, known).await.unwrap();
+    let has = first.delivery(event).await.unwrap().unwrap();
     assert_eq!(has.delivered.len(), 2);
     assert_eq!(first.backlog().now().events, 0);
-    first.leave().await.expect("it runs");
+    first.leave().await.unwrap();
     let left = first.publish(draft(None, b"x")).await;
     let gone = matches!(left, Err(PublishError::Stopped(_) | PublishError::NotReady));
     assert!(gone, "{left:?}");
@@ -115,12 +115,9 @@ async fn all_agree_soon_after_a_change() {
     for node in [&first, &second, &third] {
         wait_for(node, Status::Alive, 3).await;
         let pause = Duration::from_millis(100);
-        let mut converged = node.await_agreement(BOUND, pause).await.expect("it runs");
+        let mut converged = node.await_agreement(BOUND, pause).await.unwrap();
         let agreed = converged.wait_for(|converged| *converged);
-        timeout(BOUND, agreed)
-            .await
-            .expect("in time")
-            .expect("it runs");
+        timeout(BOUND, agreed).await.unwrap().unwrap();
         let agreement = node.snapshot().agreement.clone();
         assert_eq!((agreement.alive, agreement.agree), (3, 3));
     }
@@ -134,7 +131,7 @@ async fn a_node_stops_with_its_last_handle() {
     let mut changes = first.changes();
     drop(first);
     let stopped = async { while changes.changed().await.is_ok() {} };
-    timeout(BOUND, stopped).await.expect("it stops");
+    timeout(BOUND, stopped).await.unwrap();
     node_on(address, "n1", 1, &[]).await;
 }
 
@@ -144,14 +141,14 @@ async fn a_join_says_how_each_address_answered() {
     let second = node("n2", 2, &[]).await;
     let address = |node: &Node| node.snapshot().node.bound.to_string();
     let asked = vec![address(&first), address(&second), NOBODY.to_owned()];
-    let results = second.join(asked).await.expect("it runs");
+    let results = second.join(asked).await.unwrap();
     let outcome = |wanted: &str| {
         let result = results.iter().find(|result| result.address == wanted);
         result
-            .expect("every address is answered")
+            .expect("every address must have a result")
             .outcome
             .clone()
-            .expect("resolved")
+            .unwrap()
     };
     assert!(matches!(
         outcome(&address(&first)),

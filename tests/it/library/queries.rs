@@ -15,10 +15,7 @@ async fn pair() -> (Node, Node) {
 }
 
 async fn outcomes(node: &Node, query: Query) -> Vec<QueryOutcome> {
-    let replies = node
-        .query(query.with_timeout(BOUND))
-        .await
-        .expect("a valid query");
+    let replies = node.query(query.with_timeout(BOUND)).await.unwrap();
     replies
         .all()
         .await

@@ -19,14 +19,14 @@ const SILENT: u64 = 20;
 /// Minimum responses and flood packets for a valid run.
 const ANSWERS: usize = 150;
 const FLOOD: f64 = 10_000.0;
-/// Far above what an answer takes in the mean, also on a busy machine.
+/// Maximum median latency, on a busy machine.
 const ANSWER_BOUND: Duration = Duration::from_secs(1);
 
-/// hashicorp/memberlist#71, grafana/dskit PR#1047: tasks and sockets stayed after a stop. In a
-/// process of its own, where nothing else opens files.
+/// hashicorp/memberlist#71, grafana/dskit PR#1047: tasks and sockets leaked after a stop. The test
+/// runs in its own process, where nothing else opens files.
 #[test]
 fn two_hundred_stops_leave_nothing_behind() {
-    let own = std::env::current_exe().expect("it runs");
+    let own = std::env::current_exe().unwrap();
     let output = Command::new(own)
         .args([
             "--exact",
@@ -35,7 +35,7 @@ fn two_hundred_stops_leave_nothing_behind() {
             "--nocapture",
         ])
         .output()
-        .expect("it starts");
+        .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success() && text.contains("1 passed"),
@@ -46,7 +46,7 @@ fn two_hundred_stops_leave_nothing_behind() {
 #[test]
 #[ignore = "run by the test above in a process of its own"]
 fn starts_and_stops() {
-    let runtime = tokio::runtime::Runtime::new().expect("threads");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let first = node("first", &[]).await;
         let join = [first.snapshot().node.bound.to_string()];
@@ -63,13 +63,13 @@ fn starts_and_stops() {
 }
 
 async fn node(name: &str, join: &[String]) -> Node {
-    let name = name.parse().expect("a valid name");
+    let name = name.parse().unwrap();
     let mut options = Options::new(name, Generation(1_700_000_000), NodeId(1));
     options.bind = own_address();
     options.join = join.to_vec();
     // Crashed nodes will never acknowledge the leave.
     options.leave_timeout = Duration::from_millis(100);
-    start(options).await.expect("loopback sockets are free")
+    start(options).await.unwrap()
 }
 
 /// Stops a node gracefully or by dropping its handle, sometimes during its join.
@@ -78,11 +78,11 @@ async fn stop(node: Node, number: u64) {
     match number % 2 {
         0 => drop(node),
         _ => {
-            let _ = node.leave().await.expect("it runs");
+            let _ = node.leave().await.unwrap();
         }
     }
     let stopped = async { while changes.changed().await.is_ok() {} };
-    timeout(BOUND, stopped).await.expect("it stops");
+    timeout(BOUND, stopped).await.unwrap();
 }
 
 /// Waits until there are no more tasks and files than these.
@@ -104,7 +104,7 @@ fn tasks() -> usize {
 }
 
 fn files() -> usize {
-    std::fs::read_dir("/proc/self/fd").expect("Linux").count()
+    std::fs::read_dir("/proc/self/fd").unwrap().count()
 }
 
 /// hashicorp/consul#4011, #8504, canonical/microcloud#845: status calls hung while gossip was
@@ -112,7 +112,7 @@ fn files() -> usize {
 #[test]
 fn status_is_answered_during_a_flood_and_with_silent_members() {
     let agent = Agent::start("n1", &[]);
-    let runtime = tokio::runtime::Runtime::new().expect("threads");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let join = [agent.gossip.clone()];
     let silent = runtime.block_on(async {
         let mut nodes = Vec::new();
@@ -129,10 +129,10 @@ fn status_is_answered_during_a_flood_and_with_silent_members() {
         scope.spawn(|| flood(&agent, &over));
         let _ending = Ending(&over);
         let mut lengths = Vec::new();
-        poll("it is flooded, and answers", || {
+        poll("enough responses during the flood", || {
             for path in ["/v1/self", "/livez", "/v1/members"] {
                 let asked = Instant::now();
-                let answer = agent.get(path).expect("it serves");
+                let answer = agent.get(path).unwrap();
                 assert_eq!(answer.status, 200, "{path}");
                 lengths.push(asked.elapsed());
             }
@@ -147,7 +147,7 @@ fn status_is_answered_during_a_flood_and_with_silent_members() {
     assert!(median < ANSWER_BOUND, "{median:?}");
 }
 
-/// Ends the flood when it is dropped, also by a panic.
+/// Ends the flood on drop, including after a panic.
 struct Ending<'a>(&'a AtomicBool);
 
 impl Drop for Ending<'_> {
@@ -158,11 +158,11 @@ impl Drop for Ending<'_> {
 
 /// Sends garbage and frames with valid headers as fast as possible.
 fn flood(agent: &Agent, over: &AtomicBool) {
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let frame = [b"rM\x01\x00".as_slice(), &[0; 4], &[1], &[0xff; 200]].concat();
     while !over.load(Ordering::Relaxed) {
         for payload in [&frame[..], &frame[..9], &[0xa5; 1200]] {
-            // A full buffer loses it, as networks do.
+            // A full buffer counts as packet loss.
             let _ = socket.send_to(payload, &agent.gossip);
         }
     }

@@ -30,10 +30,7 @@ fn a_config_is_read_as_the_agent_reads_it() {
     ] {
         let File { config } = toml::from_str(text).expect(text);
         assert_eq!(config, check_text(text).expect(text).protocol);
-        assert_eq!(
-            Config::deserialize(json!(config)).expect("round trip"),
-            config
-        );
+        assert_eq!(Config::deserialize(json!(config)).unwrap(), config);
     }
 }
 
@@ -57,8 +54,8 @@ async fn a_deserialized_builder_starts_a_node_whose_members_serialize() {
         "name": "n1", "cluster": "shop", "bind": own_address(), "keys": [keygen()],
         "tags": {"zone": "a"}, "services": {"web": 8080}, "protocol": {"profile": "local"},
     });
-    let builder = Builder::deserialize(settings).expect("valid");
-    let node = builder.spawn().await.expect("starts");
+    let builder = Builder::deserialize(settings).unwrap();
+    let node = builder.spawn().await.unwrap();
     assert_eq!(node.snapshot().cluster, "shop");
     let members = node.members();
     let member = &json!(members)[0];
@@ -74,7 +71,7 @@ fn events_from_the_api_round_trip() {
     clean(&agent.command(&["tags", "set", "zone=a"]));
     clean(&agent.command(&["event", "deploy", "v1"]));
     let page = agent.json("/v1/events");
-    let entries = Vec::<LogEntry>::deserialize(&page["events"]).expect("events");
+    let entries = Vec::<LogEntry>::deserialize(&page["events"]).unwrap();
     assert!(!entries.is_empty());
     assert_eq!(json!(entries), page["events"]);
 }

@@ -30,7 +30,7 @@ fn cluster() -> ClusterTag {
 
 /// A frame with its length: a digest of no records.
 fn question() -> Vec<u8> {
-    let name: rumord::member::NodeName = "stranger".parse().expect("a valid name");
+    let name: rumord::member::NodeName = "stranger".parse().unwrap();
     let digest = Message::Digest(Digest {
         sender: Sender {
             member: name.hash(),
@@ -44,7 +44,7 @@ fn question() -> Vec<u8> {
         extensions: List::default(),
     });
     let frame = wire::encode(cluster(), &digest);
-    let length = u32::try_from(frame.len()).expect("a short frame");
+    let length = u32::try_from(frame.len()).unwrap();
     [&length.to_be_bytes()[..], &frame].concat()
 }
 
@@ -57,7 +57,7 @@ async fn ask(to: SocketAddr) -> std::io::Result<MessageKind> {
     stream.read_to_end(&mut answer).await?;
     let frame = answer.get(4..).unwrap_or_default();
     let message = wire::decode(cluster(), frame, Carrier::Stream);
-    Ok(message.expect("a well-formed answer").kind())
+    Ok(message.expect("the response must decode").kind())
 }
 
 /// Sends a byte a second for ever, on a new stream whenever one is `cut`.
@@ -80,7 +80,7 @@ async fn attack(to: SocketAddr) -> JoinSet<()> {
         attackers.spawn(trickle(to, Arc::clone(&cut)));
     }
     let taken = timeout(BOUND, cut.notified()).await;
-    taken.expect("there are fewer places than attackers");
+    taken.expect("a slow stream must be evicted");
     attackers
 }
 
@@ -104,11 +104,11 @@ async fn while_hundreds_send_slowly_others_are_served() {
         });
     }
     let all = timeout(BOUND, honest.join_all()).await;
-    let kinds = all.expect("every honest question is answered");
+    let kinds = all.expect("every well-behaved request must be served");
     let served = |kind: MessageKind| kinds.iter().filter(|&&it| it == kind).count();
     let (told, busy) = (served(MessageKind::Difference), served(MessageKind::Busy));
     assert_eq!(told + busy, HONEST, "{kinds:?}");
-    assert!(told >= 8, "{told} were told, {busy} were sent elsewhere");
+    assert!(told >= 8, "{told} were served, {busy} were redirected");
     let second = node("n2", 2, &[&first]).await;
     for node in [&first, &second] {
         wait_for(node, Status::Alive, 2).await;
@@ -122,8 +122,8 @@ async fn while_hundreds_send_slowly_others_are_served() {
 
 /// A peer that accepts streams and neither reads nor answers.
 async fn black_hole() -> (SocketAddr, tokio::task::JoinHandle<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("bound");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     let holding = tokio::spawn(async move {
         let mut held = Vec::new();
         while let Ok((stream, _)) = listener.accept().await {
@@ -155,8 +155,8 @@ fn answered(node: &Node) -> u64 {
     probes.iter().filter(acked).map(|(_, count)| count).sum()
 }
 
-/// grafana/dskit#192, weaveworks/weave#445, #3795: a peer that took no bytes blocked the only
-/// sender, and with it joins, status and gossip.
+/// grafana/dskit#192, weaveworks/weave#445, #3795: a peer that never read blocked the only sender,
+/// and with it joins, status and gossip.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_never_reads_blocks_nothing() {
     let first = node("n1", 1, &[]).await;
@@ -182,16 +182,18 @@ async fn a_peer_that_never_reads_blocks_nothing() {
             let _ = timeout(Duration::from_millis(100), changes.changed()).await;
         }
     };
-    timeout(BOUND, more).await.expect("pings go on");
-    let joined = timeout(BOUND, joining).await.expect("cut at its deadline");
-    let results = joined.expect("no panic").expect("the node runs");
+    timeout(BOUND, more).await.expect("probes must continue");
+    let joined = timeout(BOUND, joining)
+        .await
+        .expect("the join must time out");
+    let results = joined.unwrap().unwrap();
     assert_eq!(results[0].outcome, Ok(JoinOutcome::Unreachable));
     // Enough time has passed for a false death to show.
     let died =
         first.events().read(0, 1000).entries.into_iter().any(
             |it| matches!(&it.what, Logged::Member(event) if event.kind == EventKind::MemberDead),
         );
-    assert!(!died, "nobody was out of reach");
+    assert!(!died, "a reachable member was declared dead");
     wait_for(&first, Status::Alive, 3).await;
     holding.abort();
 }

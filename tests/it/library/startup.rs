@@ -21,7 +21,7 @@ const GENERATION: Generation = Generation(1_700_000_000);
 
 /// Valid and invalid messages.
 fn messages() -> Vec<Vec<u8>> {
-    let name = |text: &str| text.parse::<rumord::member::NodeName>().expect("valid");
+    let name = |text: &str| text.parse::<rumord::member::NodeName>().unwrap();
     let sender = Sender {
         member: name("stranger").hash(),
         generation: GENERATION,
@@ -49,11 +49,11 @@ fn messages() -> Vec<Vec<u8>> {
 }
 
 fn flood(to: SocketAddr, over: &AtomicBool, sent: &AtomicU64) {
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let messages = messages();
     while !over.load(Ordering::Relaxed) {
         for message in &messages {
-            // Nobody listens between two runs.
+            // Nothing listens between two runs.
             let _ = socket.send_to(message, to);
             sent.fetch_add(1, Ordering::Relaxed);
         }
@@ -65,7 +65,7 @@ fn flood(to: SocketAddr, over: &AtomicBool, sent: &AtomicU64) {
 async fn start_on(bind: SocketAddr) -> Node {
     let began = Instant::now();
     loop {
-        let mut options = Options::new("n1".parse().expect("valid"), GENERATION, NodeId(1));
+        let mut options = Options::new("n1".parse().unwrap(), GENERATION, NodeId(1));
         options.bind = bind;
         match start(options).await {
             Ok(node) => return node,
@@ -77,10 +77,10 @@ async fn start_on(bind: SocketAddr) -> Node {
     }
 }
 
-/// grafana/pyroscope#2116: a packet that came while the process started hit a queue that was not
-/// there yet, and crashed it.
+/// grafana/pyroscope#2116: a packet that arrived during startup reached an uninitialised queue and
+/// crashed the process.
 #[tokio::test(flavor = "multi_thread")]
-async fn packets_that_come_during_the_start_break_nothing() {
+async fn packets_during_startup_are_harmless() {
     let first = node("n1", 1, &[]).await;
     let bind = first.snapshot().node.bound;
     drop(first);
@@ -92,7 +92,7 @@ async fn packets_that_come_during_the_start_break_nothing() {
         let mut changes = node.changes();
         drop(node);
         let stopped = async { while changes.changed().await.is_ok() {} };
-        timeout(BOUND, stopped).await.expect("it stops");
+        timeout(BOUND, stopped).await.unwrap();
     }
     let last = start_on(bind).await;
     let mut changes = last.changes();
@@ -104,12 +104,12 @@ async fn packets_that_come_during_the_start_break_nothing() {
     };
     timeout(BOUND, flooded)
         .await
-        .expect("the flood comes there");
+        .expect("the flood must reach the node");
     let second = node("n2", 2, &[&last]).await;
     for node in [&last, &second] {
         wait_for(node, Status::Alive, 2).await;
     }
     over.store(true, Ordering::Relaxed);
-    flooding.join().expect("it only sends");
+    flooding.join().unwrap();
     assert!(sent.load(Ordering::Relaxed) > 1000);
 }

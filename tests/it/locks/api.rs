@@ -31,7 +31,7 @@ fn any_agent_grants_renews_and_releases() {
     let (api, other) = (Api::new(&agent.http), Api::new(&agents[0].http));
     let (status, grant) = api.send("POST", LOCK, &claim(FIRST));
     assert_eq!(status, 200, "{grant}");
-    let token = grant["token"].as_u64().expect("a token");
+    let token = grant["token"].as_u64().unwrap();
     assert!((1 << 50..1 << 53).contains(&token));
     assert_eq!(other.send("POST", "/v1/locks/JOB", &claim(SECOND)).0, 409);
     assert!(!other.get("/v1/locks").to_string().contains(FIRST));
@@ -102,9 +102,7 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
     agents[..3].iter().for_each(|agent| quorum_is(agent, 1.0));
     agents[..2].iter_mut().for_each(Agent::kill);
     let agent = &agents[3];
-    let refused = agent
-        .post(LOCK, &claim(SECOND).to_string())
-        .expect("an answer");
+    let refused = agent.post(LOCK, &claim(SECOND).to_string()).unwrap();
     assert!(
         refused.status == 503 && refused.body.contains("no quorum"),
         "{}",
@@ -114,8 +112,8 @@ fn a_lock_survives_a_lost_quorum_and_a_damaged_voter() {
     quorum_is(&agents[2], 0.0);
     await_output(agent, "voters", "no quorum");
 
-    fs::write(cluster.dir.path("n1/locks.db"), [7; 8192]).expect("our file");
-    fs::write(cluster.dir.path("n1/locks.db-wal"), [7; 8192]).expect("our file");
+    fs::write(cluster.dir.path("n1/locks.db"), [7; 8192]).unwrap();
+    fs::write(cluster.dir.path("n1/locks.db-wal"), [7; 8192]).unwrap();
     for index in 0..2 {
         cluster.restart(&mut agents, index);
     }
@@ -179,7 +177,7 @@ fn bad_input_is_refused_and_unused_locks_leave_no_trace() {
             "--voter",
         ),
     ] {
-        let answer = agent.post(path, &body.to_string()).expect("an answer");
+        let answer = agent.post(path, &body.to_string()).unwrap();
         assert!(
             answer.status == status && answer.body.contains(words),
             "{body}: {}",
@@ -205,11 +203,11 @@ fn a_voter_needs_a_data_directory_and_a_key() {
         ("voter = true", "data_dir"),
         ("voter = true\ndata_dir = 'data'", "key_file"),
     ] {
-        fs::write(&file, settings).expect("our directory");
+        fs::write(&file, settings).unwrap();
         let output = binary::command()
             .args(["config", "check", &file])
             .output()
-            .expect("it runs");
+            .unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(
             error.contains(&format!("voter requires {missing}")),

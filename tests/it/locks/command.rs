@@ -35,8 +35,8 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
     let mut waiters =
         [(); 2].map(|()| Wrapper::start(&http, &flags, "echo $RUMORD_LOCK_TOKEN; exec sleep 120"));
     for waiter in &mut waiters {
-        let mut errors = BufReader::new(waiter.process.stderr.as_mut().expect("a pipe")).lines();
-        assert!(errors.any(|line| line.expect("text").contains("waiting: lock job is held")));
+        let mut errors = BufReader::new(waiter.process.stderr.as_mut().unwrap()).lines();
+        assert!(errors.any(|line| line.unwrap().contains("waiting: lock job is held")));
     }
     let [mut cancelled, mut second] = waiters;
     cancelled.signal(Signal::TERM);
@@ -62,7 +62,7 @@ fn commands_take_turns_and_keep_their_input_signals_and_status() {
         Value::Null,
         "a child is still running"
     );
-    kill_process(pids[1], Signal::TERM).expect("our process");
+    kill_process(pids[1], Signal::TERM).unwrap();
     assert_eq!(parent.exit_code(), Some(0));
     assert_eq!(Api::new(&http).get("/v1/locks/job"), Value::Null);
 }
@@ -80,7 +80,7 @@ fn no_process_outlives_a_killed_or_stopped_wrapper_or_a_killed_guard() {
     });
     wrappers[0].signal(Signal::KILL);
     wrappers[1].signal(Signal::STOP);
-    kill_process(pids[2][0], Signal::KILL).expect("our process");
+    kill_process(pids[2][0], Signal::KILL).unwrap();
     poll("the end of all processes", || {
         (!pids.iter().flatten().any(is_running)).then_some(())
     });

@@ -97,7 +97,7 @@ fn image_and_unit_set_a_data_directory_that_the_configuration_overrides() {
                 "custom/rumord.db",
             ),
         ] {
-            fs::write(&config, format!("log_level = 'error'\n{setting}")).expect("write");
+            fs::write(&config, format!("log_level = 'error'\n{setting}")).unwrap();
             let _agent = Starting::spawn_by(&wrapper, "n1", &["--config", &config]).ready();
             assert!(
                 fs::metadata(dir.path(expected)).is_ok(),
@@ -113,7 +113,7 @@ fn children(parent: u32) -> Vec<u32> {
         let status = fs::read_to_string(format!("/proc/{pid}/status"));
         status.is_ok_and(|status| status.contains(&format!("PPid:\t{parent}\n")))
     };
-    let entries = fs::read_dir("/proc").expect("list processes").flatten();
+    let entries = fs::read_dir("/proc").unwrap().flatten();
     entries
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .filter(is_child)
@@ -139,7 +139,7 @@ fn agent_as_pid_1_reaps_orphans_and_keeps_handler_exit_statuses() {
              kinds = 'user'\ntimeout = '{timeout}'\nattempts = 1\n"
         )
     });
-    fs::write(&config, handlers.concat()).expect("write");
+    fs::write(&config, handlers.concat()).unwrap();
     let agent = Starting::spawn_by(
         &AS_INIT,
         "n1",

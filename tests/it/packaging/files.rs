@@ -19,7 +19,7 @@ fn there_is_a_manual_page_for_every_command() {
     assert_eq!(refused.status.code(), Some(1));
     let output = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(output.contains("--dir"), "{output}");
-    fs::create_dir(&pages).expect("a fresh directory");
+    fs::create_dir(&pages).unwrap();
     clean(&binary::run(&["man", "--dir", &pages], &[]));
     for name in [
         "rumord",
@@ -27,13 +27,17 @@ fn there_is_a_manual_page_for_every_command() {
         "rumord-keys",
         "rumord-keys-install",
     ] {
-        let page = fs::read_to_string(format!("{pages}/{name}.1")).expect("it is there");
+        let page = fs::read_to_string(format!("{pages}/{name}.1")).unwrap();
         assert!(page.contains(&format!(".TH {name} ")), "{page}");
         assert!(page.contains(".SH NAME"), "{page}");
     }
     let all = String::from_utf8_lossy(&binary::run(&["man"], &[]).stdout).into_owned();
-    let files = fs::read_dir(&pages).expect("it is there").count();
-    assert_eq!(all.matches("\n.TH ").count(), files, "none is left out");
+    let files = fs::read_dir(&pages).unwrap().count();
+    assert_eq!(
+        all.matches("\n.TH ").count(),
+        files,
+        "expected one file per page"
+    );
 }
 
 #[test]
@@ -58,7 +62,7 @@ fn manifests_use_valid_flags_and_probes() {
     let dir = Dir::new();
     for name in &MANIFESTS[..2] {
         let data = dir.path(name);
-        let text = fs::read_to_string(manifest(name)).expect("readable");
+        let text = fs::read_to_string(manifest(name)).unwrap();
         let arguments: Vec<String> = text
             .lines()
             .filter_map(|line| line.trim().strip_prefix("- --"))

@@ -17,16 +17,16 @@ struct Manager(UnixDatagram);
 
 impl Manager {
     fn at(address: &SocketAddr) -> Self {
-        let socket = UnixDatagram::bind_addr(address).expect("a fresh name");
-        socket.set_read_timeout(Some(BOUND)).expect("a length");
+        let socket = UnixDatagram::bind_addr(address).unwrap();
+        socket.set_read_timeout(Some(BOUND)).unwrap();
         Manager(socket)
     }
 
     /// Receives the next notification.
     fn receive(&self) -> String {
         let mut buffer = [0; 4096];
-        let bytes = self.0.recv(&mut buffer).expect("a notification");
-        String::from_utf8(buffer[..bytes].to_vec()).expect("text")
+        let bytes = self.0.recv(&mut buffer).unwrap();
+        String::from_utf8(buffer[..bytes].to_vec()).unwrap()
     }
 
     /// Returns the first notification that satisfies `wanted`, and those before it.
@@ -40,7 +40,7 @@ impl Manager {
             }
             before.push(message);
         }
-        panic!("never: {before:?}");
+        panic!("timed out after receiving {before:?}");
     }
 }
 
@@ -63,7 +63,7 @@ fn check_lifecycle(manager: &Manager, mut agent: Agent) {
     }
     agent.signal(Signal::HUP);
     let (reloading, _) = manager.receive_until(|message| message.starts_with("RELOADING=1\n"));
-    let microseconds = reloading.split_once("MONOTONIC_USEC=").expect("a time").1;
+    let microseconds = reloading.split_once("MONOTONIC_USEC=").unwrap().1;
     assert!(microseconds.parse::<u64>().is_ok_and(|time| time > 0));
     manager.receive_until(|message| message == "READY=1");
     manager.receive_until(|message| message == "WATCHDOG=1");
@@ -76,14 +76,14 @@ fn check_lifecycle(manager: &Manager, mut agent: Agent) {
 fn manager_is_notified_of_readiness_liveness_reload_and_shutdown() {
     let dir = Dir::new();
     let path = dir.path("notify");
-    let manager = Manager::at(&SocketAddr::from_pathname(&path).expect("a path"));
+    let manager = Manager::at(&SocketAddr::from_pathname(&path).unwrap());
     check_lifecycle(&manager, start(&path));
 }
 
 #[test]
 fn a_manager_may_listen_under_an_abstract_name() {
     let name = format!("rumord-test-{}", std::process::id());
-    let manager = Manager::at(&SocketAddr::from_abstract_name(&name).expect("a name"));
+    let manager = Manager::at(&SocketAddr::from_abstract_name(&name).unwrap());
     check_lifecycle(&manager, start(&format!("@{name}")));
 }
 
@@ -112,27 +112,27 @@ fn a_second_signal_ends_the_agent_at_once() {
 fn stopped_process_sends_no_watchdog_pings() {
     let dir = Dir::new();
     let path = dir.path("notify");
-    let manager = Manager::at(&SocketAddr::from_pathname(&path).expect("a path"));
+    let manager = Manager::at(&SocketAddr::from_pathname(&path).unwrap());
     let agent = start(&path);
     manager.receive_until(|message| message == "WATCHDOG=1");
     agent.signal(Signal::STOP);
     let quiet = Duration::from_secs(3);
-    manager.0.set_read_timeout(Some(quiet)).expect("a length");
+    manager.0.set_read_timeout(Some(quiet)).unwrap();
     let mut buffer = [0; 64];
     // Discard pings sent before the stop.
     while manager.0.recv(&mut buffer).is_ok() {}
-    manager.0.set_read_timeout(Some(BOUND)).expect("a length");
+    manager.0.set_read_timeout(Some(BOUND)).unwrap();
     agent.signal(Signal::CONT);
     manager.receive_until(|message| message == "WATCHDOG=1");
 }
 
 /// Writes a copy of the unit that runs the binary under test.
 fn unit(dir: &Dir) -> String {
-    let text = std::fs::read_to_string(repository(UNIT)).expect("readable");
+    let text = std::fs::read_to_string(repository(UNIT)).unwrap();
     let here = text.replace("/usr/bin/rumord", binary::path());
     assert_ne!(here, text);
     let path = dir.path("rumord.service");
-    std::fs::write(&path, here).expect("a fresh directory");
+    std::fs::write(&path, here).unwrap();
     path
 }
 
@@ -168,6 +168,6 @@ fn unit_has_a_low_exposure_score() {
     let mut numbers = line
         .split_whitespace()
         .filter_map(|word| word.parse::<f64>().ok());
-    let exposure = numbers.next_back().expect("a number");
+    let exposure = numbers.next_back().unwrap();
     assert!(exposure < EXPOSURE_MAX, "{line}\n{output}");
 }

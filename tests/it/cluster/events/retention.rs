@@ -53,13 +53,13 @@ fn terminate(agent: &mut Agent) {
 }
 
 fn get(agent: &Agent, path: &str) -> Value {
-    serde_json::from_str(&agent.get(path).expect("it serves").body).expect("JSON")
+    serde_json::from_str(&agent.get(path).unwrap().body).unwrap()
 }
 
 /// Publishes an event and returns its path.
 fn publish(agent: &Agent, payload: &str) -> String {
     let body = json!({ "name": "deploy", "payload": payload }).to_string();
-    let answer = agent.post("/v1/events", &body).expect("it serves");
+    let answer = agent.post("/v1/events", &body).unwrap();
     assert_eq!(answer.status, 201, "{}", answer.body);
     let accepted: Value = answer.json();
     format!("/v1/events/{}", accepted["id"])
@@ -77,19 +77,19 @@ fn wait_for_payloads(agent: &Agent, count: usize) -> Vec<Value> {
 
 /// The type of the first message of a stream resumed at `cursor`.
 fn first_sse_event(agent: &Agent, query: &str, cursor: u64) -> String {
-    let mut stream = TcpStream::connect(&agent.http).expect("it serves");
-    stream.set_read_timeout(Some(BOUND)).expect("set");
+    let mut stream = TcpStream::connect(&agent.http).unwrap();
+    stream.set_read_timeout(Some(BOUND)).unwrap();
     let request = format!(
         "GET /v1/events?{query} HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\
          Last-Event-ID: {cursor}\r\n\r\n"
     );
-    stream.write_all(request.as_bytes()).expect("sent");
+    stream.write_all(request.as_bytes()).unwrap();
     let mut lines = BufReader::new(stream)
         .lines()
         .map_while(Result::ok)
         .take(40);
     let kind = lines.find_map(|line| Some(line.strip_prefix("event: ")?.to_owned()));
-    kind.expect("an event")
+    kind.unwrap()
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn expired_events_are_reported_as_a_gap() {
     let handler = format!(
         "[[handler]]\nname = 'gaps'\nkinds = ['gap']\ncommand = ['sh', '-c', 'cat > {handled}']\n"
     );
-    std::fs::write(&config, handler).expect("written");
+    std::fs::write(&config, handler).unwrap();
     let n2 = Member::new("n2", &dir, &["--join", &sender.gossip, "--config", &config]);
     let mut receiver = n2.start();
     publish(&sender, "first");
@@ -169,7 +169,7 @@ fn expired_events_are_reported_as_a_gap() {
     let gap = &entries[1];
     assert_eq!([&gap["kind"], &gap["origin"]], ["gap", "n1"]);
     assert_eq!(gap["first_sequence"], 2);
-    let lost_upto = gap["last_sequence"].as_u64().expect("a number");
+    let lost_upto = gap["last_sequence"].as_u64().unwrap();
     let rest = entries[2..]
         .iter()
         .filter_map(|entry| entry["sequence"].as_u64());
@@ -236,7 +236,7 @@ fn flood_with_health_changes(agent: &Agent) {
             "/v1/self/checks/disk",
             &json!({ "status": status }).to_string(),
         );
-        assert_eq!(answer.expect("it serves").status, 204);
+        assert_eq!(answer.unwrap().status, 204);
         poll("health entries", || (head(agent) > before).then_some(()));
     }
 }
@@ -246,7 +246,7 @@ fn busy_config(dir: &Dir) -> String {
     let services = (0..400).map(|n| format!("[[service]]\nname = 'web'\nid = 'w{n}'\nport = 1\n"));
     let text = services.collect::<String>() + "[[check]]\nname = 'disk'\nttl = '1h'\n";
     let path = dir.path("busy.toml");
-    std::fs::write(&path, text).expect("written");
+    std::fs::write(&path, text).unwrap();
     path
 }
 

@@ -9,15 +9,15 @@ pub struct Document(Value);
 
 impl Document {
     pub fn parse(text: &str) -> Self {
-        Document(serde_json::from_str(text).expect("JSON"))
+        Document(serde_json::from_str(text).unwrap())
     }
 
     /// Method in capitals, path, and the statuses described.
     pub fn operations(&self) -> Vec<(String, String, Vec<String>)> {
         let mut operations = Vec::new();
-        for (path, methods) in self.0["paths"].as_object().expect("paths") {
-            for (method, operation) in methods.as_object().expect("methods") {
-                let statuses = operation["responses"].as_object().expect("answers");
+        for (path, methods) in self.0["paths"].as_object().unwrap() {
+            for (method, operation) in methods.as_object().unwrap() {
+                let statuses = operation["responses"].as_object().unwrap();
                 let statuses = statuses.keys().cloned().collect();
                 operations.push((method.to_ascii_uppercase(), path.clone(), statuses));
             }
@@ -97,7 +97,7 @@ impl Document {
         });
         forbid_undocumented_fields(&mut root);
         let options = jsonschema::draft202012::options().should_validate_formats(true);
-        let validator = options.build(&root).expect("a valid schema");
+        let validator = options.build(&root).unwrap();
         let errors = validator.iter_errors(value);
         errors
             .map(|error| format!("{}: {error}", error.instance_path()))
@@ -153,7 +153,7 @@ fn schema_violations_are_detected() {
         (r#"{"a": 1, "d": {"k": 1}}"#, 1),
         (r#"{"a": 1, "e": 1}"#, 1),
     ] {
-        let value: Value = serde_json::from_str(value).expect("JSON");
+        let value: Value = serde_json::from_str(value).unwrap();
         let found = document.problems(&value, &schema);
         assert_eq!(found.len(), problems, "{value}: {found:?}");
     }

@@ -29,14 +29,14 @@ impl Request {
         let known = ["GET", "PUT", "POST", "DELETE"];
         let method = known.into_iter().find(|known| *known == method);
         Request {
-            method: method.expect("a known method"),
+            method: method.unwrap(),
             path: path.to_owned(),
             headers: Vec::new(),
             body: None,
         }
     }
 
-    /// With this header in place of any other of its name.
+    /// Sets a header, replacing any of the same name.
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.retain(|(held, _)| held != name);
         self.headers.push((name.to_owned(), value.to_owned()));
@@ -55,7 +55,7 @@ impl Request {
         self.json(body).header("Content-Type", "text/plain")
     }
 
-    /// With the body of `other`, if it has one.
+    /// Copies the body of `other`, if it has one.
     pub fn body_of(self, other: &Request) -> Self {
         match &other.body {
             Some(body) => self.json(body),
@@ -63,10 +63,10 @@ impl Request {
         }
     }
 
-    /// Sends it to `address`.
+    /// Sends the request to `address`.
     pub fn send(&self, address: &str) -> Answer {
-        let mut stream = TcpStream::connect(address).expect("it serves");
-        stream.set_read_timeout(Some(BOUND)).expect("a length");
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(BOUND)).unwrap();
         let mut text = format!(
             "{} {} HTTP/1.1\r\nConnection: close\r\n",
             self.method, self.path
@@ -89,7 +89,7 @@ impl Request {
 fn read(stream: TcpStream) -> Answer {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
-    reader.read_line(&mut line).expect("an answer");
+    reader.read_line(&mut line).unwrap();
     let status = line.split(' ').nth(1).and_then(|word| word.parse().ok());
     let status = status.unwrap_or_else(|| panic!("no status in {line:?}"));
     let mut content_type = None;
@@ -97,7 +97,7 @@ fn read(stream: TcpStream) -> Answer {
     let mut is_chunked = false;
     loop {
         let mut line = String::new();
-        reader.read_line(&mut line).expect("a head");
+        reader.read_line(&mut line).unwrap();
         let Some((name, value)) = line.trim_end().split_once(": ") else {
             break;
         };
@@ -109,7 +109,7 @@ fn read(stream: TcpStream) -> Answer {
         }
     }
     let mut body = vec![0; length.unwrap_or(0)];
-    reader.read_exact(&mut body).expect("a body");
+    reader.read_exact(&mut body).unwrap();
     // An event stream is chunked too, but never ends.
     if is_chunked && content_type.as_deref() == Some("application/json") {
         body = read_chunks(reader);
@@ -117,7 +117,7 @@ fn read(stream: TcpStream) -> Answer {
     Answer {
         status,
         content_type,
-        body: String::from_utf8(body).expect("text"),
+        body: String::from_utf8(body).unwrap(),
     }
 }
 
@@ -125,13 +125,13 @@ fn read_chunks(mut reader: impl BufRead) -> Vec<u8> {
     let mut body = Vec::new();
     loop {
         let mut line = String::new();
-        reader.read_line(&mut line).expect("a chunk header");
-        let length = usize::from_str_radix(line.trim(), 16).expect("a chunk length");
+        reader.read_line(&mut line).unwrap();
+        let length = usize::from_str_radix(line.trim(), 16).unwrap();
         if length == 0 {
             return body;
         }
         let mut chunk = vec![0; length + "\r\n".len()];
-        reader.read_exact(&mut chunk).expect("a chunk");
+        reader.read_exact(&mut chunk).unwrap();
         body.extend(&chunk[..length]);
     }
 }

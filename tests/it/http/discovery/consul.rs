@@ -31,7 +31,7 @@ fn pair() -> [Agent; 2] {
 /// Sends a write below `/v1/agent` and asserts that it succeeds.
 fn put(agent: &Agent, path: &str, body: &Value) {
     let answer = agent.put(&format!("/v1/agent/{path}"), &body.to_string());
-    let answer = answer.expect("the agent responds");
+    let answer = answer.unwrap();
     assert_eq!((answer.status, answer.body.as_str()), (200, ""), "{path}");
 }
 
@@ -45,7 +45,7 @@ fn get(agent: &Agent, path: &str) -> Value {
 
 /// The sorted lines of `dig +short`.
 fn dig(server: &str, question: &str) -> Vec<String> {
-    let (ip, port) = server.split_once(':').expect("an address");
+    let (ip, port) = server.split_once(':').unwrap();
     let arguments = format!("-r @{ip} -p {port} +short +time=10 {question}");
     let output = tools::run("dig", &arguments.split(' ').collect::<Vec<_>>(), "");
     let mut lines: Vec<_> = tools::clean(&output).lines().map(str::to_owned).collect();

@@ -14,13 +14,13 @@ struct Shown(String);
 
 impl Shown {
     fn status(&self) -> &str {
-        let (_, rest) = self.0.split_once("status: ").expect("a status");
-        rest.split(',').next().expect("a word")
+        let (_, rest) = self.0.split_once("status: ").unwrap();
+        rest.split(',').next().unwrap()
     }
 
     fn flags(&self) -> Vec<&str> {
-        let (_, rest) = self.0.split_once(";; flags: ").expect("flags");
-        let flags = rest.split(';').next().expect("words");
+        let (_, rest) = self.0.split_once(";; flags: ").unwrap();
+        let flags = rest.split(';').next().unwrap();
         flags.split_whitespace().collect()
     }
 
@@ -68,7 +68,7 @@ impl Shown {
 }
 
 fn dig(program: &Path, agent: &Agent, question: &str) -> Shown {
-    let (ip, port) = agent.dns.split_once(':').expect("an address");
+    let (ip, port) = agent.dns.split_once(':').unwrap();
     let output = Command::new(program)
         .args([
             "-r",
@@ -81,7 +81,7 @@ fn dig(program: &Path, agent: &Agent, question: &str) -> Shown {
         ])
         .args(question.split_whitespace())
         .output()
-        .expect("dig runs");
+        .unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{question}: {text}");
     assert!(!text.contains("WARNING"), "{question}: {text}");
@@ -145,7 +145,7 @@ fn members_and_services_resolve() {
 
 /// An agent's address as dig prints it.
 fn address_of(agent: &Agent) -> String {
-    let (ip, _) = agent.http.split_once(':').expect("an address");
+    let (ip, _) = agent.http.split_once(':').unwrap();
     format!("A {ip}")
 }
 
@@ -168,7 +168,7 @@ fn ipv6_members_get_aaaa_records_and_bracketed_targets() {
     let v4 = ask("db.service.rumord A");
     assert_eq!((v4.status(), v4.section("ANSWER").len()), ("NOERROR", 0));
     let targets = agent.get("/v1/sd/prometheus?service=db");
-    let targets = targets.expect("it serves").body;
+    let targets = targets.unwrap().body;
     assert!(targets.contains("\"[2001:db8::7]:5432\""), "{targets}");
 }
 
@@ -187,12 +187,12 @@ fn maintenance_death_and_return_show_in_every_nodes_answers() {
         }
     };
     let begun = agents[0].post("/v1/maintenance", r#"{"for":"10m"}"#);
-    assert_eq!(begun.expect("it serves").status, 200);
+    assert_eq!(begun.unwrap().status, 200);
     wait(&agents, "no member in maintenance", endpoints(&agents[1..]));
     let end = agents[0].command(&["maintenance", "off"]);
     assert!(end.status.success());
     wait(&agents, "the member again", endpoints(&agents));
-    let mut killed = agents.pop().expect("four");
+    let mut killed = agents.pop().unwrap();
     let its_address = address_of(&killed);
     killed.kill();
     wait(&agents, "no dead member", endpoints(&agents));
@@ -250,9 +250,9 @@ fn an_agent_that_has_not_joined_returns_servfail() {
     let agent = Agent::start("n1", &["--dns", "127.0.0.1:0", "--join", NOBODY]);
     let shown = dig(&program, &agent, "n1.node.rumord A");
     assert_eq!(shown.status(), "SERVFAIL");
-    let targets = agent.get("/v1/sd/prometheus").expect("it serves");
+    let targets = agent.get("/v1/sd/prometheus").unwrap();
     assert_eq!(targets.status, 503, "{}", targets.body);
-    let ready = agent.get("/readyz?verbose").expect("it serves");
+    let ready = agent.get("/readyz?verbose").unwrap();
     assert!(
         ready.body.contains(&format!("[+]dns {}", agent.dns)),
         "{}",

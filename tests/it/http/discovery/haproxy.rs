@@ -62,7 +62,7 @@ fn settings(front: &str, socket: &str, agents: &[Agent]) -> String {
 }
 
 fn version(program: &Path) -> String {
-    let output = Command::new(program).arg("-v").output().expect("it runs");
+    let output = Command::new(program).arg("-v").output().unwrap();
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -87,13 +87,13 @@ fn servers_are_filled_from_records_and_follow_a_kill_and_a_return() {
     wait("every instance is a server", endpoints(&agents));
     let through = || Some(Client::new(&front).get("/livez")?.status);
     assert_eq!(
-        poll("an answer through it", through),
+        poll("a proxied response", through),
         200,
         "{}",
         version(&program)
     );
-    agents.pop().expect("four").kill();
-    wait("the dead one is no server", endpoints(&agents));
+    agents.pop().unwrap().kill();
+    wait("the dead instance is removed", endpoints(&agents));
     agents.push(offer("n4", Some(&agents[0].gossip), &[]));
-    wait("the one that returned is a server", endpoints(&agents));
+    wait("the restarted instance is added", endpoints(&agents));
 }

@@ -10,14 +10,14 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
     let agent = agents.remove(0);
     // Only the peers keep the tag `green`.
     let untagged = agent.put("/v1/self/services/web", r#"{"port": 80}"#);
-    assert_eq!(untagged.expect("a response").status, 200);
+    assert_eq!(untagged.unwrap().status, 200);
     drop(agents);
 
     let passing = "/v1/health/service/web?passing&tag=green";
     agent.wait_for_status(passing, 503);
     agent.wait_for_status("/v1/sd/prometheus", 503);
     if has("dig", "bind9-dnsutils") {
-        let (ip, port) = agent.dns.rsplit_once(':').expect("an address");
+        let (ip, port) = agent.dns.rsplit_once(':').unwrap();
         let query = [&format!("@{ip}"), "-p", port, "green.web.service.rumord."];
         let response = clean(&run("dig", &query, ""));
         assert!(response.contains("status: SERVFAIL"), "{response}");

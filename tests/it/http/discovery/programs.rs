@@ -9,8 +9,8 @@ use support::{Dir, Process, own_address};
 
 /// A free port on a unique loopback address.
 pub fn free() -> String {
-    let listener = TcpListener::bind(own_address()).expect("a free port");
-    listener.local_addr().expect("bound").to_string()
+    let listener = TcpListener::bind(own_address()).unwrap();
+    listener.local_addr().unwrap().to_string()
 }
 
 /// A child process that is killed on drop. Its output is printed if the test fails.
@@ -23,12 +23,12 @@ impl Program {
     /// Starts `program`; its output goes to a file in `dir`.
     pub fn start(program: &Path, arguments: &[String], dir: &Dir) -> Self {
         let log = dir.path("log");
-        let file = File::create(&log).expect("it can be written");
+        let file = File::create(&log).unwrap();
         let mut command = Command::new(program);
         command
             .args(arguments)
             .stdin(Stdio::null())
-            .stdout(file.try_clone().expect("one more descriptor"))
+            .stdout(file.try_clone().unwrap())
             .stderr(file);
         Program {
             process: Process::spawn(&mut command),
@@ -38,7 +38,7 @@ impl Program {
 
     /// Asserts that the process is still running.
     pub fn must_run(&mut self) {
-        let ended = self.process.try_wait().expect("it is ours");
+        let ended = self.process.try_wait().unwrap();
         assert!(ended.is_none(), "ended with {ended:?}");
     }
 }

@@ -60,10 +60,10 @@ fn targets_come_and_go_with_members_and_are_up() {
     let answer = wait("all targets are up", endpoints(&agents));
     let target = &answer["data"]["activeTargets"][0];
     assert_eq!(target["labels"]["zone"], "a");
-    let member = target["labels"]["member"].as_str().expect("a label");
+    let member = target["labels"]["member"].as_str().unwrap();
     assert!(["n1", "n2", "n3", "n4"].contains(&member), "{target}");
     let discovered = &target["discoveredLabels"];
     assert_eq!(discovered["__meta_rumord_service_tag_v"], "2");
-    agents.pop().expect("four").kill();
-    wait("the dead one is no target", endpoints(&agents));
+    agents.pop().unwrap().kill();
+    wait("the dead instance is removed", endpoints(&agents));
 }

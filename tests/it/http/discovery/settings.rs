@@ -19,10 +19,7 @@ fn wrong_addresses_and_zones_say_how_to_write_them() {
         let mut command = binary::command();
         command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
         command.args(["--http", "off"]).args(arguments);
-        command
-            .envs(environment.iter().copied())
-            .output()
-            .expect("it runs")
+        command.envs(environment.iter().copied()).output().unwrap()
     };
     let output = start(&["--dns", "127.0.0.1:99999"], &[]);
     fails(&output, 2, &["--dns", "from 0 to 65535"]);
@@ -36,14 +33,14 @@ fn wrong_addresses_and_zones_say_how_to_write_them() {
 
 #[test]
 fn a_taken_port_ends_the_agent_with_the_remedy() {
-    let tcp = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let udp = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     for address in [tcp.local_addr(), udp.local_addr()] {
-        let address = address.expect("bound").to_string();
+        let address = address.unwrap().to_string();
         let mut command = binary::command();
         command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
         command.args(["--http", "off", "--dns", &address]);
-        let output = command.output().expect("it runs");
+        let output = command.output().unwrap();
         fails(&output, 1, &["cannot serve DNS", &address, "--dns"]);
     }
 }

@@ -16,7 +16,7 @@ fn targets_come_and_go_with_members_and_are_up() {
     let mut agents = offering(4, &[]);
     let dir = Dir::new();
     let consul = &agents[0].http;
-    // It keeps instances that are critical, as Prometheus does; the health is a label.
+    // Like Prometheus, it keeps critical instances and exposes the health as a label.
     let settings = format!(
         "global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n\
          scrape_configs:\n\
@@ -57,8 +57,8 @@ fn targets_come_and_go_with_members_and_are_up() {
     assert_eq!(labels["dc"], "default", "{labels}");
     assert_eq!(labels["zone"], "a", "{labels}");
     assert_eq!(labels["v"], "2", "{labels}");
-    let member = labels["member"].as_str().expect("a label");
+    let member = labels["member"].as_str().unwrap();
     assert!(["n1", "n2", "n3", "n4"].contains(&member), "{labels}");
-    agents.pop().expect("four").kill();
-    wait("the dead one is no target", endpoints(&agents));
+    agents.pop().unwrap().kill();
+    wait("the dead instance is removed", endpoints(&agents));
 }

@@ -14,21 +14,21 @@ const ALERTS_TEST: &str = "config/prometheus/alerts_test.yml";
 const DASHBOARD: &str = "config/grafana/rumord.json";
 
 fn dashboard() -> Value {
-    let text = fs::read_to_string(repository(DASHBOARD)).expect("readable");
-    serde_json::from_str(&text).expect("JSON")
+    let text = fs::read_to_string(repository(DASHBOARD)).unwrap();
+    serde_json::from_str(&text).unwrap()
 }
 
 fn panels(dashboard: &Value) -> &Vec<Value> {
-    dashboard["panels"].as_array().expect("panels")
+    dashboard["panels"].as_array().unwrap()
 }
 
 /// Every query of the dashboard, with the panel that it belongs to.
 fn queries(dashboard: &Value) -> Vec<(&str, &str)> {
     let mut queries = Vec::new();
     for panel in panels(dashboard) {
-        let title = panel["title"].as_str().expect("a title");
+        let title = panel["title"].as_str().unwrap();
         for target in panel["targets"].as_array().into_iter().flatten() {
-            queries.push((title, target["expr"].as_str().expect("a query")));
+            queries.push((title, target["expr"].as_str().unwrap()));
         }
     }
     queries
@@ -36,7 +36,7 @@ fn queries(dashboard: &Value) -> Vec<(&str, &str)> {
 
 /// Returns the alert expressions, each of which is on one line.
 fn alerts() -> Vec<String> {
-    let text = fs::read_to_string(repository(ALERTS)).expect("readable");
+    let text = fs::read_to_string(repository(ALERTS)).unwrap();
     let queries = text
         .lines()
         .filter_map(|line| line.trim().strip_prefix("expr: "));
@@ -55,7 +55,7 @@ fn dashboard_and_alerts_use_only_existing_metrics() {
     let text = metrics(&agent);
     let served: BTreeSet<String> = series(&text)
         .iter()
-        .map(|series| series.split('{').next().expect("a name").to_owned())
+        .map(|series| series.split('{').next().unwrap().to_owned())
         .collect();
     let dashboard = dashboard();
     let alerts = alerts();
@@ -76,14 +76,14 @@ fn the_dashboard_can_be_imported() {
     assert_eq!(dashboard["uid"], "rumord");
     assert_eq!(dashboard["title"], "rumord");
     assert!(dashboard["schemaVersion"].as_u64() >= Some(36));
-    let variables = dashboard["templating"]["list"].as_array().expect("a list");
+    let variables = dashboard["templating"]["list"].as_array().unwrap();
     assert_eq!(variables[0]["type"], "datasource");
     let mut ids = BTreeSet::new();
     let mut taken = BTreeSet::new();
     for panel in panels(&dashboard) {
         let title = &panel["title"];
         assert!(ids.insert(panel["id"].as_u64()), "{title}: its id is taken");
-        let place = |key: &str| panel["gridPos"][key].as_u64().expect("a number");
+        let place = |key: &str| panel["gridPos"][key].as_u64().unwrap();
         assert!(place("x") + place("w") <= 24, "{title} is too wide");
         for x in place("x")..place("x") + place("w") {
             for y in place("y")..place("y") + place("h") {
@@ -92,7 +92,7 @@ fn the_dashboard_can_be_imported() {
         }
         if panel["type"] != "row" {
             assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
-            assert!(!panel["description"].as_str().expect("text").is_empty());
+            assert!(!panel["description"].as_str().unwrap().is_empty());
         }
     }
 }
@@ -111,7 +111,7 @@ fn promtool_understands_every_query_of_the_dashboard() {
     }
     let dir = Dir::new();
     let path = dir.path("rules.yml");
-    fs::write(&path, rules).expect("a fresh directory");
+    fs::write(&path, rules).unwrap();
     clean(&run("promtool", &["check", "rules", &path], ""));
 }
 
@@ -127,8 +127,8 @@ fn alerts_pass_promtool_checks_and_tests() {
     ));
     let test = repository(ALERTS_TEST);
     clean(&run("promtool", &["test", "rules", &test], ""));
-    let tested = fs::read_to_string(test).expect("readable");
-    let text = fs::read_to_string(repository(ALERTS)).expect("readable");
+    let tested = fs::read_to_string(test).unwrap();
+    let text = fs::read_to_string(repository(ALERTS)).unwrap();
     let alerts = text
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "));

@@ -20,8 +20,8 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        Authority(CertifiedIssuer::self_signed(params, key).expect("a certificate"))
+        let key = KeyPair::generate().unwrap();
+        Authority(CertifiedIssuer::self_signed(params, key).unwrap())
     }
 
     /// Its certificate, in a file.
@@ -32,7 +32,7 @@ impl Authority {
     /// The files of a certificate for a server on loopback, and of its key.
     pub(super) fn server(&self, dir: &Dir, name: &str) -> [String; 2] {
         let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
-        let params = CertificateParams::new(hosts).expect("addresses");
+        let params = CertificateParams::new(hosts).unwrap();
         self.issue(dir, name, params, ExtendedKeyUsagePurpose::ServerAuth)
     }
 
@@ -51,8 +51,8 @@ impl Authority {
         usage: ExtendedKeyUsagePurpose,
     ) -> [String; 2] {
         params.extended_key_usages.push(usage);
-        let key = KeyPair::generate().expect("a key");
-        let certificate = params.signed_by(&key, &self.0).expect("a certificate");
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.signed_by(&key, &self.0).unwrap();
         [
             dir.write(&format!("{name}.crt"), &certificate.pem()),
             dir.secret(&format!("{name}.key"), &key.serialize_pem()),
@@ -87,7 +87,7 @@ pub(super) fn program(arguments: &[&str], variables: &[(&str, &str)]) -> Output 
         .env_clear()
         .envs(variables.iter().copied())
         .output()
-        .expect("the program runs")
+        .unwrap()
 }
 
 /// The error output of an agent that refuses to start with exit code 78.

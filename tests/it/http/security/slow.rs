@@ -15,20 +15,20 @@ const BODY: &[u8] = b"POST /v1/join HTTP/1.1\r\nHost: localhost\r\n\
                       Content-Type: application/json\r\nContent-Length: 60000\r\n\r\n{";
 
 fn connect(agent: &Agent) -> TcpStream {
-    let address = agent.http.parse().expect("an address");
-    TcpStream::connect_timeout(&address, BOUND).expect("the agent accepts")
+    let address = agent.http.parse().unwrap();
+    TcpStream::connect_timeout(&address, BOUND).unwrap()
 }
 
 /// Times one request on a new connection.
 fn live(agent: &Agent) -> Duration {
     let begun = Instant::now();
     let mut stream = connect(agent);
-    stream.set_read_timeout(Some(BOUND)).expect("a bound");
+    stream.set_read_timeout(Some(BOUND)).unwrap();
     stream
         .write_all(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-        .expect("it takes a request");
+        .unwrap();
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers");
+    stream.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer:?}");
     begun.elapsed()
 }
@@ -63,7 +63,7 @@ fn beside_slow(agent: &Agent, start: &[u8], count: usize, work: impl FnOnce()) {
     let mut slow: Vec<TcpStream> = (0..count).map(|_| open()).collect();
     thread::scope(|scope| {
         scope.spawn(|| {
-            let pause = Duration::from_secs(1) / u32::try_from(count).expect("few");
+            let pause = Duration::from_secs(1) / u32::try_from(count).unwrap();
             for place in (0..count).cycle() {
                 if is_over.load(Ordering::Relaxed) {
                     return;
@@ -113,24 +113,22 @@ fn a_blocking_query_survives_a_connection_flood() {
     // With this limit on open files the agent has 576 slots, so the flood fills them.
     let limited = ["sh", "-c", r#"ulimit -n 1024 && exec "$@""#, "sh"];
     let agent = Starting::spawn_by(&limited, "n1", &[]).ready();
-    let index = agent.members(0).expect("it serves")["index"].clone();
+    let index = agent.members(0).unwrap()["index"].clone();
     let mut reader = connect(&agent);
     let request = format!(
         "GET /v1/members?index={index}&wait=60s HTTP/1.1\r\nHost: localhost\r\n\
          Connection: close\r\n\r\n"
     );
-    reader
-        .write_all(request.as_bytes())
-        .expect("it takes a request");
+    reader.write_all(request.as_bytes()).unwrap();
     // The connection is evictable until its request has been read.
     live(&agent);
     let crowd: Vec<TcpStream> = (0..1200).map(|_| connect(&agent)).collect();
     live(&agent);
     let change = agent.put("/v1/self/tags", r#"{"zone": "a"}"#);
-    assert_eq!(change.expect("it answers").status, 200);
-    reader.set_read_timeout(Some(BOUND)).expect("a bound");
+    assert_eq!(change.unwrap().status, 200);
+    reader.set_read_timeout(Some(BOUND)).unwrap();
     let mut answer = String::new();
-    reader.read_to_string(&mut answer).expect("it answers");
+    reader.read_to_string(&mut answer).unwrap();
     assert!(answer.contains("\"zone\":\"a\""), "{answer:?}");
     drop(crowd);
 }

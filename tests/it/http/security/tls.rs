@@ -174,7 +174,7 @@ fn a_client_certificate_is_required_and_identifies_the_principal() {
     let foreign = mutual.charge(&agent, "alice", &mutual.authority);
     assert!(
         !foreign.status.success(),
-        "of an authority for servers: {foreign:?}"
+        "a certificate of the server CA was accepted: {foreign:?}"
     );
     let first = printed(&mutual.charge(&agent, "alice", &mutual.clients));
     let again = printed(&mutual.charge(&agent, "alice", &mutual.clients));
@@ -244,10 +244,7 @@ fn webhooks_use_the_system_trust_store() {
         let wrapper = ["env", &variable];
         let agent = Starting::spawn_by(&wrapper, "n1", &["--config", &settings]).ready();
         agent.wait_for_status("/readyz", 200);
-        assert_eq!(
-            agent.post("/v1/events", EVENT).expect("it serves").status,
-            201
-        );
+        assert_eq!(agent.post("/v1/events", EVENT).unwrap().status, 201);
         let error = poll("a call that is parked", || {
             let calls = agent.get("/v1/outbox")?.body;
             let calls: Value = serde_json::from_str(&calls).ok()?;
@@ -264,14 +261,14 @@ fn handshakes_that_are_never_finished_delay_nobody() {
     let authority = Authority::new("servers");
     let [certificate, key] = authority.server(&dir, "server");
     let agent = serve("n1", &[&certificate, &key]);
-    let address = agent.http.parse().expect("an address");
+    let address = agent.http.parse().unwrap();
     let timeout = Duration::from_secs(20);
-    let connect = |_| std::net::TcpStream::connect_timeout(&address, timeout).expect("it accepts");
+    let connect = |_| std::net::TcpStream::connect_timeout(&address, timeout).unwrap();
     let silent: Vec<_> = (0..700).map(connect).collect();
     let client = authority.trusting_client();
     for _ in 0..20 {
         let answer = client.get(format!("{}/livez", url(&agent))).call();
-        assert_eq!(answer.expect("it answers").status(), 200);
+        assert_eq!(answer.unwrap().status(), 200);
     }
     drop(silent);
 }

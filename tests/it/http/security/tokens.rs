@@ -17,8 +17,8 @@ fn token_file(dir: &Dir) -> String {
 }
 
 fn uid(body: &str) -> String {
-    let answer: Value = serde_json::from_str(body).expect("JSON");
-    answer["uid"].as_str().expect("an uid").to_owned()
+    let answer: Value = serde_json::from_str(body).unwrap();
+    answer["uid"].as_str().unwrap().to_owned()
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn an_agent_that_would_be_open_to_the_network_does_not_start() {
     // Without tokens, auto means reads only.
     let reads = Agent::start("n2", &["--http", "0.0.0.0:0"]);
     assert_eq!(charge(&reads, "k", None).status, 403);
-    assert_eq!(reads.get("/v1/members").expect("it serves").status, 200);
+    assert_eq!(reads.get("/v1/members").unwrap().status, 200);
     // With tokens, auto means changes too.
     let auto = Agent::start("n3", &["--http", "0.0.0.0:0", "--http-token-file", &tokens]);
     assert_eq!(charge(&auto, "k", Some(BOB)).status, 201);
@@ -174,7 +174,7 @@ fn sighup_reloads_tokens_and_keeps_the_old_ones_on_error() {
     for _ in 0..20 {
         assert_eq!(status(fresh), 200);
     }
-    fs::rename(dir.path("other"), &file).expect("it is ours");
+    fs::rename(dir.path("other"), &file).unwrap();
     agent.signal(Signal::HUP);
     poll("the third token", || (status(BOB) != 401).then_some(()));
 }
@@ -202,16 +202,16 @@ fn tokens_never_appear_in_responses_logs_or_settings() {
         text.contains("keeping the previous").then_some(())
     });
     let description = agent.json("/openapi.json");
-    let paths = description["paths"].as_object().expect("paths");
+    let paths = description["paths"].as_object().unwrap();
     let reads = paths
         .iter()
         .filter(|(_, methods)| methods["get"].is_object());
     for (path, _) in reads {
         let path = path.replace("{name}", "n1").replace("{id}", "1");
-        let answer = agent.get(&path).expect("it answers").body;
+        let answer = agent.get(&path).unwrap().body;
         assert!(!answer.contains("secret-0123"), "{path}: {answer}");
     }
-    let text = fs::read_to_string(&log).expect("it logs");
+    let text = fs::read_to_string(&log).unwrap();
     assert!(
         text.contains("SIGHUP") && !text.contains("secret-0123"),
         "{text}"

@@ -26,11 +26,11 @@ impl Backend {
             .worker_threads(1)
             .enable_all()
             .build();
-        let runtime = runtime.expect("a runtime");
+        let runtime = runtime.unwrap();
         let listener = poll("a free port", || {
             runtime.block_on(TcpListener::bind(address)).ok()
         });
-        let address = listener.local_addr().expect("bound");
+        let address = listener.local_addr().unwrap();
         let router: Router = Router::new().fallback(move || async move { address.to_string() });
         runtime.spawn(axum::serve(listener, router).into_future());
         Backend {

@@ -21,7 +21,7 @@ fn run<'a>(program: &Path, agent: &Agent, arguments: impl IntoIterator<Item = &'
         .env("CONSUL_HTTP_ADDR", &agent.http)
         .env("CHECKPOINT_DISABLE", "1")
         .output()
-        .expect("the client runs")
+        .unwrap()
 }
 
 /// The addresses in the JSON of `/v1/health/service`.
@@ -30,7 +30,7 @@ fn addresses(entries: &str) -> BTreeSet<String> {
     let address = |service: &Value| {
         format!(
             "{}:{}",
-            service["Address"].as_str().expect("an address"),
+            service["Address"].as_str().unwrap(),
             service["Port"]
         )
     };
@@ -89,7 +89,7 @@ fn consul_command_needs_the_token_to_register() {
     };
     let dir = Dir::new();
     let tokens = dir.write("tokens", &format!("deploy:{TOKEN}\n"));
-    fs::set_permissions(&tokens, fs::Permissions::from_mode(0o600)).expect("the file exists");
+    fs::set_permissions(&tokens, fs::Permissions::from_mode(0o600)).unwrap();
     let agent = Agent::start("n1", &["--http-token-file", &tokens]);
     for (token, accepted) in [("", false), ("wrong", false), (TOKEN, true)] {
         let output = run(
@@ -106,7 +106,7 @@ fn consul_command_needs_the_token_to_register() {
             &format!("/v1/agent/service/deregister/web?token={token}"),
             "",
         );
-        assert_eq!(answer.expect("the agent responds").status, status);
+        assert_eq!(answer.unwrap().status, status);
     }
 }
 

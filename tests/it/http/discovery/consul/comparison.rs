@@ -73,7 +73,7 @@ fn start_consul(program: &Path, address: SocketAddr, dir: &Dir) -> (Program, Ser
         Some((UdpSocket::bind(tcp.local_addr().ok()?).ok()?, tcp))
     };
     let reserved = [(); 4].map(|()| poll("a free port", reserve));
-    let [http, dns, server, serf] = reserved.map(|(_, tcp)| tcp.local_addr().expect("bound"));
+    let [http, dns, server, serf] = reserved.map(|(_, tcp)| tcp.local_addr().unwrap());
     let settings = json!({
         "node_name": "n1", "node_meta": {"zone": "a"}, "disable_update_check": true,
         "bind_addr": address.ip(), "client_addr": address.ip(), "log_level": "warn",

@@ -32,7 +32,7 @@ fn registrations_and_check_states_survive_sigkill() {
     }
     let state = |agent: &Agent| {
         let checks = get(agent, "agent/checks");
-        let checks = checks.as_object().expect("checks by ID").values();
+        let checks = checks.as_object().unwrap().values();
         let fields = ["CheckID", "ServiceID", "Status", "Notes", "Output"];
         let checks = checks.map(|check| fields.map(|field| check[field].clone()));
         (get(agent, "agent/services"), checks.collect::<Vec<_>>())
@@ -57,9 +57,7 @@ fn a_refused_definition_changes_nothing() {
     );
     let checks = json!([{"TTL": "1h"}, {"Args": ["true"], "Interval": "1s"}]);
     let body = json!({"Name": "web", "Port": 81, "Checks": checks}).to_string();
-    let answer = agent
-        .put("/v1/agent/service/register", &body)
-        .expect("the agent responds");
+    let answer = agent.put("/v1/agent/service/register", &body).unwrap();
     assert_eq!(answer.status, 400);
     assert!(answer.body.contains("Checks[1].Args"), "{}", answer.body);
     assert_eq!(get(&agent, "agent/service/web")["Port"], 80);
@@ -96,7 +94,7 @@ fn json_files_define_services_and_are_reloaded() {
     let check = &get(&agent, "agent/checks")["db"];
     assert_eq!([&check["Type"], &check["Output"]], ["script", "up\n"]);
 
-    fs::remove_file(checks).expect("the file exists");
+    fs::remove_file(checks).unwrap();
     dir.write("b.json", r#"{"services": [{"name": "api"}]}"#);
     agent.signal(Signal::HUP);
     agent.wait_for_status("/v1/agent/service/api", 200);

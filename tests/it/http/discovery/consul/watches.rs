@@ -16,31 +16,25 @@ struct Query(TcpStream);
 
 impl Query {
     fn send(agent: &Agent, service: &str, index: u64) -> Self {
-        let mut stream = TcpStream::connect(&agent.http).expect("the agent accepts");
+        let mut stream = TcpStream::connect(&agent.http).unwrap();
         let request =
             format!("GET /v1/health/service/{service}?passing&index={index} HTTP/1.0\r\n\r\n");
-        stream
-            .write_all(request.as_bytes())
-            .expect("the agent reads");
+        stream.write_all(request.as_bytes()).unwrap();
         Query(stream)
     }
 
     fn is_blocked(&self) -> bool {
-        self.0.set_nonblocking(true).expect("an open socket");
+        self.0.set_nonblocking(true).unwrap();
         let peeked = self.0.peek(&mut [0]);
-        self.0.set_nonblocking(false).expect("an open socket");
+        self.0.set_nonblocking(false).unwrap();
         peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }
 
     /// Waits for a response with `instances` entries and returns its index.
     fn returns(mut self, instances: usize) -> u64 {
         let mut text = String::new();
-        self.0
-            .set_read_timeout(Some(BOUND))
-            .expect("an open socket");
-        self.0
-            .read_to_string(&mut text)
-            .expect("the agent responds");
+        self.0.set_read_timeout(Some(BOUND)).unwrap();
+        self.0.read_to_string(&mut text).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").expect(&text);
         let entries: Vec<Value> = serde_json::from_str(body).expect(&text);
         assert_eq!(entries.len(), instances, "{text}");
@@ -88,7 +82,7 @@ fn a_watcher_follows_a_service_from_its_registration_to_its_members_death() {
     after(&|| register(&owner, "web"), 1);
     let maintain = |length: &str| {
         let answer = owner.post("/v1/maintenance", &json!({"for": length}).to_string());
-        assert_eq!(answer.expect("the agent responds").status, 200);
+        assert_eq!(answer.unwrap().status, 200);
     };
     after(&|| maintain("10m"), 0);
     // The shortened window expires without another request.
@@ -160,7 +154,7 @@ fn thousands_of_queries_block_cheaply_while_other_clients_are_served() {
     const WATCHERS: usize = 4200;
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).expect("the soft limit can be raised");
+    setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");
     // The agent must raise the customary soft limit itself.
     let limited = ["sh", "-c", r#"ulimit -Sn 1024 && exec "$@""#, "sh"];
     let agent = Starting::spawn_by(&limited, "n1", &[]).ready();
