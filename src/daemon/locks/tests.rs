@@ -2,10 +2,10 @@
 
 mod client;
 mod faults;
-#[path = "../../../tests/support/lock_history.rs"]
-mod history;
 mod leases;
 mod planted;
 mod setup;
 mod store;
 mod world;
+
+use support::lock_history as history;

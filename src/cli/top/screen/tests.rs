@@ -1,12 +1,8 @@
 //! The terminal is restored after a panic.
 
-#[path = "../../../../tests/support/terminal.rs"]
-#[allow(dead_code, reason = "shared with other tests, which use other parts")]
-mod terminal;
-
 use ratatui::widgets::Paragraph;
+use support::terminal::{self, Terminal};
 
-use self::terminal::Terminal;
 use super::*;
 
 #[test]
