@@ -2,14 +2,11 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::{Value, json};
+use support::cpu::{self, Slot};
 use support::http::Client;
 use support::{Dir, Process, tools};
-
-/// Browsers run one at a time, because each has several busy processes.
-static TURN: Mutex<()> = Mutex::new(());
 
 /// A running chromedriver, and the browser of its one session.
 pub struct Driver {
@@ -18,7 +15,7 @@ pub struct Driver {
     /// The path of the session.
     session: String,
     profile: Dir,
-    _turn: MutexGuard<'static, ()>,
+    _turn: Slot<'static>,
 }
 
 impl Driver {
@@ -26,7 +23,8 @@ impl Driver {
     pub fn start() -> Option<Self> {
         tools::find("chromium", "chromium")?;
         let mut command = Command::new(tools::find("chromedriver", "chromium-driver")?);
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        // A browser has several busy processes.
+        let turn = cpu::heavy();
         command
             .arg("--port=0")
             .stdin(Stdio::null())

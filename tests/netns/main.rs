@@ -43,18 +43,22 @@ macro_rules! cases {
     };
 }
 
-/// Tests that take half a minute or more, longest first. `tests/run-slow` runs them.
+/// Slow tests that put agents under load. `tests/run-slow` runs them.
+fn loaded_cases() -> Vec<Case> {
+    let mut all = cases![scenario_files::a_minute_of_faults_from_a_seed];
+    #[cfg(feature = "locks")]
+    all.extend(cases![locks::histories_under_faults_are_linearizable]);
+    all.extend(scenario_files::cases());
+    all
+}
+
+/// Other tests that take half a minute or more, longest first.
 fn slow_cases() -> Vec<Case> {
-    let mut all = cases![
-        cuts::a_partition_of_120_s_heals,
-        scenario_files::a_minute_of_faults_from_a_seed,
-    ];
+    let mut all = cases![cuts::a_partition_of_120_s_heals];
     #[cfg(feature = "locks")]
     all.extend(cases![
-        locks::commands_never_overlap_and_a_frozen_holder_is_fenced,
-        locks::histories_under_faults_are_linearizable,
+        locks::commands_never_overlap_and_a_frozen_holder_is_fenced
     ]);
-    all.extend(scenario_files::cases());
     all.extend(cases![
         reachability::where_only_streams_pass_ten_live,
         reachability::where_only_streams_pass_three_live,
@@ -126,5 +130,5 @@ fn quick_cases() -> Vec<Case> {
 }
 
 fn main() -> std::process::ExitCode {
-    runner::run(quick_cases(), slow_cases())
+    runner::run(quick_cases(), slow_cases(), loaded_cases())
 }

@@ -4,12 +4,15 @@ use std::fs::{self, File};
 use std::process::{Command, ExitCode};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use support::cpu::Slots;
 use support::{Dir, netns, tools};
 
 /// Default number of concurrent tests. They mostly wait, so the CPU count is irrelevant.
-const THREADS: usize = 6;
-/// The same for slow tests, whose larger clusters would saturate two cores.
-const SLOW_THREADS: usize = 3;
+const THREADS: usize = 16;
+/// Concurrent tests with client load. Each takes about a third of a core and has tight deadlines.
+static LOADED: Slots = Slots::new(2);
+/// Concurrent tests beside those, in a run that includes slow tests.
+static IDLE: Slots = Slots::new(4);
 
 /// A named test.
 pub struct Case {
@@ -19,31 +22,37 @@ pub struct Case {
     pub run: Box<dyn Fn() + Send + Sync>,
 }
 
-/// Runs the tests that the command line selects. Those in `slow` need `--ignored`.
-pub fn run(quick: Vec<Case>, slow: Vec<Case>) -> ExitCode {
+/// Runs the tests that the command line selects. Those in `slow` and `loaded` need `--ignored`.
+pub fn run(quick: Vec<Case>, slow: Vec<Case>, loaded: Vec<Case>) -> ExitCode {
     let mut arguments = Arguments::from_args();
     let runs_slow = arguments.ignored || arguments.include_ignored;
-    arguments
-        .test_threads
-        .get_or_insert(if runs_slow { SLOW_THREADS } else { THREADS });
+    arguments.test_threads.get_or_insert(THREADS);
     let prepared = netns::prepare();
     let captures = !arguments.nocapture;
-    let trial = |case: Case| {
+    let trial = |case: Case, slots: Option<&'static Slots>| {
         let prepared = prepared.clone();
-        Trial::ignorable_test(case.name.clone(), move || match prepared {
-            Ok(()) if captures => run_captured(&case.name),
-            Ok(()) => {
-                (case.run)();
-                Ok(Completion::Completed)
+        Trial::ignorable_test(case.name.clone(), move || {
+            let _slot = slots.map(Slots::acquire);
+            match prepared {
+                Ok(()) if captures => run_captured(&case.name),
+                Ok(()) => {
+                    (case.run)();
+                    Ok(Completion::Completed)
+                }
+                Err(reason) if tools::are_required() => Err(reason.into()),
+                Err(reason) => Ok(Completion::ignored_with(format!("skipped: {reason}"))),
             }
-            Err(reason) if tools::are_required() => Err(reason.into()),
-            Err(reason) => Ok(Completion::ignored_with(format!("skipped: {reason}"))),
         })
     };
-    let slow = slow
-        .into_iter()
-        .map(|case| trial(case).with_ignored_flag(true));
-    let trials = slow.chain(quick.into_iter().map(trial)).collect();
+    let mut trials = Vec::new();
+    for (cases, slots, is_ignored) in [
+        (loaded, Some(&LOADED), true),
+        (slow, Some(&IDLE), true),
+        (quick, runs_slow.then_some(&IDLE), false),
+    ] {
+        let group = cases.into_iter().map(|case| trial(case, slots));
+        trials.extend(group.map(|trial| trial.with_ignored_flag(is_ignored)));
+    }
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use support::event_log::{head, user_events};
-use support::{Agent, BOUND, Dir, binary, count, own_address, poll, three};
+use support::{Agent, BOUND, Dir, binary, count, cpu, own_address, poll, three};
 
 /// The payloads, in log order.
 fn payloads(agent: &Agent) -> Vec<String> {
@@ -127,6 +127,7 @@ fn a_restarted_receiver_catches_up_without_duplicates() {
 /// exhausted its memory.
 #[test]
 fn a_stalled_stream_resumes_or_gets_a_reset() {
+    let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
     let from = head(&agent);
     let mut stream = TcpStream::connect(&agent.http).unwrap();

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use support::flood::{AgentSnapshot, Flood, p99, poll_during};
-use support::{Agent, count, member, poll, three};
+use support::{Agent, count, cpu, member, poll, three};
 
 use crate::payload;
 
@@ -61,6 +61,7 @@ fn a_restart_changes_the_case_of_a_name_everywhere() {
 /// comes from one, to exceed it.
 #[test]
 fn a_flood_changes_nothing_and_kills_nobody() {
+    let _turn = cpu::heavy();
     let agents = three("lan");
     let to = agents[0].gossip.parse().unwrap();
     let flood = |payload, hosts| Flood {

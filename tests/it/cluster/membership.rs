@@ -77,10 +77,11 @@ fn a_restart_within_the_pause_tolerance_is_one_restart() {
 /// `rumord wait` ends on convergence, and names the lagging members on timeout.
 #[test]
 fn agreement_is_waited_for_and_laggards_are_named() {
-    // This profile tolerates a pause of ten seconds.
-    let first = Agent::start("n1", &["--profile", "wan"]);
-    let wan = ["--profile", "wan", "--join", &first.gossip];
-    let [second, third] = ["n2", "n3"].map(|name| Agent::start(name, &wan));
+    // The paused member must not be declared dead, however long the test takes.
+    let patient = ["--pause-tolerance", "5m"];
+    let first = Agent::start("n1", &patient);
+    let flags = [&patient[..], &["--join", &first.gossip]].concat();
+    let [second, third] = ["n2", "n3"].map(|name| Agent::start(name, &flags));
     for agent in [&first, &second, &third] {
         let waited = agent.command(&["wait", "--alive", "3", "--converged", "--timeout", "60s"]);
         let said = String::from_utf8_lossy(&waited.stdout);
@@ -101,7 +102,7 @@ fn agreement_is_waited_for_and_laggards_are_named() {
     );
     third.signal(Signal::STOP);
     // The paused member cannot receive the table change that a join causes.
-    let fourth = Agent::start("n4", &wan);
+    let fourth = Agent::start("n4", &flags);
     for agent in [&first, &fourth] {
         agent.wait_for("four alive", |table| count(table, "alive") == 4);
     }

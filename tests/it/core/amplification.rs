@@ -12,6 +12,7 @@ use proptest::prelude::*;
 use rumord::member::{Generation, NameHash};
 use rumord::protocol::{Bootstrap, Transmit};
 use rumord::wire::{self, Carrier, Gossip, Message, PingReq, ProbeSeq, Target};
+use support::cpu;
 
 use crate::cases::cluster::{Carried, GENERATION, address, name, tag, talk};
 use crate::cases::invariants::addresses;
@@ -54,6 +55,7 @@ fn frames() -> Vec<Vec<u8>> {
 
 /// Delivers every message, intact and mutated, each from a different address.
 fn flood(mutations: usize, mut each: impl FnMut(&mut Machine, SocketAddr, &[u8])) {
+    cpu::background();
     let frames = frames();
     let mut rng = Rng::seeded(7);
     let mut machine = Machine::new(Bootstrap::Alone);
@@ -219,6 +221,7 @@ proptest! {
     /// table.
     #[test]
     fn invariants_hold_under_arbitrary_traffic(seed: u64, joining: bool) {
+        cpu::background();
         let mut rng = Rng::seeded(seed);
         let frames = frames();
         let bootstrap = if joining { Bootstrap::Join } else { Bootstrap::Alone };

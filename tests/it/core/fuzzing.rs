@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use rumord::daemon::http::read_untrusted;
 use rumord::protocol::{Notification, WatchAction};
 use rumord::wire::{self, Carrier, HEADER_BYTES};
+use support::cpu;
 
 use crate::cases::mutation::{Rng, mutated};
 use crate::cases::{cluster, frames, patches, peers, seeds, services};
@@ -25,6 +26,7 @@ impl Drop for Shown<'_> {
 }
 
 fn play(run: fn(&[u8]), seeds: &[Vec<u8>], mutations: usize) {
+    cpu::background();
     assert!(seeds.len() > 4, "{} seeds", seeds.len());
     for seed in seeds {
         let shown = Shown(seed);

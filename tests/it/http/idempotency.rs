@@ -6,7 +6,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 use support::event_log::user_events;
-use support::{Agent, Answer, Dir, poll, three};
+use support::{Agent, Answer, Dir, cpu, poll, three};
 
 /// Keys that are sent to three nodes at once.
 const KEYS: usize = 100;
@@ -167,6 +167,7 @@ fn a_repeated_change_of_tags_is_one_change() {
 /// Many concurrent requests with one key create one event.
 #[test]
 fn concurrent_requests_with_one_key_create_one_event() {
+    let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
     for (arguments, events) in [(&["--key", "k"][..], Some(1)), (&[], None)] {
         let command = [&["bench", "charge", "--seconds", "2"], arguments].concat();

@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use support::tools::{clean, has, run};
-use support::{Agent, BOUND, count};
+use support::{Agent, BOUND, count, cpu};
 
 /// Number of random requests, none of which may create a series.
 const REQUESTS: usize = 10_000;
@@ -111,6 +111,7 @@ fn required_metrics_exist_from_the_start() {
 /// Label cardinality is fixed. See prometheus/consul_exporter#213.
 #[test]
 fn neither_members_nor_requests_add_a_series() {
+    let _turn = cpu::heavy();
     let first = Agent::start("n1", &[]);
     let alone = series(&metrics(&first));
     let join = ["--join", first.gossip.as_str()];

@@ -8,7 +8,7 @@ use rumord::member::{Service, Status, Tags};
 use rumord::node::{Logged, Node, Notice, Selection, Stopped, Subscription};
 use rumord::protocol::{Config, EventKind};
 use rustix::time::{ClockId, clock_gettime};
-use support::{BOUND, own_address};
+use support::{BOUND, cpu, own_address};
 use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -68,6 +68,7 @@ async fn all_tasks_end() {
 
 #[test]
 fn fifty_nodes_converge_in_one_process() {
+    let _turn = cpu::heavy();
     let said = alone("library::embedding::the_fifty_nodes");
     print!("{said}");
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rumord::member::{Generation, NodeId};
 use rumord::node::{Node, Options, start};
-use support::{Agent, BOUND, count, own_address, poll};
+use support::{Agent, BOUND, count, cpu, own_address, poll};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -111,6 +111,7 @@ fn files() -> usize {
 /// heavy, or while dead members were being asked.
 #[test]
 fn status_is_answered_during_a_flood_and_with_silent_members() {
+    let _turn = cpu::heavy();
     let agent = Agent::start("n1", &[]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let join = [agent.gossip.clone()];

@@ -6,6 +6,7 @@ mod agent;
 pub mod binary;
 pub mod catch_up;
 mod cluster;
+pub mod cpu;
 mod dir;
 pub mod event_log;
 pub mod flags;

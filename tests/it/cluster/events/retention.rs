@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use support::catch_up::{self, for_each_entry, publish_many};
 use support::event_log::{head, user_events};
-use support::{Agent, BOUND, Dir, count, own_address, poll, three};
+use support::{Agent, BOUND, Dir, count, cpu, own_address, poll, three};
 
 /// Starts and restarts one member with a data directory and a fixed address.
 struct Member {
@@ -124,12 +124,14 @@ fn events_from_eight_generations_arrive_in_order() {
 
 #[test]
 fn a_member_catches_up_on_more_bytes_than_fit_in_memory() {
+    let _turn = cpu::heavy();
     catch_up::run(Dir::new(), 600, 65_000);
 }
 
 #[test]
 #[ignore = "slow"]
 fn slow_a_member_catches_up_on_200_000_events_in_bounded_memory() {
+    let _turn = cpu::heavy();
     let report = catch_up::run(Dir::new(), 200_000, 100);
     println!(
         "caught up in {:.1?}, peak MiB {:?}",
@@ -252,6 +254,7 @@ fn busy_config(dir: &Dir) -> String {
 
 #[test]
 fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
+    let _turn = cpu::heavy();
     let dir = Dir::new();
     let config = busy_config(&dir);
     let n1 = Member::new(
@@ -275,6 +278,7 @@ fn health_changes_do_not_push_out_events_that_an_absent_member_needs() {
 
 #[test]
 fn health_changes_do_not_reset_a_reader_of_user_events() {
+    let _turn = cpu::heavy();
     let dir = Dir::new();
     let (config, data) = (busy_config(&dir), dir.path("n1"));
     for storage in [

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
-use support::{Agent, BOUND, Dir, Starting, poll};
+use support::{Agent, BOUND, Dir, Starting, cpu, poll};
 
 use super::{find, get, pair, put};
 use crate::http::discovery::programs::Program;
@@ -151,6 +151,7 @@ fn consul_watch_runs_its_handler_only_for_its_own_service() {
 
 #[test]
 fn thousands_of_queries_block_cheaply_while_other_clients_are_served() {
+    let _turn = cpu::heavy();
     const WATCHERS: usize = 4200;
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;

@@ -1,0 +1,58 @@
+//! Shares the processors among tests.
+//!
+//! Most tests only wait, so many more run at once than there are cores (see `.cargo/config.toml`).
+//! Those that compute must not starve the agents of the others.
+
+use std::sync::{Condvar, Mutex};
+
+use rustix::process::setpriority_process;
+
+const BACKGROUND_NICENESS: i32 = 10;
+
+/// A counting semaphore that limits how many tests of a kind run at once.
+pub struct Slots {
+    free: Mutex<usize>,
+    released: Condvar,
+}
+
+/// One of the [`Slots`], released on drop.
+#[must_use = "the slot is released on drop"]
+pub struct Slot<'a>(&'a Slots);
+
+impl Slots {
+    /// Creates `count` free slots.
+    pub const fn new(count: usize) -> Self {
+        Slots {
+            free: Mutex::new(count),
+            released: Condvar::new(),
+        }
+    }
+
+    /// Waits for a free slot.
+    pub fn acquire(&self) -> Slot<'_> {
+        let free = self.free.lock().expect("lock the slots");
+        let free = self.released.wait_while(free, |free| *free == 0);
+        *free.expect("lock the slots") -= 1;
+        Slot(self)
+    }
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        *self.0.free.lock().expect("lock the slots") += 1;
+        self.0.released.notify_one();
+    }
+}
+
+/// Waits until no other heavy test of this process is running. For tests that put agents under
+/// load or open thousands of sockets.
+pub fn heavy() -> Slot<'static> {
+    static HEAVY: Slots = Slots::new(1);
+    HEAVY.acquire()
+}
+
+/// Lowers the priority of the calling thread. For tests that only compute and have no deadline.
+pub fn background() {
+    // On Linux this affects one thread. It fails only if the priority is lower already.
+    let _ = setpriority_process(None, BACKGROUND_NICENESS);
+}
