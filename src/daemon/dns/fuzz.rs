@@ -1,7 +1,7 @@
 //! The fuzzing entry point: answers arbitrary bytes from a fixed catalog.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 use super::answer::{Transport, answer};
@@ -29,12 +29,17 @@ const COPIES: usize = 20;
 #[doc(hidden)]
 #[must_use]
 pub fn answer_untrusted(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
-    let members = members().unwrap_or_default();
+    // Building the fixture takes far longer than answering.
+    static FIXTURE: LazyLock<(Vec<MemberView>, Directory)> = LazyLock::new(|| {
+        let members = members().unwrap_or_default();
+        let directory = Directory::new(&members);
+        (members, directory)
+    });
+    let (members, directory) = &*FIXTURE;
     let (Ok(zone), Some(local)) = ("rumord".parse::<Zone>(), members.first()) else {
         return [None, None];
     };
-    let directory = Directory::new(&members);
-    let catalog = Catalog::new(("default", &local.name), 7, &members, &directory);
+    let catalog = Catalog::new(("default", &local.name), 7, members, directory);
     [Transport::Udp, Transport::Tcp]
         .map(|transport| answer(bytes, transport, &zone, Some(catalog), 1).bytes)
 }
