@@ -21,6 +21,16 @@ mod keys;
 mod leave;
 #[cfg(feature = "locks")]
 mod locks;
+#[cfg(not(feature = "locks"))]
+mod locks {
+    /// A build without locks has no commands for them.
+    #[derive(clap::Subcommand, Debug)]
+    pub(super) enum Command {}
+
+    pub(super) fn run(command: &Command) -> Result<(), super::Failure> {
+        match *command {}
+    }
+}
 mod maintenance;
 mod man;
 mod members;
@@ -127,7 +137,6 @@ enum Command {
     Event(event::Arguments),
     /// Run a query handler on many members and collect the responses
     Query(query::Arguments),
-    #[cfg(feature = "locks")]
     #[command(flatten)]
     Locks(locks::Command),
     /// Stream membership changes and user events
@@ -289,7 +298,6 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Wait(arguments) => wait::run(&arguments),
         Command::Event(arguments) => event::run(&arguments),
         Command::Query(arguments) => query::run(&arguments),
-        #[cfg(feature = "locks")]
         Command::Locks(command) => locks::run(&command),
         Command::Keys(command) => keys::run(&command),
         Command::Keygen => keys::generate(),

@@ -42,6 +42,7 @@
 //! | [`member`] | names, generations, statuses, records and their merge order |
 //! | [`wire`] | frames, messages, bounded decoding and encryption |
 //! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
+//! | `api` | the JSON responses of the HTTP API, for the agent and its clients |
 //! | `node` | the tokio driver and embedding API: sockets, snapshots, the event log |
 //! | `follower` | an HTTP client that follows a cluster without joining it |
 //! | `daemon` | settings, storage, HTTP, DNS, telemetry and signals |
@@ -105,6 +106,8 @@
 
 #![deny(missing_docs)]
 
+#[cfg(any(feature = "follower", feature = "serde"))]
+mod api;
 #[cfg(feature = "daemon")]
 pub mod cli;
 #[cfg(feature = "serde")]

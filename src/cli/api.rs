@@ -1,6 +1,5 @@
-//! The parts of the HTTP API's responses that the commands use.
+//! Requests and helpers for the responses that several commands use.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -8,141 +7,27 @@ use serde_json::Value;
 
 use super::client::Client;
 use super::{EXIT_FAILED, Failure};
-use crate::member::Attribute;
+use crate::api::{self, Agreement, Counts};
+use crate::member::{Attribute, Health};
 
-/// The member table.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Table {
-    /// The cluster's name.
-    #[serde(default)]
-    pub(super) cluster: String,
-    /// Grows with every change.
-    pub(super) index: u64,
-    /// Counts for the whole table, ignoring filters.
-    pub(super) counts: Counts,
-    /// Sorted by name.
-    pub(super) members: Vec<Member>,
-}
-
-/// Members by status.
-#[derive(Deserialize, Clone, Copy, Debug)]
-pub(super) struct Counts {
-    pub(super) alive: usize,
-    pub(super) suspect: usize,
-    pub(super) dead: usize,
-    pub(super) left: usize,
-}
-
-/// One member.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Member {
-    pub(super) name: String,
-    /// The original name, if `name` was shortened.
-    pub(super) full_name: Option<String>,
-    pub(super) address: Option<String>,
-    pub(super) status: String,
-    pub(super) generation: u64,
-    pub(super) incarnation: u64,
-    pub(super) phi: f64,
-    pub(super) rtt_ms: Option<f64>,
-    pub(super) since: String,
-    pub(super) tags: BTreeMap<String, String>,
-    /// Whether it is the agent's own node.
-    #[serde(default)]
-    pub(super) local: bool,
-    #[serde(default)]
-    pub(super) services: Vec<Service>,
-    /// Whether this node declared the member dead while isolated itself.
-    #[serde(default)]
-    pub(super) isolated_verdict: bool,
-    /// The active maintenance window.
-    #[serde(default)]
-    pub(super) maintenance: Option<Maintenance>,
-    /// The newest wire version that the member supports.
-    #[serde(default)]
-    pub(super) wire_version: Option<u8>,
-}
-
-/// A service of a member.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Service {
-    pub(super) name: String,
-    pub(super) port: u16,
-}
-
-/// A maintenance window.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Maintenance {
-    pub(super) until: String,
-}
-
-/// The agent's own node.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct AgentInfo {
-    pub(super) name: String,
-    pub(super) cluster: String,
-    /// The gossip listen address.
-    pub(super) bound: String,
-    pub(super) readiness: String,
-    pub(super) version: String,
-    pub(super) clock_skew_s: i64,
-    pub(super) isolated: bool,
-    pub(super) local_health: u64,
-    pub(super) agreement: Agreement,
-    pub(super) unreached_pairs: PairCounts,
-    pub(super) sealing: Sealing,
-    pub(super) counters: Counters,
-}
-
-/// Counters since the agent started.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Counters {
-    /// Messages that were dropped, by reason.
-    pub(super) rejected: BTreeMap<String, u64>,
-}
-
-/// The number of member pairs that cannot reach each other, by transport.
-#[derive(Deserialize, Clone, Copy, Debug)]
-pub(super) struct PairCounts {
-    pub(super) datagram: usize,
-    pub(super) stream: usize,
-}
-
-/// The state of gossip encryption.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Sealing {
-    /// `off` without keys.
-    pub(super) mode: String,
-    /// The ID of the primary key.
-    pub(super) primary: Option<String>,
-    pub(super) strangers: Vec<RejectedSource>,
-}
-
-/// A source whose messages are rejected because of an encryption mismatch.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct RejectedSource {
-    pub(super) address: String,
-    /// The member at that address, if any.
-    pub(super) member: Option<String>,
-    /// `key`, `plain` or `no-key`.
-    pub(super) reason: String,
-}
-
-/// Convergence of the members' tables.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Agreement {
-    pub(super) alive: usize,
-    pub(super) agree: usize,
-    pub(super) laggards: Vec<String>,
-    pub(super) converged: bool,
-    pub(super) fingerprint: String,
-}
+// Responses that were read own their text.
+pub(super) type AgentInfo = api::AgentInfo<'static>;
+pub(super) type Instance = api::ServiceInstance<'static>;
+pub(super) type Member = api::Member<'static>;
+pub(super) type Table = api::Table<'static>;
 
 impl Member {
     /// The unshortened name. Older agents report it only as a reserved tag.
     pub(super) fn display_name(&self) -> &str {
-        let tag = || self.tags.get(Attribute::FullName.key());
-        self.full_name.as_ref().or_else(tag).unwrap_or(&self.name)
+        let tag = || self.tags.get(Attribute::FullName.key()).map(String::as_str);
+        self.full_name.as_deref().or_else(tag).unwrap_or(&self.name)
+    }
+}
+
+impl Instance {
+    /// The health. A state that only a newer agent knows counts as a warning.
+    pub(super) fn severity(&self) -> Health {
+        self.health.parse().unwrap_or(Health::Warning)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use ureq::http::{HeaderValue, Response};
@@ -436,13 +437,14 @@ pub(super) fn member_path(name: &str) -> Result<String, Failure> {
 
 /// Percent-encodes `name` so that it is always exactly one path segment.
 pub(super) fn path_segment(name: &str) -> String {
-    let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    let dots = !name.is_empty() && name.bytes().all(|byte| byte == b'.');
-    let encoded = name.bytes().map(|byte| match plain(&byte) && !dots {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    });
-    encoded.collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
+    let only_dots = name.bytes().all(|byte| byte == b'.');
+    let reserved = if only_dots {
+        NON_ALPHANUMERIC
+    } else {
+        RESERVED
+    };
+    utf8_percent_encode(name, reserved).to_string()
 }
 
 #[cfg(test)]

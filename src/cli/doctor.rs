@@ -6,6 +6,13 @@ mod address;
 mod facts;
 #[cfg(feature = "locks")]
 mod locks;
+#[cfg(not(feature = "locks"))]
+mod locks {
+    /// A build without locks has no checks for them.
+    pub(super) fn gather(_: &crate::cli::client::Client) -> Vec<super::Check> {
+        Vec::new()
+    }
+}
 mod node;
 mod paths;
 mod report;
@@ -46,9 +53,7 @@ enum Format {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let facts = Facts::gather(&client, &Progress::start("probing members"))?;
-    let checks = checks(&facts);
-    #[cfg(feature = "locks")]
-    let checks = [checks, locks::gather(&client)].concat();
+    let checks = [checks(&facts), locks::gather(&client)].concat();
     let report = Report {
         node: facts.own.name.clone(),
         checks,

@@ -9,9 +9,11 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
+use super::api::read;
 use super::client::{Answer, Client, Target};
 use super::output::{Format, escape};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, print};
+use crate::api::Published;
 use crate::member::EVENT_PAYLOAD_BYTES_MAX;
 
 const PATH: &str = "/v1/events";
@@ -64,7 +66,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let answer = send(&client, &body, &key)?.done()?;
     let text = match arguments.format {
         Format::Json => answer.body.to_string(),
-        Format::Text => line(&arguments.name, &answer),
+        Format::Text => line(&arguments.name, &answer)?,
     };
     print(&format!("{text}\n"))
 }
@@ -136,24 +138,21 @@ fn send(client: &Client, body: &Value, key: &str) -> Result<Answer, Failure> {
 }
 
 /// `published deploy: id 17, origin n1, sequence 4, uid n1/1764516000/4`
-fn line(name: &str, answer: &Answer) -> String {
-    let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let text = |field: &str| {
-        let text = answer.body.get(field).and_then(Value::as_str);
-        escape(text.unwrap_or_default())
-    };
+fn line(name: &str, answer: &Answer) -> Result<String, Failure> {
+    let Published {
+        uid,
+        id,
+        origin,
+        sequence,
+        ..
+    } = read(&answer.body)?;
     let repeat = match answer.status {
         200 => "already ",
         _ => "",
     };
-    format!(
-        "{repeat}published {}: id {}, origin {}, sequence {}, uid {}",
-        escape(name),
-        number("id"),
-        text("origin"),
-        number("sequence"),
-        text("uid"),
-    )
+    Ok(escape(&format!(
+        "{repeat}published {name}: id {id}, origin {origin}, sequence {sequence}, uid {uid}"
+    )))
 }
 
 #[cfg(test)]
@@ -166,12 +165,14 @@ mod tests {
         assert_ne!(random_key(), random_key());
         let answer = Answer {
             status: 200,
-            body: json!({"uid": "ab", "id": 17, "origin": "n\u{1b}1", "sequence": 4}),
+            body: json!({
+                "uid": "ab", "id": 17, "origin": "n\u{1b}1", "origin_generation": 7, "sequence": 4,
+            }),
             etag: None,
             hint: None,
         };
         assert_eq!(
-            line("deploy", &answer),
+            line("deploy", &answer).expect("a result"),
             "already published deploy: id 17, origin n\\u{1b}1, sequence 4, uid ab"
         );
     }

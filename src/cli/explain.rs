@@ -1,14 +1,17 @@
 //! `rumord explain`: why a member has its status.
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::{Member, read};
 use super::client::{Client, Target, member_path};
-use super::output::{Format, escape, local_health};
+use super::output::{Format, escape, local_health, or_dash};
 use super::table::align;
 use super::{Failure, print};
+use crate::api::{
+    Case, Explanation, LocalHealth, Parts, PhiSample, Probe, Refutation, SuspicionReport,
+    Thresholds, Verdict,
+};
 
 /// Arguments of `rumord explain`.
 #[derive(Args, Debug)]
@@ -22,136 +25,6 @@ pub(super) struct Arguments {
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
-}
-
-/// The fields of the response that the text output uses.
-#[derive(Deserialize)]
-struct Explanation {
-    status: String,
-    summary: String,
-    rule: String,
-    rule_time: Option<String>,
-    since: String,
-    phi: f64,
-    parts: Parts,
-    thresholds: Option<Thresholds>,
-    case: Option<Report>,
-    verdict: Option<Verdict>,
-    probes: Vec<Probe>,
-    phi_history: Vec<Sample>,
-    accusers: Vec<Accuser>,
-    refutations: Vec<Refutation>,
-    heartbeats: Option<Heartbeats>,
-    own: Option<LocalState>,
-}
-
-#[derive(Deserialize)]
-struct Parts {
-    own_misses: f64,
-    witnesses: f64,
-    heartbeats: f64,
-}
-
-#[derive(Deserialize)]
-struct Thresholds {
-    phi_suspect: f64,
-    phi_late: f64,
-    phi_dead: f64,
-    pause_tolerance_ms: u64,
-}
-
-#[derive(Deserialize)]
-struct Report {
-    phase: String,
-    began: String,
-    parts: Parts,
-    late_phi: f64,
-    witnessed_by: Vec<Witness>,
-    own_lateness_ms: u64,
-}
-
-#[derive(Deserialize)]
-struct Verdict {
-    status: String,
-    time: String,
-    evidence: Evidence,
-}
-
-#[derive(Deserialize)]
-struct Evidence {
-    phi: f64,
-    rule: String,
-    silence_ms: u64,
-    #[serde(flatten)]
-    report: Option<Report>,
-}
-
-#[derive(Deserialize)]
-struct Witness {
-    name: Option<String>,
-    decades: f64,
-    answers: u64,
-    miss_rate: f64,
-    time: String,
-}
-
-#[derive(Deserialize)]
-struct Probe {
-    kind: String,
-    observer: Option<String>,
-    asked_by: Option<String>,
-    sent: String,
-    outcome: String,
-    rtt_ms: Option<f64>,
-}
-
-#[derive(Deserialize)]
-struct Sample {
-    time: String,
-    phi: f64,
-    parts: Parts,
-    late_phi: f64,
-    witnesses: u64,
-    heartbeat_phi: f64,
-}
-
-#[derive(Deserialize)]
-struct Accuser {
-    by: Option<String>,
-    status: String,
-    incarnation: u64,
-    time: String,
-}
-
-#[derive(Deserialize)]
-struct Refutation {
-    how: String,
-    by: Option<String>,
-    lifted: String,
-    time: String,
-}
-
-#[derive(Deserialize)]
-struct Heartbeats {
-    last: String,
-    mean_ms: u64,
-    deviation_ms: u64,
-    phi: f64,
-}
-
-#[derive(Deserialize)]
-struct LocalState {
-    isolated: bool,
-    local_health: u64,
-    miss_rate: f64,
-    contact: Option<String>,
-    lateness: Vec<Lateness>,
-}
-
-#[derive(Deserialize)]
-struct Lateness {
-    time: String,
-    ms: u64,
 }
 
 /// Prints why the member has its status.
@@ -308,7 +181,7 @@ fn thresholds(limits: &Thresholds) -> String {
     )
 }
 
-fn lateness(case: &Report) -> String {
+fn lateness(case: &Case) -> String {
     match case.own_lateness_ms {
         0 => "no local stalls".to_owned(),
         ms => format!("this node stalled for {:.1} s", seconds(ms)),
@@ -338,7 +211,7 @@ fn decided(verdict: &Verdict) -> String {
     text
 }
 
-fn condition(own: &LocalState) -> String {
+fn condition(own: &LocalHealth) -> String {
     let contact = own.contact.as_deref().unwrap_or("never");
     let mut text = format!(
         "{}, probe loss {:.1} %, last ack {contact}",
@@ -355,19 +228,15 @@ fn condition(own: &LocalState) -> String {
     text
 }
 
-fn named(name: Option<&str>) -> String {
-    escape(name.unwrap_or("-"))
-}
-
 fn heading<const N: usize>(words: [&str; N]) -> Vec<[String; N]> {
     vec![words.map(str::to_owned)]
 }
 
-fn witnesses(report: &Report) -> Vec<[String; 5]> {
+fn witnesses(report: &Case) -> Vec<[String; 5]> {
     let mut rows = heading(["CONFIRMED BY", "PHI", "NACKS", "PROBE LOSS", "LAST"]);
     rows.extend(report.witnessed_by.iter().map(|witness| {
         [
-            named(witness.name.as_deref()),
+            or_dash(witness.name.as_deref()),
             format!("{:.1}", witness.decades),
             witness.answers.to_string(),
             format!("{:.1} %", 100.0 * witness.miss_rate),
@@ -386,7 +255,7 @@ fn probes(probes: &[Probe]) -> Vec<[String; 5]> {
         });
         [
             escape(describe(&probe.kind)),
-            format!("{}{requester}", named(probe.observer.as_deref())),
+            format!("{}{requester}", or_dash(probe.observer.as_deref())),
             escape(&probe.sent),
             escape(&probe.outcome),
             probe
@@ -397,7 +266,7 @@ fn probes(probes: &[Probe]) -> Vec<[String; 5]> {
     rows
 }
 
-fn samples(samples: &[Sample]) -> Vec<[String; 7]> {
+fn samples(samples: &[PhiSample]) -> Vec<[String; 7]> {
     let mut rows = heading([
         "PHI",
         "AT",
@@ -421,11 +290,11 @@ fn samples(samples: &[Sample]) -> Vec<[String; 7]> {
     rows
 }
 
-fn accusers(accusers: &[Accuser]) -> Vec<[String; 4]> {
+fn accusers(accusers: &[SuspicionReport]) -> Vec<[String; 4]> {
     let mut rows = heading(["REPORTED BY", "STATUS", "INCARNATION", "AT"]);
     rows.extend(accusers.iter().map(|accuser| {
         [
-            named(accuser.by.as_deref()),
+            or_dash(accuser.by.as_deref()),
             escape(&accuser.status),
             accuser.incarnation.to_string(),
             escape(&accuser.time),
@@ -440,7 +309,7 @@ fn refutations(refutations: &[Refutation]) -> Vec<[String; 4]> {
         [
             escape(&refutation.lifted),
             escape(describe(&refutation.how)),
-            named(refutation.by.as_deref()),
+            or_dash(refutation.by.as_deref()),
             escape(&refutation.time),
         ]
     }));
@@ -457,12 +326,16 @@ mod tests {
 
     fn explanation() -> Value {
         let parts = json!({"own_misses": 4.0, "witnesses": 10.0, "heartbeats": 0.0});
+        let thresholds = json!({
+            "phi_suspect": 4.0, "phi_late": 3.0, "phi_dead": 9.4, "pause_tolerance_ms": 5000,
+        });
         let report = json!({
             "phase": "final", "began": AT, "parts": parts, "late_phi": 3.5,
             "witnessed_by": [
                 {"name": "n\u{1b}2", "decades": 2.0, "answers": 3, "miss_rate": 0.01, "time": AT},
             ],
-            "own_lateness_ms": 1200,
+            "own_lateness_ms": 1200, "reachable": 3, "cluster": 5, "contact": AT,
+            "thresholds": thresholds, "probes": [],
         });
         let mut evidence = json!({"phi": 14.0, "rule": "own", "witnesses": 5, "silence_ms": 5600});
         let fields = evidence.as_object_mut().expect("an object");
@@ -470,8 +343,7 @@ mod tests {
         json!({
             "name": "n3", "status": "dead", "summary": "n3 is dead: it is silent.", "rule": "own",
             "rule_time": AT, "since": AT, "phi": 0.0, "parts": parts, "case": null,
-            "thresholds": {"phi_suspect": 4.0, "phi_late": 3.0, "phi_dead": 9.4,
-                           "pause_tolerance_ms": 5000},
+            "thresholds": thresholds, "generation": 1, "incarnation": 0,
             "verdict": {"status": "dead", "generation": 1, "time": AT, "evidence": evidence},
             "probes": [{"kind": "asked-for", "observer": "n1", "asked_by": "n2", "sent": AT,
                         "outcome": "missed", "rtt_ms": null}],

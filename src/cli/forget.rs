@@ -4,12 +4,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::Value;
 
+use super::api::read;
 use super::client::{Answer, Client, Target, member_path};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
+use crate::api::Forgetting;
 
 /// Request timeout.
 const FORGET_WAIT: Duration = Duration::from_secs(30);
@@ -50,14 +51,17 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let progress = Progress::start("contacting members");
     loop {
         let answer = request_removal(&client, arguments)?;
-        if !arguments.wait || is_complete(&answer) {
+        let removal: Forgetting = read(&answer.body)?;
+        if !arguments.wait || removal.complete == Some(true) {
             drop(progress);
-            return show(arguments.format, &answer.body, |_| describe(&answer) + "\n");
+            return show(arguments.format, &answer.body, |_| {
+                describe(&removal) + "\n"
+            });
         }
-        progress.set_message(describe(&answer));
+        progress.set_message(describe(&removal));
         if started.elapsed() >= arguments.timeout {
             let timeout = humantime::format_duration(arguments.timeout);
-            let message = format!("timed out after {timeout}: {}", describe(&answer));
+            let message = format!("timed out after {timeout}: {}", describe(&removal));
             return Err(Failure::new(EXIT_FAILED, message));
         }
         thread::sleep(POLL_INTERVAL);
@@ -70,24 +74,18 @@ fn request_removal(client: &Client, arguments: &Arguments) -> Result<Answer, Fai
     client.delete(&path, FORGET_WAIT)?.done()
 }
 
-fn is_complete(answer: &Answer) -> bool {
-    answer.body.get("complete").and_then(Value::as_bool) == Some(true)
-}
-
-fn describe(answer: &Answer) -> String {
-    let text = |field: &str| answer.body.get(field).and_then(Value::as_str);
-    let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let name = escape(text("name").unwrap_or_default());
-    match text("state") {
-        Some("asking") => format!(
+fn describe(removal: &Forgetting) -> String {
+    let name = escape(&removal.name);
+    match removal.state.as_str() {
+        "asking" => format!(
             "probing {name}; it will be removed unless it responds within {:.1} s (use --wait to \
              see the result)",
-            number("answer_within_ms") as f64 / 1000.0
+            removal.answer_within_ms.unwrap_or(0) as f64 / 1000.0
         ),
         _ => format!(
             "{name} is forgotten; confirmed by {} of {} alive members",
-            number("known"),
-            number("alive")
+            removal.known.unwrap_or(0),
+            removal.alive.unwrap_or(0)
         ),
     }
 }

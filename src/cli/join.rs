@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::api::read;
 use super::client::Target;
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::table::align;
 use super::{EXIT_FAILED, Failure};
+use crate::api::{JoinResult, JoinResults};
 use crate::daemon::settings::join_addresses;
 
 /// Time allowed for the agent to try every address.
@@ -33,14 +34,6 @@ pub(super) struct Arguments {
     format: Format,
 }
 
-#[derive(Deserialize)]
-struct JoinResult {
-    address: String,
-    outcome: String,
-    detail: Option<String>,
-    members: Option<usize>,
-}
-
 /// Joins and prints how each address answered.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let body = json!({ "addresses": arguments.addresses.concat() });
@@ -48,9 +41,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let progress = Progress::start("contacting members");
     let answer = client.post("/v1/join", &body, JOIN_WAIT)?;
     drop(progress);
-    let results = answer.body.get("results").cloned().unwrap_or(Value::Null);
     // A failed join also has a result for each address.
-    if let Ok(results) = serde_json::from_value::<Vec<JoinResult>>(results) {
+    if let Ok(JoinResults { results }) = read(&answer.body) {
         let text = |_: &Value| align(&results.iter().map(row).collect::<Vec<_>>());
         show(arguments.format, &answer.body, text)?;
         if answer.status >= 300 {

@@ -4,7 +4,6 @@ use std::io::Read;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -13,6 +12,7 @@ use super::client::{Client, Target};
 use super::output::{ListFormat, escape, print, show};
 use super::table::align;
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, names};
+use crate::api::Keys;
 use crate::daemon::keyring::{KeyTextError, key_name, key_text, new_key, read_key};
 
 const PATH: &str = "/v1/keys";
@@ -74,22 +74,6 @@ pub(super) struct NameArguments {
     format: ListFormat,
 }
 
-#[derive(Deserialize)]
-struct Keyring {
-    members: usize,
-    silent: Vec<String>,
-    keys: Vec<Key>,
-}
-
-#[derive(Deserialize)]
-struct Key {
-    id: String,
-    primary: bool,
-    held_by: usize,
-    used_by: usize,
-    missing_at: Vec<String>,
-}
-
 /// Applies the change, if any, and prints the keyring.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     let (ring, format) = match command {
@@ -106,11 +90,11 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
         Command::Use(arguments) => (change_named(arguments, "use")?, arguments.format),
         Command::Remove(arguments) => (change_named(arguments, "remove")?, arguments.format),
     };
-    let keyring: Keyring = read(&ring)?;
+    let keyring: Keys = read(&ring)?;
     show(format, &ring, |_| text(&keyring))
 }
 
-fn text(ring: &Keyring) -> String {
+fn text(ring: &Keys) -> String {
     let heading = ["KEY", "IN USE", "HELD BY", "USED BY", "MISSING AT"];
     let mut rows = vec![heading.map(str::to_owned)];
     rows.extend(ring.keys.iter().map(|key| {

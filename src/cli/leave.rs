@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::api::read;
 use super::client::Target;
 use super::output::{Format, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, Failure};
+use crate::api::LeaveResult;
 
 /// Longer than the longest leave timeout of an agent, which is 10 minutes.
 const LEAVE_WAIT: Duration = Duration::from_secs(630);
@@ -30,8 +32,10 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let progress = Progress::start("waiting for the members to acknowledge");
     let answer = client.post("/v1/leave", &json!({}), LEAVE_WAIT)?.done()?;
     drop(progress);
-    let number = |field: &str| answer.body.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let (acknowledged, expected) = (number("acknowledged"), number("expected"));
+    let LeaveResult {
+        acknowledged,
+        expected,
+    } = read(&answer.body)?;
     show(arguments.format, &answer.body, |_| {
         format!("left the cluster; acknowledged by {acknowledged} of {expected} members\n")
     })?;

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Failure;
+use super::api::read;
 use super::client::Target;
 use super::output::{Format, escape, show};
 use super::progress::Progress;
+use crate::api::Maintenance;
 
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
@@ -66,9 +68,9 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let progress = Progress::start("waiting for members to confirm");
             let known = client.agreement(CONVERGENCE_WAIT).map_err(unconfirmed)?;
             drop(progress);
-            show(arguments.format, &answer.body, |body| {
-                let until = body.get("until").and_then(Value::as_str);
-                let until = escape(until.unwrap_or("unknown"));
+            let window: Option<Maintenance<'_>> = read(&answer.body)?;
+            show(arguments.format, &answer.body, |_| {
+                let until = window.map_or("unknown".into(), |window| escape(&window.until));
                 let (agree, alive) = (known.agree, known.alive);
                 format!("maintenance until {until}; confirmed by {agree} of {alive} members\n")
             })

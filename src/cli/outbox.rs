@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Failure;
 use super::api::read;
 use super::client::Target;
-use super::output::{Format, escape, print_stderr, show};
+use super::output::{Format, escape, or_dash, print_stderr, show};
 use super::table::align;
+use crate::api::{Call, Calls};
 
 /// Request timeout.
 const WAIT: Duration = Duration::from_secs(30);
@@ -53,23 +53,6 @@ pub(super) struct Selection {
     format: Format,
 }
 
-#[derive(Deserialize)]
-struct Page {
-    calls: Vec<Delivery>,
-    next: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Delivery {
-    id: u64,
-    target: String,
-    event: u64,
-    state: String,
-    attempts: u32,
-    due: Option<String>,
-    error: Option<String>,
-}
-
 /// Runs `rumord outbox`.
 pub(super) fn run(command: &Command) -> Result<(), Failure> {
     match command {
@@ -83,7 +66,7 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             query.extend(after.iter().map(|after| ("after", after.clone())));
             let client = target.client()?;
             let body: Value = client.get_blocking("/v1/outbox", &query, WAIT)?;
-            let Page { calls, next } = read(&body)?;
+            let Calls { calls, next } = read(&body)?;
             show(*format, &body, |_| table(&calls))?;
             if let Some(next) = next {
                 print_stderr(&format!(
@@ -103,19 +86,17 @@ pub(super) fn run(command: &Command) -> Result<(), Failure> {
             let path = format!("/v1/outbox/{id}/redrive");
             let answer = target.client()?.post(&path, &json!({}), WAIT)?;
             let answer = answer.done()?;
-            show(*format, &answer.body, |body| {
-                let name = body.get("target").and_then(Value::as_str);
-                let name = escape(name.unwrap_or_default());
+            let name = escape(&read::<Call>(&answer.body)?.target);
+            show(*format, &answer.body, |_| {
                 format!("delivery {id} to {name} queued for retry\n")
             })
         }
     }
 }
 
-fn table(calls: &[Delivery]) -> String {
+fn table(calls: &[Call]) -> String {
     let heading = ["ID", "TARGET", "EVENT", "STATE", "ATTEMPTS", "DUE", "ERROR"];
     let mut rows = vec![heading.map(str::to_owned)];
-    let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), escape);
     rows.extend(calls.iter().map(|call| {
         [
             call.id.to_string(),
@@ -123,8 +104,8 @@ fn table(calls: &[Delivery]) -> String {
             call.event.to_string(),
             escape(&call.state),
             call.attempts.to_string(),
-            shown(&call.due),
-            shown(&call.error),
+            or_dash(call.due.as_ref()),
+            or_dash(call.error.as_ref()),
         ]
     }));
     align(&rows)
@@ -136,7 +117,7 @@ mod tests {
 
     #[test]
     fn deliveries_are_listed_with_their_last_error() {
-        let call = |id, due: Option<&str>| Delivery {
+        let call = |id, due: Option<&str>| Call {
             id,
             target: "pager".into(),
             event: 17,
@@ -144,6 +125,7 @@ mod tests {
             attempts: 8,
             due: due.map(str::to_owned),
             error: Some("answered 503\u{1b}".into()),
+            created: String::new(),
         };
         let text = table(&[call(3, None), call(4, Some("2026-12-01T00:00:00.000Z"))]);
         let expected = "\

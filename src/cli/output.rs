@@ -63,6 +63,11 @@ pub(super) fn refresh(text: &str) -> Result<(), Failure> {
     print(&format!("{now}\n{text}\n"))
 }
 
+/// Formats and escapes an optional table cell.
+pub(super) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".into(), |value| escape(&value.to_string()))
+}
+
 /// Prints a message to stderr.
 pub(super) fn print_stderr(message: &str) {
     // A failure to write to stderr cannot be reported.
@@ -94,7 +99,7 @@ pub(super) fn count(number: usize, noun: &str) -> String {
 }
 
 /// Describes the local health score, which runs from 0 (timers fire on time) to 8.
-pub(super) fn local_health(score: u64) -> String {
+pub(super) fn local_health(score: u32) -> String {
     match score {
         0 => "local health: good".into(),
         _ => format!("local health: degraded ({score}/8)"),

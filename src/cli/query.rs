@@ -6,10 +6,12 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::api::read;
 use super::client::Target;
 use super::names::{self, FullNames};
 use super::output::{Format, count, escape, print_stderr};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure, event, input, print};
+use crate::api::QueryReply;
 use crate::member::QUERY_TIMEOUT_MAX;
 
 /// The number of members that the summary names for each status.
@@ -58,26 +60,28 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut by_status = BTreeMap::<String, Vec<String>>::new();
     let mut full_names = FullNames::default();
     let mut replies = Vec::new();
-    client.post_lines("/v1/queries", &arguments.body()?, wait, |reply| {
-        let mut member = text(&reply, "member").to_owned();
+    client.post_lines("/v1/queries", &arguments.body()?, wait, |body| {
+        let reply: QueryReply = read(&body)?;
+        let mut member = reply.member.clone();
         if arguments.format == Format::Text {
             full_names.expand(&client, &mut member);
             print_reply(&escape(&member), &reply)?;
         }
         by_status
-            .entry(escape(text(&reply, "status")))
+            .entry(escape(&reply.status))
             .or_default()
             .push(member);
         if arguments.format == Format::Json {
-            replies.push(reply);
+            replies.push((reply.member, body));
         }
         Ok(())
     })?;
     if arguments.format == Format::Json {
-        replies.sort_by(|a, b| names::natural_order(text(a, "member"), text(b, "member")));
+        replies.sort_by(|(a, _), (b, _)| names::natural_order(a, b));
+        let replies: Vec<_> = replies.into_iter().map(|(_, body)| body).collect();
         print(&format!("{:#}\n", json!({"replies": replies})))?;
     }
-    let summary = summarize(by_status).map_err(|message| Failure::new(EXIT_FAILED, message))?;
+    let summary = summarize(by_status)?;
     if arguments.format == Format::Text {
         print_stderr(&summary);
     }
@@ -107,17 +111,13 @@ impl Arguments {
     }
 }
 
-fn text<'a>(reply: &'a Value, field: &str) -> &'a str {
-    reply[field].as_str().unwrap_or_default()
-}
-
 /// Prints each line of a response after the member's name.
-fn print_reply(member: &str, reply: &Value) -> Result<(), Failure> {
-    if let Some(error) = reply["error"].as_str() {
+fn print_reply(member: &str, reply: &QueryReply) -> Result<(), Failure> {
+    if let Some(error) = &reply.error {
         print_stderr(&format!("{member} failed: {}", escape(error.trim_end())));
-    } else if let Some(base64) = reply["payload_base64"].as_str() {
+    } else if let Some(base64) = &reply.payload_base64 {
         print(&format!("{member} (base64): {}\n", escape(base64)))?;
-    } else if let Some(payload) = reply["payload"].as_str() {
+    } else if let Some(payload) = &reply.payload {
         for line in payload.lines().chain(payload.is_empty().then_some("")) {
             let cells: Vec<_> = line.split('\t').map(escape).collect();
             print(&format!("{member}: {}\n", cells.join("\t")))?;
@@ -127,10 +127,11 @@ fn print_reply(member: &str, reply: &Value) -> Result<(), Failure> {
 }
 
 /// `2 of 4 members responded; no-handler: n1; timed-out: n4`, as an error if the query failed.
-fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, String> {
+fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, Failure> {
+    let failed = |message: String| Err(Failure::new(EXIT_FAILED, message));
     let selected = by_status.values().map(Vec::len).sum();
     if selected == 0 {
-        return Err("no member matches the filters; `rumord members` lists the tags".into());
+        return failed("no member matches the filters; `rumord members` lists the tags".into());
     }
     let responded = by_status
         .remove("responded")
@@ -140,9 +141,9 @@ fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, Str
         summary += &format!("; {status}: {}", names::list(members, NAMES_MAX));
     }
     if by_status.keys().any(|status| status != "no-handler") {
-        Err(summary)
+        failed(summary)
     } else if responded == 0 {
-        Err(summary + "; start agents with --event-handler query:NAME=COMMAND")
+        failed(summary + "; start agents with --event-handler query:NAME=COMMAND")
     } else {
         Ok(summary)
     }

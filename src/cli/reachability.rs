@@ -4,7 +4,6 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::read;
@@ -14,6 +13,7 @@ use super::output::{ListFormat, escape, refresh, show};
 use super::reconnect::Reconnect;
 use super::table::align;
 use super::{Failure, print};
+use crate::api::Reachability;
 
 const NO_PROBLEMS: &str = "no UDP or TCP connectivity problems detected\n";
 const ISOLATED: &str = "this node is isolated from all other members; check its network\n";
@@ -32,24 +32,6 @@ pub(super) struct Arguments {
     /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
-}
-
-#[derive(Deserialize)]
-struct Reachability {
-    pairs: Vec<Pair>,
-    /// Whether the node that was asked has lost contact with everybody.
-    #[serde(default)]
-    isolated: bool,
-}
-
-#[derive(Deserialize)]
-struct Pair {
-    observer: String,
-    subject: String,
-    datagram: String,
-    stream: String,
-    since: String,
-    detail: String,
 }
 
 /// Prints the unreachable pairs, once or on every change. Finding some is not an error.
@@ -119,9 +101,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::api::tests::example;
 
     fn shown(body: Value) -> String {
-        text(&serde_json::from_value(body).expect("pairs"))
+        text(&example("/getReachability", body))
     }
 
     #[test]

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::api::{Member, read};
 use super::client::{Target, path_segment};
-use super::output::{ListFormat, escape, show};
+use super::output::{ListFormat, escape, or_dash, show};
 use super::table::{align, maintenance_column};
 use super::{EXIT_FAILED, EXIT_USAGE, Failure};
+use crate::api::Owners;
 
 /// Arguments of `rumord ring`.
 #[derive(Args, Debug)]
@@ -32,20 +32,6 @@ pub(super) struct Arguments {
     /// Output format
     #[arg(long, value_enum, default_value_t = ListFormat::Table)]
     format: ListFormat,
-}
-
-#[derive(Deserialize)]
-struct Owners {
-    owners: Vec<Owner>,
-}
-
-#[derive(Deserialize)]
-struct Owner {
-    name: String,
-    address: Option<String>,
-    status: String,
-    zone: Option<String>,
-    service_address: Option<String>,
 }
 
 /// Prints the owners. Fails if there are none.
@@ -84,15 +70,14 @@ impl Arguments {
 fn text(ring: &Owners, members: &[Member]) -> String {
     let heading = ["OWNER", "ADDRESS", "SERVICE", "STATUS", "ZONE", ""];
     let mut rows = vec![heading.map(str::to_owned)];
-    let shown = |text: &Option<String>| text.as_deref().map_or("-".into(), escape);
     rows.extend(ring.owners.iter().map(|owner| {
         let member = members.iter().find(|member| member.name == owner.name);
         [
             escape(member.map_or(&owner.name, Member::display_name)),
-            shown(&owner.address),
-            shown(&owner.service_address),
+            or_dash(owner.address),
+            or_dash(owner.service_address),
             escape(&owner.status),
-            shown(&owner.zone),
+            or_dash(owner.zone.as_ref()),
             member.map(super::table::maintenance).unwrap_or_default(),
         ]
     }));
@@ -106,6 +91,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::api::tests::example;
 
     #[derive(Parser)]
     struct Line {
@@ -137,12 +123,15 @@ mod tests {
 
     #[test]
     fn owners_are_aligned_and_gaps_are_dashes() {
-        let ring = serde_json::from_value(json!({"owners": [
-            {"name": "n2", "address": "127.0.0.1:7482", "status": "alive", "zone": "a\u{1b}",
-             "service_address": "127.0.0.1:80"},
-            {"name": "node-1", "address": null, "status": "suspect", "zone": null},
-        ]}));
-        let text = text(&ring.expect("owners"), &[]);
+        let ring = example(
+            "/getRing",
+            json!({"owners": [
+                {"name": "n2", "address": "127.0.0.1:7482", "status": "alive", "zone": "a\u{1b}",
+                 "service_address": "127.0.0.1:80"},
+                {"name": "node-1", "address": null, "status": "suspect", "zone": null},
+            ]}),
+        );
+        let text = text(&ring, &[]);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,

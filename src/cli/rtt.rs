@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api::Member;
+use super::api::{Member, read};
 use super::client::{Client, Target, member_path};
 use super::output::{Format, escape, print_stderr, show};
 use super::{EXIT_FAILED, Failure};
+use crate::api::{Coordinates, MemberCoordinate};
 
 /// A coordinate with a larger relative error has not settled.
 const SETTLED_ERROR_MAX: f64 = 0.5;
@@ -31,17 +31,11 @@ pub(super) struct Arguments {
 }
 
 /// The response of `/v1/coordinates`.
-#[derive(Deserialize)]
 pub(super) struct Locations {
     near: String,
-    members: Vec<Location>,
-}
-
-#[derive(Deserialize)]
-struct Location {
-    name: String,
-    estimated_rtt_ms: Option<f64>,
-    coordinate: Value,
+    members: Vec<MemberCoordinate>,
+    /// The response as it was sent, for JSON output.
+    body: Value,
 }
 
 /// Prints the predicted round-trip time.
@@ -54,11 +48,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         locations.get(&locations.near)?,
     ];
     let rtt = ends[0].estimated_rtt_ms.unwrap_or_default();
-    if rtt > 0.0
-        && ends
-            .iter()
-            .any(|end| end.coordinate["error"].as_f64() > Some(SETTLED_ERROR_MAX))
-    {
+    let mut coordinates = ends.iter().flat_map(|end| &end.coordinate);
+    if rtt > 0.0 && coordinates.any(|it| it.error > SETTLED_ERROR_MAX) {
         print_stderr("this estimate is rough, because the coordinates have not settled");
     }
     let body = json!({"from": member.name, "to": locations.near, "estimated_rtt_ms": rtt});
@@ -77,16 +68,23 @@ impl Locations {
     pub(super) fn fetch(client: &Client, near: Option<&str>) -> Result<Self, Failure> {
         let mut query = Vec::new();
         if let Some(name) = near {
-            query.push(("near", client.get::<Member>(&member_path(name)?)?.name));
+            let member: Member = client.get(&member_path(name)?)?;
+            query.push(("near", member.name.into_owned()));
         }
-        client.get_blocking("/v1/coordinates", &query, Duration::from_secs(5))
+        let body = client.get_blocking("/v1/coordinates", &query, Duration::from_secs(5))?;
+        let Coordinates { near, members } = read(&body)?;
+        Ok(Locations {
+            near,
+            members,
+            body,
+        })
     }
 
-    fn get(&self, name: &str) -> Result<&Location, Failure> {
+    fn get(&self, name: &str) -> Result<&MemberCoordinate, Failure> {
         let location = self
             .members
             .iter()
-            .find(|it| it.name == name && !it.coordinate.is_null());
+            .find(|it| it.name == name && it.coordinate.is_some());
         location.ok_or_else(|| {
             let message = format!(
                 "{name:?} has no network coordinate; check that it is reachable and up to date"
@@ -99,11 +97,11 @@ impl Locations {
     pub(super) fn annotate(&self, members: &mut [Value]) {
         let rank = self.ranks();
         for member in members {
-            if let Some(location) = self.members.get(rank(member))
-                && !location.coordinate.is_null()
-            {
-                member["coordinate"] = location.coordinate.clone();
-                member["estimated_rtt_ms"] = location.estimated_rtt_ms.into();
+            let location = &self.body["members"][rank(member)];
+            if !location["coordinate"].is_null() {
+                for field in ["coordinate", "estimated_rtt_ms"] {
+                    member[field] = location[field].clone();
+                }
             }
         }
     }

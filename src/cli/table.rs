@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 use super::api::{Member, Table};
 use super::colours::Colour;
 use super::names::natural_order;
-use super::output::escape;
+use super::output::{escape, or_dash};
 use crate::member::Attribute;
 
 /// Maximum width of the TAGS column. Tags that do not fit are counted.
@@ -131,7 +131,7 @@ fn tags(tags: &BTreeMap<String, String>) -> String {
 fn row(member: &Member) -> [String; 10] {
     [
         escape(member.display_name()),
-        member.address.as_deref().map_or("-".into(), escape),
+        or_dash(member.address),
         escape(&member.status),
         member.generation.to_string(),
         member.incarnation.to_string(),
@@ -185,13 +185,13 @@ mod tests {
     #[test]
     fn columns_are_aligned_and_gaps_are_dashes() {
         let table: Table = serde_json::from_value(json!({
-            "index": 1, "counts": {"alive": 2, "suspect": 0, "dead": 0, "left": 0},
+            "cluster": "lab", "local": "a", "index": 1, "fingerprint": "0",
             "members": [
                 {"name": "a", "address": "127.0.0.1:7480", "status": "alive", "generation": 7,
-                 "incarnation": 0, "phi": 0.04, "rtt_ms": null,
+                 "incarnation": 0, "phi": 0.04, "rtt_ms": null, "services": [],
                  "since": "2026-01-01T00:00:00.000Z", "tags": {"rack": "1", "zone": "a"}},
                 {"name": "long-name", "address": null, "status": "suspect", "generation": 7,
-                 "incarnation": 2, "phi": 5.25, "rtt_ms": 0.31,
+                 "incarnation": 2, "phi": 5.25, "rtt_ms": 0.31, "services": [],
                  "since": "2026-01-01T00:00:00.000Z", "tags": {}},
             ],
         }))

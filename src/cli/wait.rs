@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::api::{Agreement, Counts};
 use super::client::{Client, Target};
 use super::output::{Format, escape, show};
 use super::progress::Progress;
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure};
+use crate::api::{Agreement, Counts};
 
 /// Delay before retrying an unreachable agent.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -207,7 +207,9 @@ mod tests {
             agree: 90 - laggards,
             laggards: (0..laggards).map(|n| format!("n{n:02}")).collect(),
             converged: false,
+            stable_for_ms: 0,
             fingerprint: "9f86d081884c7d65".into(),
+            laggard_ages: Vec::new(),
         };
         let expected = "87 of 90 members agree; waiting for n00, n01, n02";
         assert_eq!(lagging(&agreement(3)), expected);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::client::{Client, Target};
@@ -12,6 +11,7 @@ use super::names::FullNames;
 use super::output::{Format, escape};
 use super::reconnect::Reconnect;
 use super::{EXIT_FAILED, Failure, print};
+use crate::api::{Events, GAP_KIND, HEALTH_KIND, USER_KIND};
 use crate::protocol::EventKind;
 
 /// Wait time of each blocking query.
@@ -45,7 +45,7 @@ pub(super) struct Arguments {
 /// The event kinds. Aliases cover Serf's names and omitting the `member-` prefix.
 fn kinds() -> impl Iterator<Item = PossibleValue> {
     let names = EventKind::ALL.iter().map(|kind| kind.as_str());
-    names.chain(["user", "gap", "service-health"]).map(|name| {
+    names.chain([USER_KIND, GAP_KIND, HEALTH_KIND]).map(|name| {
         let serf = match name {
             "member-up" => "member-join",
             "member-dead" => "member-failed",
@@ -67,16 +67,7 @@ fn kind_parser() -> impl TypedValueParser<Value = String> {
 }
 
 /// One page of the event log.
-#[derive(Deserialize)]
-pub(super) struct Page {
-    pub(super) events: Vec<Value>,
-    /// The cursor for the next page.
-    pub(super) next: u64,
-    /// The newest event.
-    pub(super) head: u64,
-    /// The reason, if events were lost before this page.
-    pub(super) reset: Option<String>,
-}
+pub(super) type Page = Events<Value>;
 
 /// Prints events until interrupted, reconnecting if the agent restarts.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -181,7 +172,7 @@ pub(super) fn line(event: &Value) -> Result<String, Failure> {
         line.push_str(escape(&format!(" {instance} {previous} -> {health} {reason}")).trim_end());
     }
     line.push_str(&user_details(event));
-    if let ("gap", Some(origin)) = (kind, text("origin")) {
+    if let (GAP_KIND, Some(origin)) = (kind, text("origin")) {
         let (first, last) = (&event["first_sequence"], &event["last_sequence"]);
         let generation = &event["origin_generation"];
         let lost = format!(" lost #{first} to #{last} from {origin} (generation {generation})");

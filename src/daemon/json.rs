@@ -1,19 +1,30 @@
-//! JSON types shared by the HTTP API, the store and handlers.
+//! Converts the library's types to and from the JSON types of [`crate::api`], for the HTTP API, the
+//! store and handlers.
 
 mod event;
 mod evidence;
 mod format;
 mod library;
 mod member;
+#[cfg(feature = "metrics")]
+mod refusal;
+#[cfg(feature = "daemon")]
 pub(super) mod schema;
 
+#[cfg(feature = "daemon")]
+pub(super) use self::event::delivery;
 #[cfg(test)]
 pub(super) use self::event::tests;
-pub(super) use self::event::{
-    EventJson, GAP_KIND, GapJson, HEALTH_KIND, USER_KIND, delivery, kind,
+#[cfg(feature = "status")]
+pub(super) use self::{
+    evidence::{probes, text},
+    format::{before, millis, thousandths, timestamp},
+    member::full_name,
 };
-pub(super) use self::evidence::{
-    EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, probes, text,
+#[cfg(feature = "store")]
+pub(super) use {self::event::kind, crate::api::Event as EventJson};
+#[cfg(feature = "metrics")]
+pub(super) use {
+    self::refusal::refusal,
+    crate::api::{GAP_KIND, USER_KIND},
 };
-pub(super) use self::format::{before, millis, refusal, thousandths, timestamp};
-pub(super) use self::member::{MaintenanceJson, MemberJson, ServiceJson, UserTags, full_name};

@@ -1,10 +1,8 @@
 //! The member table as reported by an agent.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use serde::Deserialize;
-
+use crate::api;
 use crate::member::ring::Ring;
 use crate::member::{Generation, NodeName, Service, ServiceSet, Status, Tags};
 use crate::node::{DiscoveredInstance, Provider, Selection, serving};
@@ -110,45 +108,13 @@ impl View {
     }
 }
 
-/// The fields of `GET /v1/members` that a follower uses.
-#[derive(Deserialize)]
-struct MembersResponse {
-    cluster: String,
-    local: String,
-    index: u64,
-    fingerprint: String,
-    members: Vec<MemberJson>,
-}
-
-#[derive(Deserialize)]
-struct MemberJson {
-    name: String,
-    address: Option<SocketAddr>,
-    status: String,
-    generation: u64,
-    tags: BTreeMap<String, String>,
-    #[serde(default)]
-    attributes: Tags,
-    services: Vec<ServiceJson>,
-    maintenance: Option<serde::de::IgnoredAny>,
-    #[serde(default)]
-    isolated_verdict: bool,
-}
-
-#[derive(Deserialize)]
-struct ServiceJson {
-    name: String,
-    port: u16,
-    tags: BTreeMap<String, String>,
-}
-
 /// Parses a response from the agent at `source`.
 pub(super) fn read(body: &[u8], source: &str) -> Result<View, String> {
-    let received: MembersResponse =
+    let received: api::Table<'_> =
         serde_json::from_slice(body).map_err(|error| error.to_string())?;
     let members = received.members.into_iter().map(member);
     Ok(View {
-        cluster: received.cluster,
+        cluster: received.cluster.into_owned(),
         agent: Some(name(&received.local)?),
         source: source.to_owned(),
         index: received.index,
@@ -163,26 +129,25 @@ fn name(text: &str) -> Result<NodeName, String> {
         .map_err(|error| format!("name {text:?}: {error}"))
 }
 
-fn member(received: MemberJson) -> Result<FollowedMember, String> {
+fn member(received: api::Member<'_>) -> Result<FollowedMember, String> {
     let mut statuses = Status::ALL.into_iter();
     let status = statuses.find(|status| status.as_str() == received.status);
     let services = received.services.into_iter().map(|service| {
         Ok(Service {
             name: name(&service.name)?,
             port: service.port,
-            tags: service.tags,
+            tags: service.tags.into_owned(),
         })
     });
+    let attributes = received.attributes.into_iter();
+    let mut tags = received.tags.0.into_owned();
+    tags.extend(attributes.map(|(key, value)| (key.into(), value.into())));
     Ok(FollowedMember {
         name: name(&received.name)?,
         address: received.address,
         status: status.ok_or_else(|| format!("status {:?} is unknown", received.status))?,
         generation: Generation(received.generation),
-        tags: received
-            .tags
-            .into_iter()
-            .chain(received.attributes)
-            .collect(),
+        tags,
         services: services.collect::<Result<_, String>>()?,
         in_maintenance: received.maintenance.is_some(),
         isolated_verdict: received.isolated_verdict,
@@ -223,7 +188,7 @@ mod tests {
     #[test]
     fn invalid_tables_are_reported() {
         let wrong = [
-            ("[]", "struct MembersResponse"),
+            ("[]", "struct Table"),
             (&BODY.replace("\"alive\",", "\"well\","), "well"),
             (&BODY.replace("\"n1\"", "\"n 1\""), "n 1"),
             (&BODY.replace("00009f", "zz"), "fingerprint"),

@@ -10,22 +10,22 @@ use super::report::Check;
 /// Reports shared addresses, then this node's address unless it is one of them.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
     let shared = shared_addresses(facts);
-    let advertised = facts.paths.advertised.as_deref();
-    let is_shared = advertised.is_some_and(|address| shared.contains_key(address));
+    let advertised = facts.paths.advertised;
+    let is_shared = advertised.is_some_and(|address| shared.contains_key(&address));
     let own = (!is_shared).then(|| own_address(facts));
     shared.into_values().chain(own).collect()
 }
 
 /// Dead members count, because members that share an address declare each other dead.
-fn shared_addresses(facts: &Facts) -> BTreeMap<&str, Check> {
-    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+fn shared_addresses(facts: &Facts) -> BTreeMap<SocketAddr, Check> {
+    let mut names: BTreeMap<SocketAddr, Vec<&str>> = BTreeMap::new();
     for member in facts
         .table
         .members
         .iter()
         .filter(|member| member.status != "left")
     {
-        if let Some(address) = &member.address {
+        if let Some(address) = member.address {
             names.entry(address).or_default().push(&member.name);
         }
     }
@@ -46,8 +46,8 @@ fn own_address(facts: &Facts) -> Check {
     };
     let detail = format!("listening on {}, advertising {advertised}", facts.own.bound);
     let paths = &facts.paths.paths;
-    if is_loopback(advertised)
-        && let Some(peer) = paths.iter().find(|path| !is_loopback(&path.address))
+    if advertised.ip().is_loopback()
+        && let Some(peer) = paths.iter().find(|path| !path.address.ip().is_loopback())
     {
         let detail = format!("{detail}, which {} cannot reach", peer.member);
         let remedy = "set --advertise or --bind to a network address of this host";
@@ -66,10 +66,4 @@ fn own_address(facts: &Facts) -> Check {
             "",
         ),
     }
-}
-
-fn is_loopback(address: &str) -> bool {
-    address
-        .parse()
-        .is_ok_and(|address: SocketAddr| address.ip().is_loopback())
 }

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use super::super::Failure;
 use super::super::api::{AgentInfo, Table};
 use super::super::client::Client;
 use super::super::progress::Progress;
+use crate::api::{Keys, Path, Paths, Reachability, UnreachablePair};
 
 /// Timeout of one `/v1/paths` request.
 const EXAMINATION_WAIT: Duration = Duration::from_secs(10);
@@ -29,68 +28,10 @@ pub(super) struct Facts {
     /// The member table.
     pub(super) table: Table,
     /// Broken paths that members have reported.
-    pub(super) pairs: Vec<Pair>,
+    pub(super) pairs: Vec<UnreachablePair>,
     /// The key listing or its error; `None` if encryption is off.
-    pub(super) keys: Option<Result<Ring, String>>,
+    pub(super) keys: Option<Result<Keys, Failure>>,
     pub(super) paths: Paths,
-}
-
-/// A member that does not reach another.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Pair {
-    pub(super) observer: String,
-    pub(super) subject: String,
-    pub(super) cause: String,
-    pub(super) detail: String,
-}
-
-#[derive(Deserialize)]
-struct Reachability {
-    pairs: Vec<Pair>,
-}
-
-/// The response of `/v1/keys`.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Ring {
-    /// Members that did not report their keys.
-    pub(super) silent: Vec<String>,
-    pub(super) keys: Vec<Key>,
-}
-
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Key {
-    pub(super) id: String,
-    pub(super) primary: bool,
-    pub(super) missing_at: Vec<String>,
-}
-
-/// The response of `/v1/paths`.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Paths {
-    /// Number of other active members.
-    pub(super) others: usize,
-    pub(super) advertised: Option<String>,
-    /// Whether the agent's host has the advertised address.
-    pub(super) advertised_here: Option<bool>,
-    /// Bytes of the largest datagram.
-    pub(super) datagram_bytes: usize,
-    /// The probed members, sorted by name.
-    pub(super) paths: Vec<Path>,
-}
-
-/// The probe results for one member. The OpenAPI document describes the fields.
-#[derive(Deserialize, Clone, Debug)]
-pub(super) struct Path {
-    pub(super) member: String,
-    pub(super) address: String,
-    pub(super) datagram_ms: Option<f64>,
-    pub(super) largest_bytes: usize,
-    pub(super) largest_answered: bool,
-    pub(super) stream_ms: Option<f64>,
-    pub(super) back: bool,
-    pub(super) back_by_stream: Option<bool>,
-    pub(super) heard: bool,
-    pub(super) clock_ahead_s: Option<i64>,
 }
 
 impl Facts {
@@ -104,7 +45,7 @@ impl Facts {
         let own: AgentInfo = client.get("/v1/self")?;
         let keys = match own.sealing.mode.as_str() {
             "off" => None,
-            _ => Some(client.get::<Ring>("/v1/keys")),
+            _ => Some(client.get::<Keys>("/v1/keys")),
         };
         Ok(Facts {
             url: client.url(""),
@@ -112,7 +53,7 @@ impl Facts {
             conditions: client.get_text("/readyz?verbose")?,
             table: client.table(0, Duration::ZERO)?,
             pairs: client.get::<Reachability>("/v1/reachability")?.pairs,
-            keys: keys.map(|asked| asked.map_err(|failure| failure.message)),
+            keys,
             own,
             paths,
         })
@@ -142,6 +83,6 @@ fn new_rejections(before: &AgentInfo, after: &AgentInfo) -> BTreeMap<String, u64
     let count = |reason: &str| before.counters.rejected.get(reason).copied().unwrap_or(0);
     let rejected = after.counters.rejected.iter();
     rejected
-        .map(|(reason, now)| (reason.clone(), now.saturating_sub(count(reason))))
+        .map(|(reason, now)| (reason.to_string(), now.saturating_sub(count(reason))))
         .collect()
 }

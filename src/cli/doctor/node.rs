@@ -1,11 +1,11 @@
 //! Checks of the agent's state, clock, version and keys.
 
-use super::super::api::RejectedSource;
-use super::facts::{Facts, Path, Ring};
+use super::facts::Facts;
 use super::report::Check;
+use crate::api::{Keys, Path, RejectedSource};
 
 /// Clock offset in seconds that fails the check. The agent warns at the same offset.
-const CLOCK_OFF_FROM: u64 = 10;
+const CLOCK_OFF_FROM: u32 = 10;
 /// Members that are named in one line; the rest are counted.
 const NAMED_MAX: usize = 5;
 
@@ -74,14 +74,14 @@ fn conditions(facts: &Facts) -> Vec<Check> {
 /// Compares clocks, and blames those that differ from the majority.
 fn clocks(facts: &Facts) -> Vec<Check> {
     const REMEDY: &str = "synchronise the clock with NTP (chrony, systemd-timesyncd)";
-    let known: Vec<(&Path, i64)> = facts
+    let known: Vec<(&Path, i32)> = facts
         .paths
         .paths
         .iter()
         .filter_map(|path| Some((path, path.clock_ahead_s?)))
         .collect();
-    let off = |&&(_, ahead): &&(&Path, i64)| ahead.unsigned_abs() >= CLOCK_OFF_FROM;
-    let wrong: Vec<&(&Path, i64)> = known.iter().filter(off).collect();
+    let off = |&&(_, ahead): &&(&Path, i32)| ahead.unsigned_abs() >= CLOCK_OFF_FROM;
+    let wrong: Vec<&(&Path, i32)> = known.iter().filter(off).collect();
     let skew = facts.own.clock_skew_s;
     match (&known[..], &wrong[..]) {
         ([], _) => vec![Check::note(
@@ -118,7 +118,7 @@ fn clocks(facts: &Facts) -> Vec<Check> {
     }
 }
 
-fn differs(seconds: i64) -> String {
+fn differs(seconds: i32) -> String {
     match seconds {
         0.. => format!("{seconds} s ahead of"),
         _ => format!("{} s behind", seconds.unsigned_abs()),
@@ -210,8 +210,8 @@ fn keys(facts: &Facts) -> Vec<Check> {
             all.push(Check::note("key", detail, remedy));
         }
         None => {}
-        Some(Err(why)) => {
-            let detail = format!("cannot list the members' keys ({why})");
+        Some(Err(failure)) => {
+            let detail = format!("cannot list the members' keys ({})", failure.message);
             all.push(Check::note("key", detail, "see `rumord keys list`"));
         }
         Some(Ok(ring)) => all.extend(missing_keys(ring)),
@@ -228,7 +228,7 @@ fn keys(facts: &Facts) -> Vec<Check> {
 }
 
 fn stranger(stranger: &RejectedSource) -> Check {
-    let address = &stranger.address;
+    let address = stranger.address.to_string();
     let (detail, remedy) = match stranger.reason.as_str() {
         "key" => (
             "is encrypted with a key that this node does not have",
@@ -245,10 +245,10 @@ fn stranger(stranger: &RejectedSource) -> Check {
     };
     let detail = format!("gossip from {address} {detail}");
     let check = Check::fail("key", "key", detail, remedy);
-    check.about(stranger.member.as_deref().unwrap_or(address))
+    check.about(stranger.member.as_deref().unwrap_or(&address))
 }
 
-fn missing_keys(ring: &Ring) -> Vec<Check> {
+fn missing_keys(ring: &Keys) -> Vec<Check> {
     let mut all = Vec::new();
     for key in &ring.keys {
         for member in &key.missing_at {

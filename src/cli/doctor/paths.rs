@@ -1,10 +1,9 @@
 //! Checks of the other members, and of the paths to and from each.
 
-use std::net::SocketAddr;
-
 use super::super::api::Member;
-use super::facts::{Facts, Path};
+use super::facts::Facts;
 use super::report::{Check, Outcome};
+use crate::api::Path;
 
 /// Checks member states, then paths.
 pub(super) fn checks(facts: &Facts) -> Vec<Check> {
@@ -38,7 +37,7 @@ pub(super) fn checks(facts: &Facts) -> Vec<Check> {
 fn member_state(member: &Member) -> Option<Check> {
     let (name, since) = (&member.name, &member.since);
     let why = format!("`rumord explain {name}` shows the evidence");
-    let check = match (member.status.as_str(), &member.maintenance) {
+    let check = match (&*member.status, &member.maintenance) {
         ("suspect" | "dead", Some(lease)) => {
             let detail = format!("in maintenance until {}", lease.until);
             Check::note("member", detail, "")
@@ -93,17 +92,8 @@ fn healthy_path(path: &Path, facts: &Facts) -> Check {
     Check::ok("path", detail).about(&path.member)
 }
 
-fn port(address: &str) -> u16 {
-    let parsed: Option<SocketAddr> = address.parse().ok();
-    parsed.map_or(0, |address| address.port())
-}
-
-fn is_ipv6(address: &str) -> bool {
-    address.starts_with('[')
-}
-
 fn no_path(path: &Path, facts: &Facts) -> Check {
-    let (address, port) = (&path.address, port(&path.address));
+    let (address, port) = (&path.address, path.address.port());
     let mut members = facts.table.members.iter();
     if members.any(|member| member.name == path.member && member.maintenance.is_some()) {
         let detail = format!("no response from {address}, which is in maintenance");
@@ -131,7 +121,7 @@ fn no_path(path: &Path, facts: &Facts) -> Check {
 }
 
 fn udp_blocked(path: &Path, facts: &Facts) -> Check {
-    let (peer, address, port) = (&path.member, &path.address, port(&path.address));
+    let (peer, address, port) = (&path.member, &path.address, path.address.port());
     let own = &facts.own.name;
     let mut pairs = facts.pairs.iter();
     let listed = pairs
@@ -157,7 +147,7 @@ fn udp_blocked(path: &Path, facts: &Facts) -> Check {
 }
 
 fn tcp_blocked(path: &Path) -> Check {
-    let (address, port) = (&path.address, port(&path.address));
+    let (address, port) = (&path.address, path.address.port());
     Check::fail(
         "tcp",
         "tcp-blocked",
@@ -173,7 +163,7 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
         all.push(not_reached_back(path, facts));
     } else if path.back_by_stream == Some(false) {
         let (peer, own) = (&path.member, &facts.own.name);
-        let port = port(facts.paths.advertised.as_deref().unwrap_or_default());
+        let port = facts.paths.advertised.map_or(0, |address| address.port());
         let detail = format!("TCP connections from {peer} to {own} fail, but UDP works");
         let remedy = format!("allow TCP port {port} on this host");
         all.push(Check::fail("tcp", "tcp-blocked", detail, remedy));
@@ -187,7 +177,9 @@ fn with_datagrams(path: &Path, facts: &Facts) -> Vec<Check> {
 /// Explains why a responsive member cannot reach this node's advertised address.
 fn not_reached_back(path: &Path, facts: &Facts) -> Check {
     let (peer, bound) = (&path.member, &facts.own.bound);
-    let advertised = facts.paths.advertised.as_deref().unwrap_or("none");
+    let address = facts.paths.advertised;
+    let advertised = address.map_or("none".into(), |address| address.to_string());
+    let port = address.map_or(0, |address| address.port());
     let detail = format!(
         "{peer} responds, but cannot reach this node at {advertised}, the advertised address"
     );
@@ -197,17 +189,16 @@ fn not_reached_back(path: &Path, facts: &Facts) -> Check {
         let remedy = "correct --advertise, or forward that address to this host";
         return fail("advertise", detail, remedy.to_owned());
     }
-    if is_ipv6(advertised) != is_ipv6(bound) {
+    if address.is_some_and(|address| address.is_ipv6()) != bound.is_ipv6() {
         let detail = format!("{detail}; this node listens on {bound}, a different IP family");
         let remedy = "use one family for --advertise and --bind, or --bind :PORT for both";
         return fail("advertise", detail, remedy.to_owned());
     }
-    if port(advertised) != port(bound) {
+    if port != bound.port() {
         let detail = format!("{detail}; this node listens on {bound}");
         let remedy = "correct the port of --advertise, or forward that port";
         return fail("advertise", detail, remedy.to_owned());
     }
-    let port = port(advertised);
     let remedy = format!(
         "allow incoming UDP port {port} on this host (a stateful firewall may admit only \
          replies), or correct --advertise"

@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::facts::{Facts, Path};
+use super::facts::Facts;
 use super::report::{Outcome, Report};
 use super::*;
+use crate::api::Path;
+use crate::api::tests::example;
 
 fn path(changes: Value) -> Path {
     let mut path = json!({
@@ -34,7 +36,8 @@ fn healthy() -> Facts {
     });
     let keys = json!({
         "silent": [],
-        "keys": [{"id": "0123456789abcdef", "primary": true, "missing_at": []}],
+        "keys": [{"id": "0123456789abcdef", "primary": true, "held_by": 2, "used_by": 2,
+                  "missing_at": []}],
     });
     let paths = json!({
         "others": 1, "advertised": "10.0.0.1:7480", "advertised_here": true,
@@ -42,12 +45,12 @@ fn healthy() -> Facts {
     });
     let mut facts = Facts {
         url: "http://127.0.0.1:7481".into(),
-        own: serde_json::from_value(own).expect("a node"),
+        own: example("/getSelf", own),
         newly_rejected: Default::default(),
         conditions: "[+]join ok\n[+]store ok\nreadyz check passed\n".into(),
-        table: serde_json::from_value(table).expect("a table"),
+        table: example("/listMembers", table),
         pairs: Vec::new(),
-        keys: Some(Ok(serde_json::from_value(keys).expect("a ring"))),
+        keys: Some(Ok(example("/listKeys", keys))),
         paths: serde_json::from_value(paths).expect("paths"),
     };
     facts.paths.paths = vec![path(json!({}))];
@@ -58,6 +61,7 @@ fn member(changes: Value) -> super::super::api::Member {
     let mut member = json!({
         "name": "n3", "address": null, "status": "alive", "generation": 7, "incarnation": 0,
         "phi": 0.0, "rtt_ms": null, "since": "2026-01-01T00:00:00.000Z", "tags": {},
+        "services": [],
     });
     let changes = changes.as_object().expect("fields").clone();
     member.as_object_mut().expect("fields").extend(changes);
@@ -171,7 +175,7 @@ fn every_broken_path_has_its_cause() {
 fn a_wrong_advertised_address_is_distinguished_from_a_firewall() {
     let mut facts = healthy();
     facts.paths.paths = vec![path(json!({"back": false, "back_by_stream": false}))];
-    facts.paths.advertised = Some("10.9.9.9:7480".into());
+    facts.paths.advertised = "10.9.9.9:7480".parse().ok();
     facts.paths.advertised_here = Some(false);
     let words = [
         "10.9.9.9:7480",
@@ -179,14 +183,14 @@ fn a_wrong_advertised_address_is_distinguished_from_a_firewall() {
         "correct --advertise",
     ];
     only_failure(&facts, ("advertise", "n2", "advertise"), &words);
-    facts.paths.advertised = Some("10.0.0.1:1".into());
+    facts.paths.advertised = "10.0.0.1:1".parse().ok();
     facts.paths.advertised_here = Some(true);
     let words = [
         "this node listens on 0.0.0.0:7480",
         "correct the port of --advertise",
     ];
     only_failure(&facts, ("advertise", "n2", "advertise"), &words);
-    facts.paths.advertised = Some("[2001:db8::1]:7480".into());
+    facts.paths.advertised = "[2001:db8::1]:7480".parse().ok();
     let words = ["listens on 0.0.0.0:7480, a different IP family", "--bind"];
     only_failure(&facts, ("advertise", "n2", "advertise"), &words);
     // A forwarded address, as behind a load balancer, only gets a note.
@@ -199,7 +203,7 @@ fn a_wrong_advertised_address_is_distinguished_from_a_firewall() {
         "{text}"
     );
     let mut loopback = healthy();
-    loopback.paths.advertised = Some("127.0.0.1:7480".into());
+    loopback.paths.advertised = "127.0.0.1:7480".parse().ok();
     only_failure(
         &loopback,
         ("address", "n2", "advertise"),
@@ -233,7 +237,7 @@ fn an_address_that_is_shared_or_unconfirmed_is_never_ok() {
 
 #[test]
 fn clocks_are_judged_by_the_majority() {
-    let with = |skew: i64, others: &[i64]| {
+    let with = |skew: i32, others: &[i32]| {
         let mut facts = healthy();
         facts.own.clock_skew_s = skew;
         facts.paths.paths = others
@@ -267,7 +271,8 @@ fn keys_versions_and_members_that_do_not_fit_are_named() {
         ("plain", "is not encrypted"),
         ("no-key", "this node has no key"),
     ] {
-        let it = json!({"address": "10.0.0.9:7480", "member": null, "reason": reason});
+        let it = json!({"address": "10.0.0.9:7480", "member": null, "reason": reason,
+                        "frames": 1, "since": "", "last": ""});
         stranger.own.sealing.strangers = vec![serde_json::from_value(it).expect("one")];
         only_failure(
             &stranger,
@@ -350,7 +355,8 @@ fn remote_and_resolved_problems_are_notes() {
     let mut facts = healthy();
     let pair = |observer: &str, subject: &str| {
         let pair = json!({"observer": observer, "subject": subject, "cause": "mtu",
-                          "detail": "MTU: short ones pass"});
+                          "detail": "MTU: short ones pass", "datagram": "short-only",
+                          "stream": "reachable", "heard": true, "since": ""});
         serde_json::from_value(pair).expect("a pair")
     };
     facts.pairs = vec![pair("n2", "n1"), pair("n7", "n8")];

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::json;
 
+use crate::api::LockList;
 use crate::cli::Failure;
 use crate::cli::client::Target;
 use crate::cli::output::{Format, escape, show};
@@ -26,16 +26,11 @@ pub(in crate::cli) struct Arguments {
     format: Format,
 }
 
-#[derive(Deserialize)]
-struct List {
-    locks: Vec<Lock>,
-}
-
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     let locks = match &arguments.name {
         Some(name) => Vec::from_iter(client.get::<Option<Lock>>(&format!("/v1/locks/{name}"))?),
-        None => client.get::<List>("/v1/locks")?.locks,
+        None => client.get::<LockList<Lock>>("/v1/locks")?.locks,
     };
     show(arguments.format, &json!({"locks": locks}), |_| {
         match (&locks[..], &arguments.name) {

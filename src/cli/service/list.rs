@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::Value;
 
+use crate::api::ServiceInstances;
+use crate::cli::Failure;
+use crate::cli::api::{Instance, read};
 use crate::cli::client::Target;
 use crate::cli::output::{Format, escape, print_stderr, show};
 use crate::cli::table::align;
-use crate::cli::{Failure, api};
-use crate::member::Health;
 
 pub(in crate::cli) const PATH: &str = "/v1/services";
 
@@ -32,24 +32,6 @@ pub(in crate::cli) struct Arguments {
     format: Format,
 }
 
-/// The response of [`PATH`].
-#[derive(Deserialize, Debug)]
-pub(in crate::cli) struct Instances {
-    complete: bool,
-    pub(in crate::cli) instances: Vec<Instance>,
-}
-
-#[derive(Deserialize, Debug)]
-pub(in crate::cli) struct Instance {
-    service: String,
-    id: String,
-    member: String,
-    address: String,
-    port: u16,
-    pub(in crate::cli) health: Health,
-    reason: String,
-}
-
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut query = vec![("failing", arguments.failing.to_string())];
     query.extend(arguments.name.clone().map(|name| ("service", name)));
@@ -58,7 +40,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .target
         .client()?
         .get_blocking(PATH, &query, Duration::ZERO)?;
-    let list: Instances = api::read(&body)?;
+    let list: ServiceInstances<'_> = read(&body)?;
     if !list.complete {
         print_stderr("warning: the agent is not ready or is isolated; the list may be incomplete");
     }
@@ -86,11 +68,11 @@ impl Instance {
             &self.reason
         };
         [
-            self.service.as_str(),
+            &*self.service,
             &self.id,
             &self.member,
             &address,
-            self.health.as_str(),
+            &self.health,
             reason,
         ]
         .map(escape)

@@ -9,7 +9,7 @@ use super::model::Model;
 use super::rows::Order;
 use super::style::Palette;
 use crate::cli::api::Member;
-use crate::cli::output::escape;
+use crate::cli::output::{escape, or_dash};
 use crate::cli::table::tag_labels;
 
 /// Space between columns.
@@ -112,7 +112,7 @@ impl Column {
                 longest(&|member| member.display_name().len(), 4, limit.into())
             }
             Column::Address => {
-                let length = |member: &Member| member.address.as_ref().map_or(1, String::len);
+                let length = |member: &Member| or_dash(member.address).len();
                 longest(&length, 7, ADDRESS_MAX)
             }
             Column::Status => longest(&|member| status(member).len(), 6, "suspect (maint)".len()),
@@ -163,7 +163,7 @@ pub(super) fn cell(
             return Span::styled(escape(name), palette.title()).into();
         }
         Column::Name => escape(name),
-        Column::Address => member.address.as_deref().map_or("-".into(), escape),
+        Column::Address => or_dash(member.address),
         Column::Status => {
             let style = palette.status(&member.status);
             return Span::styled(status(member), style).into();
@@ -268,12 +268,19 @@ mod tests {
     #[test]
     fn labels_show_services_tags_and_maintenance_escaped() {
         let mut member = member("n1", "alive");
-        member.tags = [("zone".to_owned(), "a\u{1b}[2J".to_owned())].into();
+        member
+            .tags
+            .0
+            .to_mut()
+            .insert("zone".into(), "a\u{1b}[2J".into());
         assert_eq!(labels(&member), "web:80 zone=a\\u{1b}[2J");
         member.services.clear();
-        member.tags.clear();
+        member.tags.0.to_mut().clear();
         let until = "2026-01-01T00:01:00.000Z".to_owned();
-        member.maintenance = Some(crate::cli::api::Maintenance { until });
+        member.maintenance = Some(crate::api::Maintenance {
+            until,
+            reason: "".into(),
+        });
         assert_eq!(
             labels(&member),
             "maintenance until 2026-01-01T00:01:00.000Z"

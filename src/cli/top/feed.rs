@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::Message;
 use super::model::Update;
+use crate::api::ServiceInstances;
 use crate::cli::api::AgentInfo;
 use crate::cli::client::Client;
 use crate::cli::names::FullNames;
@@ -65,7 +66,7 @@ impl Feed {
                 Update::Explained { member, text }
             })?;
         let services = Demand::start("services", client, sender, |client, ()| {
-            let read = client.get::<list::Instances>(list::PATH);
+            let read = client.get::<ServiceInstances<'_>>(list::PATH);
             Update::Services(
                 read.map(|list| list.instances)
                     .map_err(|failure| failure.message),

@@ -42,10 +42,10 @@ impl Histories {
         self.taken = Some(now);
         let mut before = std::mem::take(&mut self.all);
         for member in members.iter().take(MEMBERS_MAX) {
-            let mut samples = before.remove(&member.name).unwrap_or_default();
+            let mut samples = before.remove(&*member.name).unwrap_or_default();
             push(&mut samples.phi, member.phi);
             push(&mut samples.rtt, member.rtt_ms);
-            self.all.insert(member.name.clone(), samples);
+            self.all.insert(member.name.to_string(), samples);
         }
     }
 

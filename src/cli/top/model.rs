@@ -8,8 +8,7 @@ use ratatui::crossterm::event::KeyEvent;
 use super::actions::{self, Action, Move};
 use super::history::Histories;
 use super::rows::{self, Order};
-use crate::cli::api::{AgentInfo, Member, Table};
-use crate::cli::service::list::Instance;
+use crate::cli::api::{AgentInfo, Instance, Member, Table};
 
 /// Events kept.
 const EVENTS_MAX: usize = 200;
@@ -234,7 +233,7 @@ impl Model {
         rows.retain(|row| {
             filter.is_empty() || row.cells().join(" ").to_lowercase().contains(&filter)
         });
-        rows.sort_by_key(|row| std::cmp::Reverse(row.health));
+        rows.sort_by_key(|row| std::cmp::Reverse(row.severity()));
         rows
     }
 
@@ -248,7 +247,7 @@ impl Model {
         let rows = self.rows();
         let position = self.position(&rows).unwrap_or(0);
         let chosen = moved(position, to, rows.len());
-        self.selected = rows.get(chosen).map(|row| row.name.clone());
+        self.selected = rows.get(chosen).map(|row| row.name.to_string());
         self.scroll = 0;
     }
 
@@ -256,7 +255,7 @@ impl Model {
     fn keep_selection(&mut self) {
         let rows = self.rows();
         if self.position(&rows).is_none() {
-            self.selected = rows.first().map(|row| row.name.clone());
+            self.selected = rows.first().map(|row| row.name.to_string());
         }
     }
 

@@ -86,7 +86,9 @@ fn matches(member: &Member, wanted: &str) -> bool {
         || contains(member.display_name())
         || (member.maintenance.is_some() && contains("maintenance"))
         || contains(&member.status)
-        || member.address.as_deref().is_some_and(contains)
+        || member
+            .address
+            .is_some_and(|address| contains(&address.to_string()))
         || member
             .services
             .iter()
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
 
     fn names(shown: &[&Member]) -> Vec<String> {
-        shown.iter().map(|member| member.name.clone()).collect()
+        shown.iter().map(|member| member.name.to_string()).collect()
     }
 
     fn some() -> Vec<Member> {
@@ -115,7 +117,7 @@ mod tests {
         all[0].phi = 0.5;
         all[3].phi = 12.0;
         all[4].rtt_ms = Some(3.0);
-        all[1].tags = [("zone".to_owned(), "East".to_owned())].into();
+        all[1].tags.0.to_mut().insert("zone".into(), "East".into());
         all
     }
 

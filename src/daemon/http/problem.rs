@@ -2,10 +2,8 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
-use crate::daemon::json::schema;
+use crate::api;
 use crate::daemon::store::Answer;
 use crate::node::Stopped;
 
@@ -18,29 +16,9 @@ pub(crate) struct Problem {
     status: StatusCode,
     detail: String,
     state: Option<&'static str>,
-    results: Vec<JoinJson>,
+    results: Vec<api::JoinResult>,
     retry_after: Option<u32>,
     challenge: Option<&'static str>,
-}
-
-/// An error (RFC 9457).
-#[derive(Serialize, ToSchema)]
-#[schema(as = Problem)]
-pub(crate) struct Document<'a> {
-    #[serde(rename = "type")]
-    #[schema(format = "uri-reference")]
-    kind: &'static str,
-    title: &'a str,
-    status: u16,
-    /// The cause and remedy, for people to read. The wording may change.
-    detail: &'a str,
-    /// Present if a member was not forgotten because it is running.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = schema::ForgetRefusal)]
-    state: Option<&'static str>,
-    /// The result for each address of a failed join.
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    results: &'a [JoinJson],
 }
 
 impl Problem {
@@ -101,7 +79,7 @@ impl Problem {
     }
 
     fn document(&self) -> Vec<u8> {
-        let document = Document {
+        let document = api::Problem {
             kind: "about:blank",
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
@@ -114,7 +92,7 @@ impl Problem {
     }
 
     /// Adds the result of each join address.
-    pub(crate) fn with_results(self, results: Vec<JoinJson>) -> Self {
+    pub(crate) fn with_results(self, results: Vec<api::JoinResult>) -> Self {
         Problem { results, ..self }
     }
 }
@@ -150,24 +128,6 @@ pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
 pub(crate) fn stopped(Stopped: Stopped) -> Problem {
     let detail = "the node has stopped; start the agent again";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-}
-
-/// The result of joining through one address.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = JoinResult)]
-pub(crate) struct JoinJson {
-    /// The address as given.
-    pub(crate) address: String,
-    #[schema(value_type = schema::JoinOutcome)]
-    pub(crate) outcome: &'static str,
-    /// The cause and remedy, unless the join succeeded.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(crate) detail: Option<String>,
-    /// The number of members in the peer's table.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub(crate) members: Option<usize>,
 }
 
 /// A discovery response would omit instances only because this node is isolated.

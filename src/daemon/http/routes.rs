@@ -1,20 +1,29 @@
 //! Handlers for rumord's own API, one module per resource.
 
+#[cfg(feature = "daemon")]
 pub(super) mod agreement;
+#[cfg(feature = "daemon")]
 pub(super) mod coordinates;
 pub(super) mod events;
 pub(super) mod explain;
+#[cfg(feature = "daemon")]
 pub(super) mod forget;
 pub(super) mod health;
+#[cfg(feature = "daemon")]
 pub(super) mod keys;
+#[cfg(feature = "daemon")]
 pub(super) mod lifecycle;
 pub(super) mod local;
 #[cfg(feature = "locks")]
 pub(super) mod locks;
+#[cfg(feature = "daemon")]
 pub(super) mod maintenance;
 pub(super) mod members;
+#[cfg(feature = "daemon")]
 pub(super) mod metadata;
+#[cfg(feature = "daemon")]
 pub(super) mod outbox;
+#[cfg(feature = "daemon")]
 pub(super) mod paths;
 #[cfg(feature = "daemon")]
 pub(super) mod queries;

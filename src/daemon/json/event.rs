@@ -1,82 +1,22 @@
-//! The JSON representation of events, used by the API and the store.
+//! Converts log entries to JSON and back.
 
-use std::borrow::Cow;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::evidence::EvidenceJson;
 use super::format::timestamp;
-use super::schema;
+use crate::api::{self, CONFLICT_KIND, GAP_KIND, HEALTH_KIND, USER_KIND};
 use crate::member::{
-    Delivery, EventKey, EventName, EventRange, Generation, Health, Incarnation, Status, UserEvent,
+    Delivery, EventKey, EventName, EventRange, Generation, Incarnation, Status, UserEvent,
 };
 use crate::node::{HealthEvent, KeyConflict, LogEntry, Logged};
 use crate::protocol::{EventKind, MemberEvent};
 
-/// An entry in the event log. Fields that do not apply to its kind are absent. A `conflict` with
-/// `member` is a name conflict; one with `overruled` is the winner of two events that used the same
-/// idempotency key.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Event)]
-pub(in crate::daemon) struct EventJson {
-    /// The position in this node's log. Ids increase and are never reused, even after a restart.
-    id: u64,
-    #[schema(format = DateTime)]
-    time: String,
-    #[schema(value_type = schema::EventKind)]
-    kind: Cow<'static, str>,
-    #[serde(flatten)]
-    what: WhatJson,
-}
-
-/// The fields that depend on the kind.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[serde(untagged)]
-#[schema(as = EventFields)]
-enum WhatJson {
-    Member(Box<MemberJson>),
-    User(Box<UserJson>),
-    Gap(GapJson),
-    Health(Box<HealthJson>),
-}
-
-/// A change in the combined state of a service instance's checks.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = HealthEvent)]
-struct HealthJson {
-    member: String,
-    service: String,
-    /// The instance's ID.
-    instance: String,
-    previous: Health,
-    health: Health,
-    /// The failing check and its output.
-    reason: String,
-}
-
-/// A range of at-least-once events that a node could not obtain.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Gap)]
-pub(in crate::daemon) struct GapJson {
-    /// The member that sent the events.
-    origin: String,
-    /// The origin's generation at that time.
-    origin_generation: u64,
-    /// The first missing sequence number.
-    first_sequence: u64,
-    /// The last missing sequence number.
-    last_sequence: u64,
-}
-
-impl From<&EventRange> for GapJson {
+impl From<&EventRange> for api::Gap {
     fn from(gap: &EventRange) -> Self {
-        GapJson {
+        api::Gap {
             origin: gap.origin.to_string(),
             origin_generation: gap.generation.0,
             first_sequence: gap.first,
@@ -84,79 +24,6 @@ impl From<&EventRange> for GapJson {
         }
     }
 }
-
-/// A change to the member table.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = MemberEvent)]
-struct MemberJson {
-    member: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String)]
-    address: Option<SocketAddr>,
-    /// For a name conflict, the address of the other process.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String)]
-    other_address: Option<SocketAddr>,
-    generation: u64,
-    incarnation: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = schema::Status)]
-    from: Option<Cow<'static, str>>,
-    #[schema(value_type = schema::Status)]
-    to: Cow<'static, str>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    evidence: Option<EvidenceJson>,
-}
-
-/// A user event.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = UserEvent)]
-struct UserJson {
-    /// The cluster-wide id, by which every node deduplicates the event.
-    uid: String,
-    name: String,
-    /// The payload, if it is valid UTF-8.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    payload: Option<String>,
-    /// The payload, if it is not valid UTF-8.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(content_encoding = "base64", nullable = false)]
-    payload_base64: Option<String>,
-    /// The member that sent the event.
-    origin: String,
-    origin_generation: u64,
-    /// The sequence number within the origin's generation and delivery mode.
-    sequence: u64,
-    #[schema(value_type = schema::Delivery)]
-    delivery: Cow<'static, str>,
-    /// When the origin accepted the event, by its own clock.
-    #[schema(format = DateTime)]
-    sent: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    overruled: Option<OverruledJson>,
-}
-
-/// An event in this log that lost to another with the same idempotency key.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Overruled)]
-struct OverruledJson {
-    id: u64,
-    origin: String,
-    origin_generation: u64,
-    sequence: u64,
-}
-
-/// The kind of a user event.
-pub(in crate::daemon) const USER_KIND: &str = "user";
-/// The kind of an idempotency key conflict.
-pub(in crate::daemon) const CONFLICT_KIND: &str = "conflict";
-/// The kind of an entry that reports lost events.
-pub(in crate::daemon) const GAP_KIND: &str = "gap";
-/// The kind of a change of a service instance's health.
-pub(in crate::daemon) const HEALTH_KIND: &str = "service-health";
 
 /// The kind of an entry.
 pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
@@ -169,20 +36,22 @@ pub(in crate::daemon) fn kind(what: &Logged) -> &'static str {
     }
 }
 
-impl EventJson {
+impl api::Event {
     pub(in crate::daemon) fn new(entry: &LogEntry) -> Self {
-        EventJson {
+        api::Event {
             id: entry.id,
             time: timestamp(entry.time),
             kind: kind(&entry.what).into(),
             what: match &entry.what {
                 Logged::Member(event) => {
-                    WhatJson::Member(MemberJson::new(event, entry.time).into())
+                    api::EventFields::Member(api::MemberEvent::new(event, entry.time).into())
                 }
-                Logged::User(event) => WhatJson::User(UserJson::new(event).into()),
-                Logged::Conflict(conflict) => WhatJson::User(UserJson::overruling(conflict).into()),
-                Logged::Gap(gap) => WhatJson::Gap(gap.into()),
-                Logged::Health(event) => WhatJson::Health(Box::new(HealthJson {
+                Logged::User(event) => api::EventFields::User(api::UserEvent::new(event).into()),
+                Logged::Conflict(conflict) => {
+                    api::EventFields::User(api::UserEvent::overruling(conflict).into())
+                }
+                Logged::Gap(gap) => api::EventFields::Gap(gap.into()),
+                Logged::Health(event) => api::EventFields::Health(Box::new(api::HealthEvent {
                     member: event.member.to_string(),
                     service: event.service.clone(),
                     instance: event.instance.clone(),
@@ -194,18 +63,15 @@ impl EventJson {
         }
     }
 
-    /// Its kind.
-    pub(in crate::daemon) fn kind(&self) -> &str {
-        &self.kind
-    }
-
     /// Converts back to a log entry. Returns `None` if a field is not recognised.
     pub(in crate::daemon) fn into_entry(self) -> Option<LogEntry> {
         let time = humantime::parse_rfc3339(&self.time).ok()?;
         let what = match self.what {
-            WhatJson::Member(member) => Logged::Member(member.into_event(&self.kind, time)?),
-            WhatJson::User(user) => user.into_logged()?,
-            WhatJson::Health(event) => Logged::Health(HealthEvent {
+            api::EventFields::Member(member) => {
+                Logged::Member(member.into_event(&self.kind, time)?)
+            }
+            api::EventFields::User(user) => user.into_logged()?,
+            api::EventFields::Health(event) => Logged::Health(HealthEvent {
                 member: event.member.parse().ok()?,
                 service: event.service,
                 instance: event.instance,
@@ -213,7 +79,7 @@ impl EventJson {
                 health: event.health,
                 reason: event.reason,
             }),
-            WhatJson::Gap(gap) => Logged::Gap(EventRange::new(
+            api::EventFields::Gap(gap) => Logged::Gap(EventRange::new(
                 gap.origin.parse().ok()?,
                 Generation(gap.origin_generation),
                 gap.first_sequence..=gap.last_sequence,
@@ -227,10 +93,10 @@ impl EventJson {
     }
 }
 
-impl MemberJson {
+impl api::MemberEvent {
     fn new(event: &MemberEvent, time: SystemTime) -> Self {
         let evidence = event.evidence.as_ref();
-        MemberJson {
+        api::MemberEvent {
             member: event.member.as_str().to_owned(),
             address: event.address,
             other_address: event.rival,
@@ -238,7 +104,7 @@ impl MemberJson {
             incarnation: event.incarnation.0,
             from: event.from.map(|status| status.as_str().into()),
             to: event.to.as_str().into(),
-            evidence: evidence.map(|evidence| EvidenceJson::new(evidence, time)),
+            evidence: evidence.map(|evidence| api::Evidence::new(evidence, time)),
         }
     }
 
@@ -262,10 +128,10 @@ impl MemberJson {
     }
 }
 
-impl UserJson {
+impl api::UserEvent {
     fn new(event: &UserEvent) -> Self {
         let text = std::str::from_utf8(&event.payload).ok();
-        UserJson {
+        api::UserEvent {
             uid: event.uid().to_string(),
             name: event.name.to_string(),
             payload_base64: text.is_none().then(|| BASE64.encode(&event.payload)),
@@ -280,14 +146,14 @@ impl UserJson {
     }
 
     fn overruling(conflict: &KeyConflict) -> Self {
-        UserJson {
-            overruled: Some(OverruledJson {
+        api::UserEvent {
+            overruled: Some(api::Overruled {
                 id: conflict.overruled,
                 origin: conflict.origin.to_string(),
                 origin_generation: conflict.generation.0,
                 sequence: conflict.sequence,
             }),
-            ..UserJson::new(&conflict.event)
+            ..api::UserEvent::new(&conflict.event)
         }
     }
 
@@ -447,14 +313,14 @@ pub(in crate::daemon) mod tests {
 
     #[test]
     fn evidence_round_trips_through_json() {
-        let json = serde_json::to_value(EventJson::new(&explained_death(3))).expect("plain");
+        let json = serde_json::to_value(api::Event::new(&explained_death(3))).expect("plain");
         let evidence = &json["evidence"];
         assert_eq!(evidence["witnesses"], 2);
         assert_eq!(evidence["began"], "2025-11-30T15:19:58.912Z");
         assert_eq!(evidence["witnessed_by"][0]["name"], "n2");
         assert_eq!(evidence["probes"][0]["asked_by"], "n4");
         assert_eq!(evidence["probes"][1]["outcome"], "nacked");
-        let back: EventJson = serde_json::from_value(json).expect("its own");
+        let back: api::Event = serde_json::from_value(json).expect("its own");
         assert_eq!(back.into_entry(), Some(explained_death(3)));
     }
 
@@ -478,13 +344,13 @@ pub(in crate::daemon) mod tests {
             (probe.observer, probe.asked_by) = (long.clone(), long.clone());
         }
         evidence.report = Some(report.into());
-        let json = serde_json::to_string(&EventJson::new(&entry)).expect("plain");
+        let json = serde_json::to_string(&api::Event::new(&entry)).expect("plain");
         assert!(json.len() < 8 * 1024, "{}", json.len());
     }
 
     #[test]
     fn a_member_event_round_trips_through_json() {
-        let json = serde_json::to_string(&EventJson::new(&death(17))).expect("plain");
+        let json = serde_json::to_string(&api::Event::new(&death(17))).expect("plain");
         let expected = concat!(
             r#"{"id":17,"time":"2025-11-30T15:20:04.512Z","kind":"member-dead","member":"n3","#,
             r#""address":"127.0.0.1:7493","generation":1764516000,"incarnation":2,"#,
@@ -492,10 +358,10 @@ pub(in crate::daemon) mod tests {
             r#""evidence":{"phi":9.8,"rule":"own","witnesses":2,"silence_ms":5601}}"#
         );
         assert_eq!(json, expected);
-        let back: EventJson = serde_json::from_str(&json).expect("its own");
+        let back: api::Event = serde_json::from_str(&json).expect("its own");
         assert_eq!(back.into_entry(), Some(death(17)));
         let foreign = json.replace("member-dead", "something-else");
-        let foreign: EventJson = serde_json::from_str(&foreign).expect("JSON");
+        let foreign: api::Event = serde_json::from_str(&foreign).expect("JSON");
         assert_eq!(foreign.into_entry(), None);
     }
 
@@ -520,7 +386,7 @@ pub(in crate::daemon) mod tests {
     #[test]
     fn a_user_event_round_trips_through_json() {
         let text = deploy(18, None, b"v1");
-        let json = serde_json::to_string(&EventJson::new(&text)).expect("plain");
+        let json = serde_json::to_string(&api::Event::new(&text)).expect("plain");
         let expected = concat!(
             r#"{"id":18,"time":"2025-11-30T15:20:04.512Z","kind":"user","#,
             r#""uid":"n1/1764516000/4","name":"deploy","payload":"v1","origin":"n1","#,
@@ -529,7 +395,7 @@ pub(in crate::daemon) mod tests {
         );
         assert_eq!(json, expected);
         let bytes = deploy(19, Some(EventKey([0xfe; 16])), &[0, 159, 146, 150]);
-        let json = serde_json::to_value(EventJson::new(&bytes)).expect("plain");
+        let json = serde_json::to_value(api::Event::new(&bytes)).expect("plain");
         assert_eq!(json["payload_base64"], "AJ+Slg==");
         assert_eq!(json["uid"], "fe".repeat(16));
         let Logged::User(event) = &bytes.what else {
@@ -546,8 +412,8 @@ pub(in crate::daemon) mod tests {
             ..bytes.clone()
         };
         for entry in [text, bytes, conflict] {
-            let json = serde_json::to_string(&EventJson::new(&entry)).expect("plain");
-            let back: EventJson = serde_json::from_str(&json).expect("its own");
+            let json = serde_json::to_string(&api::Event::new(&entry)).expect("plain");
+            let back: api::Event = serde_json::from_str(&json).expect("its own");
             assert_eq!(back.into_entry(), Some(entry), "{json}");
         }
     }

@@ -1,145 +1,26 @@
-//! The JSON representation of failure detector evidence.
+//! Converts failure detector evidence to JSON and back.
 
-use std::borrow::Cow;
 use std::time::{Duration, SystemTime};
 
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
 use super::format::{before, millis, thousandths, timestamp};
-use super::schema;
+use crate::api;
 use crate::member::NodeName;
 use crate::protocol::{
     CasePhase, CaseReport, Evidence, ProbeOutcome, ProbeReport, ProbeWay, Thresholds, WitnessReport,
 };
 
-/// The evidence for a status change. Probe details are present only if this node decided it.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Evidence)]
-pub(in crate::daemon) struct EvidenceJson {
-    /// The suspicion level at the deciding node, on a log10 scale. 0 if unknown.
-    phi: f64,
-    /// The source of the change, such as `own`, `told`, `exited`, `isolated` or `degraded`, or what
-    /// changed.
-    rule: Cow<'static, str>,
-    /// The number of peers whose probes also failed.
-    witnesses: usize,
-    /// Time since the member's last sign of life.
-    silence_ms: u64,
-    /// The member that reported the change: the deciding node if known, or else the sender.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    told_by: Option<String>,
-    /// The deciding node, if it is another member and known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    decided_by: Option<String>,
-    #[serde(default, flatten, skip_serializing_if = "Option::is_none")]
-    report: Option<ReportJson>,
-}
-
-/// The failure detector's state for an unresponsive member.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Case)]
-pub(in crate::daemon) struct ReportJson {
-    #[schema(value_type = schema::SuspicionPhase)]
-    phase: Cow<'static, str>,
-    /// When the first unanswered probe was sent.
-    #[schema(format = DateTime)]
-    began: String,
-    /// When packet loss could no longer explain the failures.
-    #[schema(format = DateTime, required)]
-    suspected: Option<String>,
-    parts: PartsJson,
-    /// Phi accumulated after the pause tolerance ended.
-    late_phi: f64,
-    /// The confirming peers that contributed most.
-    #[schema(max_items = 12)]
-    witnessed_by: Vec<WitnessJson>,
-    /// Other members that this node can reach, counted up to three.
-    reachable: usize,
-    /// The cluster size.
-    cluster: usize,
-    /// The delay of this node's timers since the first failure.
-    own_lateness_ms: u64,
-    /// When any member last answered this node.
-    #[schema(format = DateTime)]
-    contact: String,
-    thresholds: ThresholdsJson,
-    #[schema(max_items = 16)]
-    probes: Vec<ProbeJson>,
-}
-
-/// The terms that add up to phi: this node's failed probes, peers' failed probes and overdue
-/// heartbeats.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, ToSchema)]
-#[schema(as = Parts)]
-pub(in crate::daemon) struct PartsJson {
-    pub(in crate::daemon) own_misses: f64,
-    pub(in crate::daemon) witnesses: f64,
-    pub(in crate::daemon) heartbeats: f64,
-}
-
-/// A peer whose probes of the member also failed.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Witness)]
-struct WitnessJson {
-    #[schema(required)]
-    name: Option<String>,
-    /// The peer's contribution to phi.
-    decades: f64,
-    /// The number of failures that it reported.
-    answers: u32,
-    /// The fraction of the peer's probes to alive members that time out.
-    miss_rate: f64,
-    #[schema(format = DateTime)]
-    time: String,
-}
-
-/// The phi values at which a member is suspected and declared dead.
-#[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, ToSchema)]
-#[schema(as = Thresholds)]
-pub(in crate::daemon) struct ThresholdsJson {
-    phi_suspect: f64,
-    /// The part of `phi_dead` that must accumulate after the pause tolerance.
-    phi_late: f64,
-    phi_dead: f64,
-    pause_tolerance_ms: u64,
-}
-
-/// A probe of the member.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, ToSchema)]
-#[schema(as = Probe)]
-pub(in crate::daemon) struct ProbeJson {
-    #[schema(value_type = schema::ProbeKind)]
-    kind: Cow<'static, str>,
-    /// The sender: this node, or the peer of an indirect probe.
-    #[schema(required)]
-    observer: Option<String>,
-    /// The member that requested an `asked-for` probe.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    asked_by: Option<String>,
-    #[schema(format = DateTime)]
-    sent: String,
-    #[schema(value_type = schema::ProbeOutcome)]
-    outcome: Cow<'static, str>,
-    #[schema(required)]
-    rtt_ms: Option<f64>,
-}
-
-impl EvidenceJson {
+impl api::Evidence {
     /// Converts the evidence for a decision made at `time`.
     pub(in crate::daemon) fn new(evidence: &Evidence, time: SystemTime) -> Self {
         let report = evidence.report.as_deref();
-        EvidenceJson {
+        api::Evidence {
             phi: thousandths(evidence.phi),
             rule: evidence.rule.clone(),
             witnesses: evidence.witnesses,
             silence_ms: millis(evidence.silence),
             told_by: text(evidence.told_by.as_ref()),
             decided_by: text(evidence.decided_by()),
-            report: report.map(|report| ReportJson::new(report, time)),
+            report: report.map(|report| api::Case::new(report, time)),
         }
     }
 
@@ -158,26 +39,26 @@ impl EvidenceJson {
     }
 }
 
-impl ReportJson {
+impl api::Case {
     /// `report` as of `time`.
     pub(in crate::daemon) fn new(report: &CaseReport, time: SystemTime) -> Self {
         let at = |ago: Duration| timestamp(before(time, ago));
-        ReportJson {
+        api::Case {
             phase: report.phase.as_str().into(),
             began: at(report.began),
             suspected: report.suspected.map(at),
-            parts: PartsJson::new(report),
+            parts: api::Parts::new(report),
             late_phi: thousandths(report.late_phi),
             witnessed_by: report
                 .witnesses
                 .iter()
-                .map(|it| WitnessJson::new(it, time))
+                .map(|it| api::Witness::new(it, time))
                 .collect(),
             reachable: report.reachable,
             cluster: report.cluster,
             own_lateness_ms: millis(report.lateness),
             contact: at(report.contact),
-            thresholds: ThresholdsJson::new(&report.thresholds),
+            thresholds: api::Thresholds::new(&report.thresholds),
             probes: probes(&report.probes, time),
         }
     }
@@ -214,9 +95,9 @@ impl ReportJson {
     }
 }
 
-impl PartsJson {
+impl api::Parts {
     pub(in crate::daemon) fn new(report: &CaseReport) -> Self {
-        PartsJson {
+        api::Parts {
             own_misses: thousandths(report.own_misses),
             witnesses: thousandths(report.witnessed),
             heartbeats: thousandths(report.heartbeats),
@@ -224,9 +105,9 @@ impl PartsJson {
     }
 }
 
-impl WitnessJson {
+impl api::Witness {
     fn new(report: &WitnessReport, time: SystemTime) -> Self {
-        WitnessJson {
+        api::Witness {
             name: text(report.name.as_ref()),
             decades: thousandths(report.decades),
             answers: report.answers,
@@ -246,9 +127,9 @@ impl WitnessJson {
     }
 }
 
-impl ThresholdsJson {
+impl api::Thresholds {
     pub(in crate::daemon) fn new(thresholds: &Thresholds) -> Self {
-        ThresholdsJson {
+        api::Thresholds {
             phi_suspect: thousandths(thresholds.phi_suspect),
             phi_late: thousandths(thresholds.phi_late),
             phi_dead: thousandths(thresholds.phi_dead),
@@ -266,10 +147,10 @@ impl ThresholdsJson {
     }
 }
 
-impl ProbeJson {
+impl api::Probe {
     fn new(report: &ProbeReport, time: SystemTime) -> Self {
         let trip = report.round_trip;
-        ProbeJson {
+        api::Probe {
             kind: report.way.as_str().into(),
             observer: text(report.observer.as_ref()),
             asked_by: text(report.asked_by.as_ref()),
@@ -295,9 +176,9 @@ impl ProbeJson {
 }
 
 /// Converts probes whose ages are relative to `time`.
-pub(in crate::daemon) fn probes(reports: &[ProbeReport], time: SystemTime) -> Vec<ProbeJson> {
+pub(in crate::daemon) fn probes(reports: &[ProbeReport], time: SystemTime) -> Vec<api::Probe> {
     let reports = reports.iter();
-    reports.map(|it| ProbeJson::new(it, time)).collect()
+    reports.map(|it| api::Probe::new(it, time)).collect()
 }
 
 pub(in crate::daemon) fn text(name: Option<&NodeName>) -> Option<String> {

@@ -3,13 +3,13 @@
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{EventJson, MemberJson};
+use crate::api;
 use crate::node::{LogEntry, MemberView, Members};
 
 /// Writes the member as `/v1/members` does.
 impl Serialize for MemberView {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        MemberJson::new(self).serialize(serializer)
+        api::Member::new(self).serialize(serializer)
     }
 }
 
@@ -22,14 +22,14 @@ impl Serialize for Members {
 /// Writes the event as `/v1/events` does, with times in whole milliseconds.
 impl Serialize for LogEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        EventJson::new(self).serialize(serializer)
+        api::Event::new(self).serialize(serializer)
     }
 }
 
 /// Reads an event from `/v1/events`, or the payload of a handler or webhook.
 impl<'de> Deserialize<'de> for LogEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let entry = EventJson::deserialize(deserializer)?.into_entry();
+        let entry = api::Event::deserialize(deserializer)?.into_entry();
         entry.ok_or_else(|| D::Error::custom("the event has an unknown kind or an invalid field"))
     }
 }

@@ -4,6 +4,7 @@ use ratatui::crossterm::event::{KeyCode, KeyModifiers};
 use serde_json::json;
 
 use super::*;
+use crate::api::tests::example;
 
 /// A member as returned by the API.
 pub(in crate::cli::top) fn member(name: &str, status: &str) -> Member {
@@ -23,7 +24,7 @@ pub(in crate::cli::top) fn table(members: Vec<Member>) -> Table {
         "counts": {"alive": count("alive"), "suspect": count("suspect"), "dead": count("dead"),
                    "left": count("left")},
     });
-    let mut table: Table = serde_json::from_value(body).expect("a table");
+    let mut table: Table = example("/listMembers", body);
     table.members = members;
     table
 }

@@ -7,7 +7,8 @@ use ratatui::widgets::Paragraph;
 use super::super::columns::short;
 use super::super::model::{Lost, Model};
 use super::super::style::Palette;
-use crate::cli::api::{AgentInfo, Agreement};
+use crate::api::Agreement;
+use crate::cli::api::AgentInfo;
 use crate::cli::names;
 use crate::cli::output::{count, escape, local_health};
 
@@ -16,7 +17,7 @@ const GAUGE_WIDTH: usize = 10;
 /// Maximum number of lagging members listed.
 const LAGGARDS_NAMED: usize = 3;
 /// Clock skew in seconds from which to warn. It matches the agent's own threshold.
-const CLOCK_OFF_FROM: u64 = 10;
+const CLOCK_OFF_FROM: u32 = 10;
 
 /// Renders the header to fit the height of `area`.
 pub(super) fn of(model: &Model, palette: Palette, area: Rect) -> Paragraph<'static> {

@@ -17,7 +17,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Pa
     let rows = model.service_rows();
     let failing = rows
         .iter()
-        .filter(|row| row.health != Health::Passing)
+        .filter(|row| row.severity() != Health::Passing)
         .count();
     let mut title = format!(
         "{}, {failing} failing",
@@ -33,7 +33,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, area: Rect, model: &Model, palette: Pa
         Some(Err(message)) => escape(message),
         Some(Ok(_)) => table(shown()),
     };
-    let styles = shown().map(|row| match row.health {
+    let styles = shown().map(|row| match row.severity() {
         Health::Passing => Style::new(),
         Health::Warning => palette.status("suspect"),
         Health::Critical => palette.alarm(),

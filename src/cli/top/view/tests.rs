@@ -10,6 +10,7 @@ use serde_json::json;
 use super::super::model::Update;
 use super::super::model::tests::{at, member, model, press, table, type_in};
 use super::*;
+use crate::api::tests::example;
 
 fn drawn(model: &Model, (width, height): (u16, u16), coloured: bool) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("in memory");
@@ -42,7 +43,7 @@ fn own() -> Update {
         "unreached_pairs": {"datagram": 2, "stream": 0},
         "sealing": {"mode": "require", "primary": "0123456789abcdef", "strangers": []},
     });
-    Update::AgentInfo(serde_json::from_value(own).expect("a node"))
+    Update::AgentInfo(example("/getSelf", own))
 }
 
 /// Five members, of which one is suspect and one dead.
@@ -55,7 +56,7 @@ fn five() -> Model {
         .collect();
     members[2].phi = 7.25;
     members[0].rtt_ms = Some(0.31);
-    members[0].tags = [("zone".to_owned(), "a".to_owned())].into();
+    members[0].tags.0.to_mut().insert("zone".into(), "a".into());
     let mut model = model(members);
     model.update(own(), at(60));
     let events = ["12:00:01.000Z 17 member-suspect   n3 alive -> suspect phi=7.2 rule=own"];
@@ -272,11 +273,12 @@ fn long_names_and_maintenance_are_readable_at_any_width() {
         let full =
             format!("production-payments-worker-{n}.europe-west1-b.c.example-project.internal");
         Member {
-            full_name: Some(full),
+            full_name: Some(full.into()),
             ..member(&format!("short{n}"), "alive")
         }
     });
-    members[0].maintenance = Some(crate::cli::api::Maintenance {
+    members[0].maintenance = Some(crate::api::Maintenance {
+        reason: "".into(),
         until: "later".into(),
     });
     let mut model = model(members.into());
@@ -299,7 +301,7 @@ fn the_services_view_lists_failing_instances_first_with_their_reason() {
             "service": "web", "id": id, "member": "n1", "address": "::1", "port": 80,
             "health": health, "reason": reason,
         });
-        serde_json::from_value(instance).expect("an instance")
+        example("/listServices/instances/0", instance)
     };
     let instances = vec![
         instance("web-1", "passing", ""),

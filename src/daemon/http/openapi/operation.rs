@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 
 use super::components::Components;
 use super::headers::{self, Header};
-use crate::daemon::http::problem::{self, Document};
+use crate::api;
+use crate::daemon::http::problem;
 
 const JSON: &str = "application/json";
 
@@ -30,7 +31,7 @@ impl Operation {
             fields: json!({"operationId": id, "summary": summary}),
             parameters: Vec::new(),
             responses: BTreeMap::new(),
-            problem: components.add::<Document<'_>>(),
+            problem: components.add::<api::Problem<'_>>(),
             components,
         };
         operation

@@ -7,16 +7,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
+use crate::api;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::json::fingerprint;
-use crate::daemon::json::millis;
 use crate::node::Snapshot;
 
 /// The upper limit for `wait`.
@@ -26,37 +23,6 @@ const PAUSE_DEFAULT: Duration = Duration::from_millis(200);
 /// The allowed range of that interval.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// Convergence of the members on this node's table.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Agreement)]
-pub(crate) struct AgreementJson<'a> {
-    /// Alive and suspect members, including this node and members that are shown as dead only
-    /// because it is isolated.
-    alive: usize,
-    /// Reachable members known to have held a table identical to this node's.
-    agree: usize,
-    /// The names of the remaining members, sorted.
-    laggards: Vec<&'a str>,
-    /// Whether there are no laggards and this node is ready and connected. Another member may still
-    /// hold a newer update.
-    converged: bool,
-    /// Time since this node's table last changed.
-    stable_for_ms: u64,
-    /// The fingerprint of this node's table.
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    fingerprint: String,
-    laggard_ages: Vec<LaggardJson<'a>>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Laggard)]
-struct LaggardJson<'a> {
-    name: &'a str,
-    /// Time since the member last sent its fingerprint directly to this node. Null if it never has.
-    #[schema(required)]
-    heard_ms_ago: Option<u64>,
-}
 
 /// Reports convergence, optionally waiting for it.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
@@ -73,7 +39,7 @@ pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Re
         None => app.sampled().await,
     };
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    Ok((head, Json(AgreementJson::new(&snapshot))).into_response())
+    Ok((head, Json(api::Agreement::new(&snapshot))).into_response())
 }
 
 pub(crate) fn show_doc() -> Operation {
@@ -89,7 +55,7 @@ pub(crate) fn show_doc() -> Operation {
             "The interval between members' convergence messages while blocking: 50ms to 1s, \
              default 200ms.",
         )
-        .json::<AgreementJson<'_>>(200, "The state of convergence.")
+        .json::<api::Agreement>(200, "The state of convergence.")
         .error(503, "There are too many blocking queries.")
 }
 
@@ -114,25 +80,4 @@ async fn converged(app: &App, wait: Duration, pause: Duration) -> Result<Arc<Sna
         () = app.stopping() => {}
     }
     Ok(app.sampled().await)
-}
-
-impl<'a> AgreementJson<'a> {
-    pub(crate) fn new(snapshot: &'a Snapshot) -> Self {
-        let agreement = &snapshot.agreement;
-        let laggards = || agreement.laggards.iter();
-        AgreementJson {
-            alive: agreement.alive,
-            agree: agreement.agree,
-            laggards: laggards().map(|laggard| laggard.name.as_str()).collect(),
-            converged: agreement.converged,
-            stable_for_ms: millis(snapshot.stable_for()),
-            fingerprint: fingerprint(snapshot),
-            laggard_ages: laggards()
-                .map(|laggard| LaggardJson {
-                    name: laggard.name.as_str(),
-                    heard_ms_ago: laggard.heard.map(millis),
-                })
-                .collect(),
-        }
-    }
 }

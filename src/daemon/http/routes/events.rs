@@ -1,6 +1,7 @@
 //! `GET /v1/events` and `GET /v1/events/{id}`: the log, a page at a time or as a live stream.
 
 pub(crate) mod filter;
+#[cfg(feature = "daemon")]
 pub(crate) mod publish;
 pub(crate) mod stream;
 
@@ -11,19 +12,17 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
 use serde_json::json;
-use utoipa::ToSchema;
 
 use self::filter::EventFilter;
 use self::stream::reason;
+use crate::api;
 use crate::daemon::http::extract::path::path_id;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer, string};
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
-use crate::daemon::json::{EventJson, GapJson, schema};
 use crate::daemon::store::Unreadable;
 use crate::member::{EventRange, EventRef, NodeName};
 use crate::node::{LogEntry, Logged, Lookup, Page};
@@ -38,29 +37,14 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// The header with which an SSE client resumes.
 const LAST_EVENT_ID: &str = "last-event-id";
 
-/// One page of the log.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Events)]
-struct PageJson {
-    events: Vec<EventJson>,
-    /// The cursor for the next read.
-    next: u64,
-    /// The id of the newest entry.
-    head: u64,
-    /// `gap` or `ahead` if the cursor has expired or is from another node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = schema::CursorReset)]
-    reset: Option<&'static str>,
-}
-
-impl PageJson {
+impl api::Events {
     fn new(page: &Page) -> Self {
         let entries = page.entries.iter();
-        PageJson {
-            events: entries.map(|entry| EventJson::new(entry)).collect(),
+        api::Events {
+            events: entries.map(|entry| api::Event::new(entry)).collect(),
             next: page.next,
             head: page.head,
-            reset: page.reset.map(reason),
+            reset: page.reset.map(|reset| reason(reset).into()),
         }
     }
 }
@@ -83,7 +67,7 @@ pub(crate) async fn list(
     let limit = limit.min(LIMIT_MAX) as usize;
     let page = wait_for_page(&app, after.unwrap_or(0), limit, &filter, wait).await?;
     let fresh = [(header::CACHE_CONTROL, "no-store")];
-    Ok((fresh, Json(PageJson::new(&page))).into_response())
+    Ok((fresh, Json(api::Events::new(&page))).into_response())
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -117,7 +101,7 @@ pub(crate) fn list_doc() -> Operation {
             "The longest time to wait for an entry, capped at 10m. Ignored for streams.",
         )
         .request_header("Last-Event-ID", string(), "Resumes a stream after this id.")
-        .json::<PageJson>(200, "The entries.")
+        .json::<api::Events>(200, "The entries.")
         .content(200, "text/event-stream", string())
         .error(
             503,
@@ -148,48 +132,13 @@ pub(crate) async fn one(
 pub(crate) fn one_doc() -> Operation {
     Operation::new("getEvent", "Get an event and its delivery state")
         .path("id", integer(1), "The id in this node's log.")
-        .json::<OneJson>(200, "The event.")
+        .json::<api::EventDetails>(200, "The event.")
         .error(404, "The id has not been assigned yet.")
         .error(410, "The event has expired or was lost in a crash.")
         .error(503, "The store is unavailable.")
 }
 
-/// A log entry, with its delivery state if this node sent it.
-#[derive(Serialize, ToSchema)]
-#[schema(as = EventDetails)]
-struct OneJson {
-    #[serde(flatten)]
-    event: EventJson,
-    #[serde(flatten)]
-    delivery: Option<DeliveryJson>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = DeliveryState)]
-struct DeliveryJson {
-    /// Alive members that have the event or joined after it.
-    delivered: Vec<String>,
-    /// Alive and dead members that have not acknowledged the event.
-    owed: Vec<String>,
-    /// Members that logged a gap in place of the event.
-    missed: Vec<String>,
-    /// Whether `owed` and `missed` are both empty.
-    complete: bool,
-    /// Every range of this node's events that a member has reported as lost.
-    gaps: Vec<ReportedGapJson>,
-}
-
-/// Events of this node that a member could not obtain.
-#[derive(Serialize, ToSchema)]
-#[schema(as = ReportedGap)]
-struct ReportedGapJson {
-    /// The member that lost the events.
-    member: String,
-    #[serde(flatten)]
-    range: GapJson,
-}
-
-async fn one_json(app: &App, entry: &LogEntry) -> OneJson {
+async fn one_json(app: &App, entry: &LogEntry) -> api::EventDetails {
     let delivery = match &entry.what {
         Logged::User(event) => {
             let delivery = app.node.delivery(event.event_ref()).await;
@@ -197,17 +146,17 @@ async fn one_json(app: &App, entry: &LogEntry) -> OneJson {
             let gaps = app.node.reported_gaps().await.unwrap_or_default();
             delivery
                 .unwrap_or_default()
-                .map(|state| DeliveryJson::new(&event.event_ref(), state, &gaps))
+                .map(|state| api::DeliveryState::new(&event.event_ref(), state, &gaps))
         }
         _ => None,
     };
-    OneJson {
-        event: EventJson::new(entry),
+    api::EventDetails {
+        event: api::Event::new(entry),
         delivery,
     }
 }
 
-impl DeliveryJson {
+impl api::DeliveryState {
     fn new(event: &EventRef, state: DeliveryState, gaps: &[(NodeName, EventRange)]) -> Self {
         let names = |names: Vec<NodeName>| {
             let mut names: Vec<_> = names.iter().map(NodeName::to_string).collect();
@@ -217,11 +166,11 @@ impl DeliveryJson {
         };
         let covering = gaps.iter().filter(|(_, range)| range.contains(event));
         let missed = names(covering.map(|(member, _)| member.clone()).collect());
-        let gaps = gaps.iter().map(|(member, range)| ReportedGapJson {
+        let gaps = gaps.iter().map(|(member, range)| api::ReportedGap {
             member: member.to_string(),
             range: range.into(),
         });
-        DeliveryJson {
+        api::DeliveryState {
             complete: state.owed.is_empty() && missed.is_empty(),
             missed,
             gaps: gaps.collect(),
@@ -340,7 +289,7 @@ mod tests {
                 delivered: Vec::new(),
                 owed: Vec::new(),
             };
-            let json = DeliveryJson::new(&event, state, &gaps);
+            let json = api::DeliveryState::new(&event, state, &gaps);
             assert_eq!((json.missed == ["n2"], json.complete), (lost, !lost));
         }
     }

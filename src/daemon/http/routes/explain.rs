@@ -2,194 +2,26 @@
 
 mod summary;
 
-use std::borrow::Cow;
-use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::members::listed;
+use crate::api;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{
-    EvidenceJson, PartsJson, ProbeJson, ReportJson, ThresholdsJson, before, millis, probes, schema,
-    text, thousandths, timestamp,
-};
+use crate::daemon::json::{before, millis, probes, text, thousandths, timestamp};
 use crate::member::{Standing, Status};
 use crate::node::{Explained, MemberView, Snapshot};
 use crate::protocol::{
     Accusation, Decision, Explanation, HeartbeatReport, OwnReport, PhiSample, RefutationReport,
     VerdictReport,
 };
-
-/// The evidence for a member's status.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Explanation)]
-struct ExplainJson<'a> {
-    name: &'a str,
-    #[schema(value_type = Option<String>, required)]
-    address: Option<SocketAddr>,
-    #[schema(value_type = schema::Status)]
-    status: &'static str,
-    /// The reason in a few sentences. The wording may change.
-    summary: String,
-    /// The source of the status: `self`, `answered` (a probe was acked), `told` (gossip), `own`
-    /// (this node's detector), `exited` (the process exited), `isolated`, `degraded` (evicted for
-    /// packet loss) or `stored`. Other values may occur.
-    rule: Cow<'a, str>,
-    #[schema(format = DateTime, required)]
-    rule_time: Option<String>,
-    /// The member that reported the status: the deciding node if known, or else the sender.
-    #[schema(required)]
-    told_by: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    decision: Option<DecisionJson>,
-    generation: u64,
-    incarnation: u32,
-    #[schema(format = DateTime)]
-    since: String,
-    /// When the evidence was collected. Null if there is none.
-    #[schema(format = DateTime, required)]
-    time: Option<String>,
-    /// The suspicion level, from `case` if present and otherwise from heartbeats and any verdict.
-    phi: f64,
-    parts: PartsJson,
-    #[schema(required)]
-    thresholds: Option<ThresholdsJson>,
-    /// Present while probes of the member are failing.
-    #[schema(required)]
-    case: Option<ReportJson>,
-    #[schema(required)]
-    verdict: Option<VerdictJson>,
-    /// Recent probes, oldest first.
-    #[schema(max_items = 32)]
-    probes: Vec<ProbeJson>,
-    /// Phi during the latest run of failed probes, sampled once a second.
-    #[schema(max_items = 16)]
-    phi_history: Vec<PhiJson>,
-    #[schema(max_items = 8)]
-    accusers: Vec<SuspicionJson>,
-    #[schema(max_items = 8)]
-    refutations: Vec<RefutationJson>,
-    #[schema(required)]
-    heartbeats: Option<HeartbeatsJson>,
-    #[schema(required)]
-    own: Option<OwnJson>,
-}
-
-/// The decision behind a suspect or dead status, whichever node made it.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Decision)]
-struct DecisionJson {
-    /// The deciding node. Null if it is no longer listed.
-    #[schema(required)]
-    by: Option<String>,
-    /// `exited` if the process was seen to exit, and otherwise `unresponsive`.
-    cause: &'static str,
-    /// Phi at the deciding node.
-    phi: f64,
-    /// The number of peers whose probes also failed.
-    witnesses: usize,
-    /// The peers that contributed most.
-    #[schema(max_items = 3)]
-    witnessed_by: Vec<String>,
-}
-
-/// This node's latest decision about the member, even if it has since been refuted.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Verdict)]
-struct VerdictJson {
-    #[schema(value_type = schema::Status)]
-    status: &'static str,
-    generation: u64,
-    #[schema(format = DateTime)]
-    time: String,
-    evidence: EvidenceJson,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = PhiSample)]
-struct PhiJson {
-    #[schema(format = DateTime)]
-    time: String,
-    phi: f64,
-    parts: PartsJson,
-    late_phi: f64,
-    witnesses: u32,
-    /// Phi from heartbeats alone.
-    heartbeat_phi: f64,
-}
-
-/// A peer's report that the member is suspect or dead.
-#[derive(Serialize, ToSchema)]
-#[schema(as = SuspicionReport)]
-struct SuspicionJson {
-    #[schema(required)]
-    by: Option<String>,
-    status: &'static str,
-    incarnation: u32,
-    #[schema(format = DateTime)]
-    time: String,
-}
-
-/// Proof that a suspect or dead member was alive.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Refutation)]
-struct RefutationJson {
-    #[schema(value_type = schema::RefutationKind)]
-    how: &'static str,
-    /// The peer that supplied the proof, unless it was the member itself.
-    #[schema(required)]
-    by: Option<String>,
-    /// The status that was cleared.
-    lifted: &'static str,
-    incarnation: u32,
-    #[schema(format = DateTime)]
-    time: String,
-}
-
-/// Statistics of the member's heartbeat intervals.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Heartbeats)]
-struct HeartbeatsJson {
-    /// When the member issued its latest heartbeat.
-    #[schema(format = DateTime)]
-    last: String,
-    mean_ms: u64,
-    deviation_ms: u64,
-    phi: f64,
-}
-
-/// The health of this node itself.
-#[derive(Serialize, ToSchema)]
-#[schema(as = LocalHealth)]
-struct OwnJson {
-    isolated: bool,
-    local_health: u32,
-    miss_rate: f64,
-    /// When any member last answered this node.
-    #[schema(format = DateTime, required)]
-    contact: Option<String>,
-    /// Recent stalls of this node's timers.
-    #[schema(max_items = 16)]
-    lateness: Vec<LatenessJson>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Stall)]
-struct LatenessJson {
-    #[schema(format = DateTime)]
-    time: String,
-    ms: u64,
-}
 
 pub(crate) async fn show(
     State(app): State<App>,
@@ -201,7 +33,7 @@ pub(crate) async fn show(
     let member = listed(&snapshot, path)?;
     let explained = snapshot.explanation(&member.name).map(AsRef::as_ref);
     let decision = decision(&app, member).await;
-    Ok(Json(ExplainJson::new(
+    Ok(Json(api::Explanation::new(
         &snapshot,
         member,
         explained,
@@ -230,28 +62,28 @@ pub(crate) fn show_doc() -> Operation {
             string(),
             "The member's name or full name, ignoring case.",
         )
-        .json::<ExplainJson<'_>>(200, "The evidence that this node holds.")
+        .json::<api::Explanation>(200, "The evidence that this node holds.")
         .error(404, "No member has this name.")
 }
 
-impl<'a> ExplainJson<'a> {
+impl api::Explanation {
     fn new(
         snapshot: &Snapshot,
-        member: &'a MemberView,
-        explained: Option<&'a Explained>,
+        member: &MemberView,
+        explained: Option<&Explained>,
         decision: Option<&Decision>,
     ) -> Self {
         let at = explained.map_or(SystemTime::UNIX_EPOCH, |it| it.at);
         let what = explained.map(|it| &it.what);
         let report = what.and_then(|what| what.case.as_ref());
         let phi = report.map_or(member.phi, |report| report.phi);
-        ExplainJson {
-            name: member.name.as_str(),
+        api::Explanation {
+            name: member.name.to_string(),
             address: member.address,
-            status: member.status.as_str(),
+            status: member.status.as_str().into(),
             summary: summary::of(snapshot, member, explained, decision),
-            decision: decision.map(DecisionJson::new),
-            rule: rule(member, what),
+            decision: decision.map(api::Decision::new),
+            rule: rule(member, what).into(),
             rule_time: what
                 .and_then(|what| what.rule_ago)
                 .map(|ago| timestamp(before(at, ago))),
@@ -263,21 +95,29 @@ impl<'a> ExplainJson<'a> {
             phi: thousandths(phi),
             parts: report.map_or_else(
                 || parts_without_probes(member, what, decision),
-                PartsJson::new,
+                api::Parts::new,
             ),
-            thresholds: what.map(|what| ThresholdsJson::new(&what.thresholds)),
-            case: report.map(|report| ReportJson::new(report, at)),
+            thresholds: what.map(|what| api::Thresholds::new(&what.thresholds)),
+            case: report.map(|report| api::Case::new(report, at)),
             verdict: what
                 .and_then(|what| what.verdict.as_ref())
-                .map(|verdict| VerdictJson::new(verdict, at)),
+                .map(|verdict| api::Verdict::new(verdict, at)),
             probes: what.map_or_else(Vec::new, |what| probes(&what.probes, at)),
-            phi_history: all(what, |what| &what.phi, |it| PhiJson::new(it, at)),
-            accusers: all(what, |what| &what.accusers, |it| SuspicionJson::new(it, at)),
-            refutations: all(what, |it| &it.refutations, |it| RefutationJson::new(it, at)),
+            phi_history: all(what, |what| &what.phi, |it| api::PhiSample::new(it, at)),
+            accusers: all(
+                what,
+                |what| &what.accusers,
+                |it| api::SuspicionReport::new(it, at),
+            ),
+            refutations: all(
+                what,
+                |it| &it.refutations,
+                |it| api::Refutation::new(it, at),
+            ),
             heartbeats: what
                 .and_then(|what| what.heartbeats.as_ref())
-                .map(|heartbeats| HeartbeatsJson::new(heartbeats, at)),
-            own: what.map(|what| OwnJson::new(&what.own, at)),
+                .map(|heartbeats| api::Heartbeats::new(heartbeats, at)),
+            own: what.map(|what| api::LocalHealth::new(&what.own, at)),
         }
     }
 }
@@ -288,7 +128,7 @@ fn parts_without_probes(
     member: &MemberView,
     what: Option<&Explanation>,
     decision: Option<&Decision>,
-) -> PartsJson {
+) -> api::Parts {
     let threshold = match member.status {
         Status::Alive | Status::Left => Some(0.0),
         Status::Suspect => what.map(|it| it.thresholds.phi_suspect),
@@ -298,7 +138,7 @@ fn parts_without_probes(
         .map(|it| it.phi)
         .or(threshold)
         .map_or(member.phi, |phi| phi.min(member.phi));
-    PartsJson {
+    api::Parts {
         own_misses: 0.0,
         witnesses: thousandths(verdict),
         heartbeats: thousandths(member.phi - verdict),
@@ -306,12 +146,12 @@ fn parts_without_probes(
 }
 
 /// The source of the member's status.
-fn rule<'a>(member: &MemberView, what: Option<&'a Explanation>) -> Cow<'a, str> {
+fn rule<'a>(member: &MemberView, what: Option<&'a Explanation>) -> &'a str {
     match what {
-        _ if member.stored => "stored".into(),
-        Some(what) => Cow::Borrowed(&*what.rule),
-        None if member.local => "self".into(),
-        None => "told".into(),
+        _ if member.stored => "stored",
+        Some(what) => &what.rule,
+        None if member.local => "self",
+        None => "told",
     }
 }
 
@@ -324,14 +164,14 @@ fn all<'a, T: 'a, J>(
     what.map_or_else(Vec::new, |what| list(what).iter().map(json).collect())
 }
 
-impl DecisionJson {
+impl api::Decision {
     fn new(decision: &Decision) -> Self {
-        DecisionJson {
+        api::Decision {
             by: text(decision.by.as_ref()),
             cause: if decision.exited {
-                "exited"
+                "exited".into()
             } else {
-                "unresponsive"
+                "unresponsive".into()
             },
             phi: decision.phi,
             witnesses: decision.witness_count,
@@ -340,24 +180,24 @@ impl DecisionJson {
     }
 }
 
-impl VerdictJson {
+impl api::Verdict {
     fn new(verdict: &VerdictReport, at: SystemTime) -> Self {
         let time = before(at, verdict.ago);
-        VerdictJson {
-            status: verdict.status.as_str(),
+        api::Verdict {
+            status: verdict.status.as_str().into(),
             generation: verdict.generation.0,
             time: timestamp(time),
-            evidence: EvidenceJson::new(&verdict.evidence, time),
+            evidence: api::Evidence::new(&verdict.evidence, time),
         }
     }
 }
 
-impl PhiJson {
+impl api::PhiSample {
     fn new(sample: &PhiSample, at: SystemTime) -> Self {
-        PhiJson {
+        api::PhiSample {
             time: timestamp(before(at, sample.ago)),
             phi: thousandths(sample.phi),
-            parts: PartsJson {
+            parts: api::Parts {
                 own_misses: thousandths(sample.own_misses),
                 witnesses: thousandths(sample.witnessed),
                 heartbeats: thousandths(sample.heartbeats),
@@ -369,32 +209,32 @@ impl PhiJson {
     }
 }
 
-impl SuspicionJson {
+impl api::SuspicionReport {
     fn new(accusation: &Accusation, at: SystemTime) -> Self {
-        SuspicionJson {
+        api::SuspicionReport {
             by: text(accusation.by.as_ref()),
-            status: accusation.status.as_str(),
+            status: accusation.status.as_str().into(),
             incarnation: accusation.incarnation.0,
             time: timestamp(before(at, accusation.ago)),
         }
     }
 }
 
-impl RefutationJson {
+impl api::Refutation {
     fn new(refutation: &RefutationReport, at: SystemTime) -> Self {
-        RefutationJson {
-            how: refutation.how.as_str(),
+        api::Refutation {
+            how: refutation.how.as_str().into(),
             by: text(refutation.by.as_ref()),
-            lifted: refutation.lifted.as_str(),
+            lifted: refutation.lifted.as_str().into(),
             incarnation: refutation.incarnation.0,
             time: timestamp(before(at, refutation.ago)),
         }
     }
 }
 
-impl HeartbeatsJson {
+impl api::Heartbeats {
     fn new(heartbeats: &HeartbeatReport, at: SystemTime) -> Self {
-        HeartbeatsJson {
+        api::Heartbeats {
             last: timestamp(before(at, heartbeats.ago)),
             mean_ms: millis(heartbeats.mean),
             deviation_ms: millis(heartbeats.deviation),
@@ -403,13 +243,13 @@ impl HeartbeatsJson {
     }
 }
 
-impl OwnJson {
+impl api::LocalHealth {
     fn new(own: &OwnReport, at: SystemTime) -> Self {
-        let late = |&(ago, by): &(Duration, Duration)| LatenessJson {
+        let late = |&(ago, by): &(Duration, Duration)| api::Stall {
             time: timestamp(before(at, ago)),
             ms: millis(by),
         };
-        OwnJson {
+        api::LocalHealth {
             isolated: own.isolated,
             local_health: own.local_health,
             miss_rate: thousandths(own.miss_rate),

@@ -5,44 +5,17 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::members::unknown;
+use crate::api;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
-use crate::daemon::json::schema;
+use crate::daemon::json::millis;
 use crate::member::NodeName;
 use crate::protocol::Forgetting;
-
-/// The progress of removing a member.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Forgetting)]
-struct ForgetAnswer<'a> {
-    name: &'a str,
-    /// `asking` while the member is being probed, `spreading` once the removal is being gossiped.
-    #[schema(value_type = schema::ForgetState)]
-    state: &'static str,
-    /// Alive members known to have removed it, including this node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, nullable = false)]
-    known: Option<usize>,
-    /// Alive members, including this node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, nullable = false)]
-    alive: Option<usize>,
-    /// Whether every alive member has removed it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    complete: Option<bool>,
-    /// Time left for the member to answer the probe.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    answer_within_ms: Option<u64>,
-}
 
 /// Starts removing a member, or reports the progress.
 pub(crate) async fn forget(
@@ -87,31 +60,31 @@ pub(crate) fn forget_doc() -> Operation {
             "force",
             "Skip the probe. This also works on an isolated node.",
         )
-        .json::<ForgetAnswer<'_>>(202, "The progress of the removal.")
+        .json::<api::Forgetting>(202, "The progress of the removal.")
         .error(404, "No member has this name.")
         .error(409, "The member is running, so it was not removed.")
         .error(503, "This node is isolated, busy or not ready.")
 }
 
-fn answer(name: &str, progress: Forgetting) -> Option<ForgetAnswer<'_>> {
-    let nothing = ForgetAnswer {
-        name,
-        state: "spreading",
+fn answer(name: &str, progress: Forgetting) -> Option<api::Forgetting> {
+    let nothing = api::Forgetting {
+        name: name.into(),
+        state: "spreading".into(),
         known: None,
         alive: None,
         complete: None,
         answer_within_ms: None,
     };
     match progress {
-        Forgetting::Spreading { known, alive } => Some(ForgetAnswer {
+        Forgetting::Spreading { known, alive } => Some(api::Forgetting {
             known: Some(known),
             alive: Some(alive),
             complete: Some(known >= alive),
             ..nothing
         }),
-        Forgetting::Asking { left } => Some(ForgetAnswer {
-            state: "asking",
-            answer_within_ms: Some(u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
+        Forgetting::Asking { left } => Some(api::Forgetting {
+            state: "asking".into(),
+            answer_within_ms: Some(millis(left)),
             ..nothing
         }),
         _ => None,

@@ -4,16 +4,17 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
+use crate::api;
+use crate::api::schema::{one_of, schemas};
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::schema;
 use crate::daemon::keyring::{KeyTextError, key_name, read_key};
 use crate::member::{KeyId, KeyringChange, KeyringError};
 use crate::node::KeysError;
@@ -21,22 +22,22 @@ use crate::protocol::KeyringReport;
 
 #[derive(Deserialize)]
 #[serde(try_from = "Zeroizing<String>")]
-pub(crate) enum KeyOperation {
+enum Action {
     Install,
     Use,
     Remove,
 }
 
-impl TryFrom<Zeroizing<String>> for KeyOperation {
+impl TryFrom<Zeroizing<String>> for Action {
     type Error = &'static str;
 
     /// The error omits the input, which could be a misplaced key.
     fn try_from(mut word: Zeroizing<String>) -> Result<Self, Self::Error> {
         word.make_ascii_lowercase();
         match word.as_str() {
-            "install" => Ok(KeyOperation::Install),
-            "use" => Ok(KeyOperation::Use),
-            "remove" => Ok(KeyOperation::Remove),
+            "install" => Ok(Action::Install),
+            "use" => Ok(Action::Use),
+            "remove" => Ok(Action::Remove),
             _ => Err("\"op\" must be install, use or remove"),
         }
     }
@@ -46,43 +47,15 @@ impl TryFrom<Zeroizing<String>> for KeyOperation {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct KeysBody {
-    #[schema(value_type = schema::KeyOperation)]
-    op: KeyOperation,
+    #[schema(value_type = KeyOperation)]
+    op: Action,
     /// A 32-byte key in base64. `use` and `remove` also accept the key's id.
     #[schema(value_type = String)]
     key: Zeroizing<String>,
 }
 
-/// The keyring and its distribution across the cluster.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Keys)]
-struct KeysJson<'a> {
-    /// This node's gossip encryption mode.
-    #[schema(value_type = Option<schema::EncryptionMode>, required)]
-    sealing: Option<&'static str>,
-    /// The id of the key used for encryption.
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    primary: String,
-    /// Alive members, including this node.
-    #[schema(minimum = 1)]
-    members: usize,
-    /// Members that did not report their keys.
-    silent: Vec<&'a str>,
-    keys: Vec<KeyJson<'a>>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Key)]
-struct KeyJson<'a> {
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    id: String,
-    primary: bool,
-    /// Members that have the key installed.
-    held_by: usize,
-    /// Members that encrypt with the key.
-    used_by: usize,
-    /// Members that reported not having the key.
-    missing_at: Vec<&'a str>,
+schemas! {
+    KeyOperation = one_of(["install", "use", "remove"]);
 }
 
 /// Reports which members have each key.
@@ -95,7 +68,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
 pub(crate) fn list_doc() -> Operation {
     Operation::new("listKeys", "List gossip encryption keys")
         .description("Queries every alive member. Returns key ids, never the keys themselves.")
-        .json::<KeysJson<'_>>(200, "The keyring.")
+        .json::<api::Keys>(200, "The keyring.")
         .error(409, "Gossip encryption is off.")
         .error(503, "The node has stopped.")
 }
@@ -116,7 +89,7 @@ pub(crate) async fn change(
 pub(crate) fn change_doc() -> Operation {
     Operation::new("changeKeys", "Install, use or remove a key cluster-wide")
         .body::<KeysBody>()
-        .json::<KeysJson<'_>>(
+        .json::<api::Keys>(
             202,
             "The new keyring, and the keys that members held when queried.",
         )
@@ -132,32 +105,32 @@ fn read(body: &KeysBody) -> Result<KeyringChange, Problem> {
     let wrong =
         |error: KeyTextError| Problem::new(StatusCode::BAD_REQUEST, format!("\"key\" {error}"));
     match body.op {
-        KeyOperation::Install => read_key(&body.key).map(KeyringChange::Install),
-        KeyOperation::Use => key_name(&body.key).map(KeyringChange::Use),
-        KeyOperation::Remove => key_name(&body.key).map(KeyringChange::Remove),
+        Action::Install => read_key(&body.key).map(KeyringChange::Install),
+        Action::Use => key_name(&body.key).map(KeyringChange::Use),
+        Action::Remove => key_name(&body.key).map(KeyringChange::Remove),
     }
     .map_err(wrong)
 }
 
-fn json<'a>(app: &App, report: &'a KeyringReport) -> KeysJson<'a> {
+fn json(app: &App, report: &KeyringReport) -> api::Keys {
     let primary = report.ring.primary().0;
     let ids = report.ring.keys().map(|key| key.id());
     let mode = app.node.snapshot().node.sealing.mode;
-    KeysJson {
-        sealing: mode.map(|mode| mode.as_str()),
+    api::Keys {
+        sealing: mode.map(|mode| mode.as_str().into()),
         primary: primary.to_string(),
         members: report.held.len() + report.silent.len(),
-        silent: report.silent.iter().map(|name| name.as_str()).collect(),
+        silent: report.silent.iter().map(|name| name.to_string()).collect(),
         keys: ids.map(|id| key_json(id, id == primary, report)).collect(),
     }
 }
 
-fn key_json(id: KeyId, primary: bool, report: &KeyringReport) -> KeyJson<'_> {
+fn key_json(id: KeyId, primary: bool, report: &KeyringReport) -> api::Key {
     let holders = report.held.iter();
     let lacking = holders.filter(|(_, held)| !held.keys.contains(&id));
-    let missing_at: Vec<&str> = lacking.map(|(name, _)| name.as_str()).collect();
+    let missing_at: Vec<_> = lacking.map(|(name, _)| name.to_string()).collect();
     let users = report.held.iter().filter(|(_, held)| held.primary == id);
-    KeyJson {
+    api::Key {
         id: id.to_string(),
         primary,
         held_by: report.held.len() - missing_at.len(),

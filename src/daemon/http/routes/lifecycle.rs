@@ -4,16 +4,19 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::ToSchema;
+use utoipa::openapi::Type;
 
+use crate::api;
+use crate::api::schema::{of_type, schemas};
 use crate::daemon::http::extract::body::{EmptyBody, JsonBody};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
-use crate::daemon::http::problem::{JoinJson, Problem, stopped};
+use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
-use crate::daemon::json::{refusal, schema};
+use crate::daemon::json::refusal;
 use crate::node::{JoinResult, Snapshot};
 use crate::protocol::{JoinOutcome, RefusalReason};
 
@@ -25,23 +28,12 @@ const ADDRESSES_MAX: usize = 64;
 pub(crate) struct JoinBody {
     /// Addresses of existing members. A comma-separated string is also accepted.
     #[serde(deserialize_with = "values::list")]
-    #[schema(value_type = Vec<schema::JoinAddress>, min_items = 1, max_items = 64)]
+    #[schema(value_type = Vec<JoinAddress>, min_items = 1, max_items = 64)]
     pub(crate) addresses: Vec<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = JoinResults)]
-struct JoinResponse {
-    results: Vec<JoinJson>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = LeaveResult)]
-struct LeaveResponse {
-    /// Members that acknowledged the leave.
-    acknowledged: usize,
-    /// Members that were alive.
-    expected: usize,
+schemas! {
+    JoinAddress = of_type(Type::String).min_length(Some(1)).description(Some("HOST[:PORT]"));
 }
 
 /// Responds once every address has succeeded or failed.
@@ -58,10 +50,10 @@ pub(crate) async fn join(
     let results = outcomes
         .into_iter()
         .map(|outcome| result(outcome, &snapshot));
-    let results: Vec<JoinJson> = results.collect();
-    let has = |word| move |result: &JoinJson| result.outcome == word;
+    let results: Vec<api::JoinResult> = results.collect();
+    let has = |word: &'static str| move |result: &api::JoinResult| result.outcome == word;
     if results.iter().any(has("joined")) || results.iter().all(has("itself")) {
-        return Ok(Json(JoinResponse { results }).into_response());
+        return Ok(Json(api::JoinResults { results }).into_response());
     }
     let detail = "failed to join through any address; see results for the causes. Unreachable \
                   addresses are retried in the background";
@@ -72,7 +64,7 @@ pub(crate) fn join_doc() -> Operation {
     Operation::new("join", "Join a cluster")
         .description("Returns once every address has answered or failed.")
         .body::<JoinBody>()
-        .json::<JoinResponse>(
+        .json::<api::JoinResults>(
             200,
             "At least one join succeeded, or every address is this node's own.",
         )
@@ -88,7 +80,7 @@ pub(crate) async fn leave(
     query.allow(&[])?;
     tracing::info!("leave requested over HTTP");
     let report = app.node.leave().await.map_err(stopped)?;
-    let answer = LeaveResponse {
+    let answer = api::LeaveResult {
         acknowledged: report.acknowledged,
         expected: report.expected,
     };
@@ -98,7 +90,7 @@ pub(crate) async fn leave(
 pub(crate) fn leave_doc() -> Operation {
     Operation::new("leave", "Leave the cluster and stop the agent")
         .optional_body::<EmptyBody>()
-        .json::<LeaveResponse>(202, "This node has left.")
+        .json::<api::LeaveResult>(202, "This node has left.")
         .error(415, "The Content-Type is not application/json.")
 }
 
@@ -116,7 +108,7 @@ pub(crate) fn check(addresses: &[String]) -> Result<(), Problem> {
     Ok(())
 }
 
-fn result(result: JoinResult, snapshot: &Snapshot) -> JoinJson {
+fn result(result: JoinResult, snapshot: &Snapshot) -> api::JoinResult {
     let (outcome, detail, members) = match result.outcome {
         Ok(JoinOutcome::Joined { members }) => ("joined", None, Some(members)),
         Ok(JoinOutcome::Itself) => (
@@ -132,9 +124,9 @@ fn result(result: JoinResult, snapshot: &Snapshot) -> JoinJson {
         ),
         Err(error) => ("unresolvable", Some(error.to_string()), None),
     };
-    JoinJson {
+    api::JoinResult {
         address: result.address,
-        outcome,
+        outcome: outcome.into(),
         detail,
         members,
     }

@@ -1,152 +1,43 @@
 //! `GET /v1/self`: this node's identity, state and counters.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
-use super::agreement::AgreementJson;
-use super::metadata::{entity_tag, etag_header};
-use super::reachability::PairCountsJson;
+use crate::api::{self, Numbers};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::http::table::json::{CountsJson, fingerprint};
-use crate::daemon::json::{
-    MaintenanceJson, ServiceJson, UserTags, full_name, millis, schema, thousandths, timestamp,
-};
-use crate::node::{MemberView, NodeView, Readiness, SealingView, Snapshot};
+use crate::daemon::http::table::json::fingerprint;
+use crate::daemon::json::{full_name, millis, thousandths, timestamp};
+use crate::node::{MemberView, MetadataVersion, NodeView, Readiness, SealingView, Snapshot};
 use crate::protocol::{Rival, Stats, SuspicionOutcome};
 
-type Numbers = BTreeMap<&'static str, u64>;
-
-/// This node's identity, state and counters.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Self)]
-struct SelfJson<'a> {
-    name: &'a str,
-    /// The original name. Present only if it exceeds 63 bytes, in which case `name` is shortened.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    full_name: Option<&'a str>,
-    cluster: &'a str,
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    node_id: String,
-    generation: u64,
-    /// The address of the gossip socket.
-    #[schema(value_type = String)]
-    bound: SocketAddr,
-    /// The gossip address announced to other members.
-    #[schema(value_type = Option<String>, required)]
-    advertised: Option<SocketAddr>,
-    /// The address of the DNS server, if enabled.
-    #[schema(value_type = Option<String>, required)]
-    dns: Option<SocketAddr>,
-    #[schema(value_type = schema::Readiness)]
-    readiness: &'static str,
-    #[schema(required)]
-    conflict: Option<ConflictJson>,
-    /// Seconds by which this node's clock is ahead of the members' median, or negative if it is
-    /// behind. Failure detection does not depend on it.
-    clock_skew_s: i32,
-    /// Whether this node has lost contact with all other members.
-    isolated: bool,
-    /// From 0 (healthy) to 8 (timers are always late).
-    #[schema(maximum = 8)]
-    local_health: u32,
-    /// The fraction of probes to alive members that timed out.
-    #[schema(minimum = 0, maximum = 1)]
-    miss_rate: f64,
-    /// When a TCP request from this node last succeeded. One member is probed over TCP each minute,
-    /// so an old time while members are alive means that TCP is blocked.
-    #[schema(format = DateTime, required)]
-    stream_answered: Option<String>,
-    #[schema(format = DateTime)]
-    started: String,
-    uptime_ms: u64,
-    /// The rumord version.
-    version: &'static str,
-    index: u64,
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    fingerprint: String,
-    counts: CountsJson,
-    #[schema(value_type = schema::Tags)]
-    tags: UserTags<'a>,
-    services: Vec<ServiceJson<'a>>,
-    #[schema(required)]
-    maintenance: Option<MaintenanceJson<'a>>,
-    agreement: AgreementJson<'a>,
-    unreached_pairs: PairCountsJson,
-    queued_updates: usize,
-    sealing: EncryptionJson<'a>,
-    detection: DetectionJson<'a>,
-    counters: CountersJson,
-}
-
-/// The state of gossip encryption.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Encryption)]
-struct EncryptionJson<'a> {
-    /// `off` if there are no keys.
-    #[schema(value_type = schema::EncryptionState)]
-    mode: &'static str,
-    /// The number of installed keys.
-    keys: usize,
-    /// The id of the key used for encryption.
-    #[schema(required)]
-    primary: Option<String>,
-    /// Whether the keys come from the key file or the gossiped keyring.
-    #[schema(value_type = Option<schema::KeySource>, required)]
-    source: Option<&'static str>,
-    /// Unencrypted frames accepted although keys are installed.
-    plain_accepted: u64,
-    strangers: Vec<RejectedSourceJson<'a>>,
-}
-
-/// An address whose frames are rejected because of an encryption mismatch.
-#[derive(Serialize, ToSchema)]
-#[schema(as = RejectedSource)]
-struct RejectedSourceJson<'a> {
-    #[schema(value_type = String)]
-    address: SocketAddr,
-    /// The member at that address, if any.
-    #[schema(required)]
-    member: Option<&'a str>,
-    /// `key`: unknown key. `plain`: not encrypted. `no-key`: encrypted, but this node has no key.
-    #[schema(value_type = schema::RejectionReason)]
-    reason: &'static str,
-    #[schema(minimum = 1)]
-    frames: u64,
-    #[schema(format = DateTime)]
-    since: String,
-    #[schema(format = DateTime)]
-    last: String,
-}
-
-impl<'a> EncryptionJson<'a> {
-    fn new(sealing: &'a SealingView) -> Self {
+impl api::Encryption {
+    fn new(sealing: &SealingView) -> Self {
         let source = match sealing.of_file {
             true => "key-file",
             false => "ring",
         };
         let strangers = sealing.strangers.iter();
-        EncryptionJson {
-            mode: sealing.mode.map_or("off", |mode| mode.as_str()),
+        api::Encryption {
+            mode: sealing.mode.map_or("off", |mode| mode.as_str()).into(),
             keys: sealing.keys,
             primary: sealing.primary.map(|id| id.to_string()),
-            source: sealing.primary.map(|_| source),
+            source: sealing.primary.map(|_| source.into()),
             plain_accepted: sealing.plain_accepted,
             strangers: strangers
-                .map(|(address, member, stranger)| RejectedSourceJson {
+                .map(|(address, member, stranger)| api::RejectedSource {
                     address: *address,
-                    member: member.as_ref().map(|name| name.as_str()),
-                    reason: stranger.strangeness.as_str(),
+                    member: member.as_ref().map(|name| name.to_string()),
+                    reason: stranger.strangeness.as_str().into(),
                     frames: stranger.frames,
                     since: timestamp(stranger.since),
                     last: timestamp(stranger.last),
@@ -156,51 +47,20 @@ impl<'a> EncryptionJson<'a> {
     }
 }
 
-/// Failure detector statistics since this node started.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Detection)]
-struct DetectionJson<'a> {
-    /// Members that this node itself declared dead.
-    deaths: u64,
-    /// The median time from a member's last sign of life to being declared dead.
-    #[schema(required)]
-    p50_ms: Option<u64>,
-    #[schema(required)]
-    p99_ms: Option<u64>,
-    suspicions_raised: u64,
-    suspicions_refuted: u64,
-    /// Members that were declared dead and returned without restarting.
-    false_deaths: u64,
-    #[schema(required)]
-    last_mistake: Option<MistakeJson<'a>>,
-}
-
-/// A suspect or dead status that was refuted.
-#[derive(Serialize, ToSchema)]
-#[schema(as = FalsePositive)]
-struct MistakeJson<'a> {
-    member: &'a str,
-    #[schema(value_type = schema::FailureStatus)]
-    status: &'static str,
-    lasted_ms: u64,
-    #[schema(format = DateTime)]
-    ended: String,
-}
-
-impl<'a> DetectionJson<'a> {
-    fn new(node: &'a NodeView) -> Self {
+impl api::Detection {
+    fn new(node: &NodeView) -> Self {
         let (stats, quality) = (&node.stats, &node.quality);
         let mistake = quality.last_mistake.as_ref();
-        DetectionJson {
+        api::Detection {
             deaths: quality.detections,
             p50_ms: quality.detection_p50.map(millis),
             p99_ms: quality.detection_p99.map(millis),
             suspicions_raised: stats.suspicions.get(SuspicionOutcome::Raised),
             suspicions_refuted: stats.suspicions.get(SuspicionOutcome::Refuted),
             false_deaths: stats.false_deaths,
-            last_mistake: mistake.map(|mistake| MistakeJson {
-                member: mistake.member.as_str(),
-                status: mistake.status.as_str(),
+            last_mistake: mistake.map(|mistake| api::FalsePositive {
+                member: mistake.member.to_string(),
+                status: mistake.status.as_str().into(),
                 lasted_ms: millis(mistake.lasted),
                 ended: timestamp(mistake.ended),
             }),
@@ -208,27 +68,9 @@ impl<'a> DetectionJson<'a> {
     }
 }
 
-/// Another process that uses this node's name.
-#[derive(Serialize, ToSchema)]
-#[schema(as = NameConflict)]
-struct ConflictJson {
-    /// This node's address.
-    #[schema(value_type = Option<String>, required)]
-    address: Option<SocketAddr>,
-    /// The other process's address.
-    #[schema(value_type = Option<String>, required)]
-    other_address: Option<SocketAddr>,
-    other_generation: u64,
-    /// Equal to `node_id` if the data directory was copied.
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    other_node_id: String,
-    /// Whether this node has yielded the name. If so, it announces nothing and is not ready.
-    silent: bool,
-}
-
-impl ConflictJson {
+impl api::NameConflict {
     fn new(rival: Rival, own: Option<&MemberView>) -> Self {
-        ConflictJson {
+        api::NameConflict {
             address: own.and_then(|member| member.address),
             other_address: rival.address,
             other_generation: rival.generation.0,
@@ -238,49 +80,42 @@ impl ConflictJson {
     }
 }
 
-/// Protocol counters, nested by label.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Counters)]
-struct CountersJson {
-    /// By direction, kind and transport.
-    #[schema(value_type = BTreeMap<String, BTreeMap<String, BTreeMap<String, u64>>>)]
-    messages: BTreeMap<&'static str, BTreeMap<&'static str, Numbers>>,
-    /// By direction and transport.
-    #[schema(value_type = BTreeMap<String, BTreeMap<String, u64>>)]
-    bytes: BTreeMap<&'static str, Numbers>,
-    #[schema(value_type = BTreeMap<String, u64>)]
-    rejected: Numbers,
-    /// By kind and outcome.
-    #[schema(value_type = BTreeMap<String, BTreeMap<String, u64>>)]
-    probes: BTreeMap<&'static str, Numbers>,
-    #[schema(value_type = BTreeMap<String, u64>)]
-    suspicions: Numbers,
-    refutations: u64,
-    /// Outgoing TCP requests that got no reply.
-    streams_failed: u64,
-    exchanges: u64,
-    exchanges_needless: u64,
-    metadata_conflicts: u64,
-    #[schema(value_type = BTreeMap<String, u64>)]
-    dropped: Numbers,
-}
-
 /// This node.
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.sampled().await;
     // The ETag covers only the metadata, for use in If-Match.
     let etag = entity_tag(&snapshot).map(etag_header);
-    Ok((etag, Json(SelfJson::new(&snapshot, app.dns))).into_response())
+    Ok((etag, Json(api::AgentInfo::new(&snapshot, app.dns))).into_response())
 }
 
 pub(crate) fn show_doc() -> Operation {
     Operation::new("getSelf", "Get this node's identity, state and counters")
-        .json::<SelfJson<'_>>(200, "This node.")
+        .json::<api::AgentInfo<'_>>(200, "This node.")
         .header(&[200], headers::METADATA_ETAG)
 }
 
-impl<'a> SelfJson<'a> {
+/// The ETag of this node's metadata.
+pub(super) fn entity_tag(snapshot: &Snapshot) -> Option<String> {
+    let own = snapshot.members.iter().find(|member| member.local)?;
+    let metadata = own.metadata.as_deref()?;
+    Some(tag_text(MetadataVersion {
+        generation: metadata.generation,
+        version: metadata.version,
+    }))
+}
+
+pub(super) fn tag_text(version: MetadataVersion) -> String {
+    format!("\"{}-{}\"", version.generation, version.version)
+}
+
+/// The header that carries a tag made by [`entity_tag`].
+pub(super) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1] {
+    let value = HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\""));
+    [(header::ETAG, value)]
+}
+
+impl<'a> api::AgentInfo<'a> {
     fn new(snapshot: &'a Snapshot, dns: Option<SocketAddr>) -> Self {
         let node = &snapshot.node;
         let own = snapshot.members.iter().find(|member| member.local);
@@ -289,44 +124,65 @@ impl<'a> SelfJson<'a> {
         let uptime = SystemTime::now()
             .duration_since(node.started)
             .unwrap_or_default();
-        SelfJson {
-            name: snapshot.local.as_str(),
-            full_name: own.and_then(full_name),
-            cluster: &snapshot.cluster,
+        api::AgentInfo {
+            name: snapshot.local.to_string(),
+            full_name: own.and_then(full_name).map(String::from),
+            cluster: snapshot.cluster.clone(),
             node_id: node.node_id.to_string(),
             generation: own.map_or(0, |member| member.generation.0),
             bound: node.bound,
             advertised: own.and_then(|member| member.address),
             dns,
-            readiness: readiness_word(node.readiness),
-            conflict: node.rival.map(|rival| ConflictJson::new(rival, own)),
+            readiness: readiness_word(node.readiness).into(),
+            conflict: node.rival.map(|rival| api::NameConflict::new(rival, own)),
             clock_skew_s: node.clock_skew,
             isolated: node.isolated,
             local_health: node.local_health,
             miss_rate: thousandths(node.miss_rate),
             stream_answered: node.stream_answered.map(timestamp),
             started: timestamp(node.started),
-            uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX),
-            version: env!("CARGO_PKG_VERSION"),
+            uptime_ms: millis(uptime),
+            version: env!("CARGO_PKG_VERSION").into(),
             index: snapshot.index,
             fingerprint: fingerprint(snapshot),
-            counts: CountsJson::new(snapshot),
-            tags: UserTags(metadata.map(|metadata| &metadata.tags)),
-            services: services.iter().map(ServiceJson::new).collect(),
-            maintenance: own.and_then(MaintenanceJson::new),
-            agreement: AgreementJson::new(snapshot),
-            unreached_pairs: PairCountsJson::new(snapshot),
+            counts: api::Counts::new(snapshot),
+            tags: api::UserTags::of(metadata),
+            services: services.iter().map(api::Service::new).collect(),
+            maintenance: own.and_then(api::Maintenance::new),
+            agreement: api::Agreement::new(snapshot),
+            unreached_pairs: api::PairCounts::new(snapshot),
             queued_updates: node.queued_updates,
-            sealing: EncryptionJson::new(&node.sealing),
-            detection: DetectionJson::new(node),
-            counters: CountersJson::new(&node.stats),
+            sealing: api::Encryption::new(&node.sealing),
+            detection: api::Detection::new(node),
+            counters: api::Counters::new(&node.stats),
         }
     }
 }
 
-impl CountersJson {
+impl api::Agreement {
+    pub(super) fn new(snapshot: &Snapshot) -> Self {
+        let agreement = &snapshot.agreement;
+        let laggards = || agreement.laggards.iter();
+        api::Agreement {
+            alive: agreement.alive,
+            agree: agreement.agree,
+            laggards: laggards().map(|laggard| laggard.name.to_string()).collect(),
+            converged: agreement.converged,
+            stable_for_ms: millis(snapshot.stable_for()),
+            fingerprint: fingerprint(snapshot),
+            laggard_ages: laggards()
+                .map(|laggard| api::Laggard {
+                    name: laggard.name.to_string(),
+                    heard_ms_ago: laggard.heard.map(millis),
+                })
+                .collect(),
+        }
+    }
+}
+
+impl api::Counters {
     fn new(stats: &Stats) -> Self {
-        CountersJson {
+        api::Counters {
             messages: nested_messages(stats),
             bytes: nested(
                 stats
@@ -337,7 +193,7 @@ impl CountersJson {
             rejected: stats
                 .rejected
                 .iter()
-                .map(|(reason, n)| (reason.as_str(), n))
+                .map(|(reason, n)| (reason.as_str().into(), n))
                 .collect(),
             probes: nested(
                 stats
@@ -348,7 +204,7 @@ impl CountersJson {
             suspicions: stats
                 .suspicions
                 .iter()
-                .map(|(outcome, n)| (outcome.as_str(), n))
+                .map(|(outcome, n)| (outcome.as_str().into(), n))
                 .collect(),
             refutations: stats.refutations,
             streams_failed: stats.streams_failed,
@@ -358,7 +214,7 @@ impl CountersJson {
             dropped: stats
                 .dropped
                 .iter()
-                .map(|(queue, count)| (queue.as_str(), count))
+                .map(|(queue, count)| (queue.as_str().into(), count))
                 .collect(),
         }
     }
@@ -376,24 +232,29 @@ pub(crate) const fn readiness_word(readiness: Readiness) -> &'static str {
     }
 }
 
-fn nested_messages(stats: &Stats) -> BTreeMap<&'static str, BTreeMap<&'static str, Numbers>> {
+fn nested_messages(
+    stats: &Stats,
+) -> BTreeMap<Cow<'static, str>, BTreeMap<Cow<'static, str>, Numbers>> {
     let mut messages = BTreeMap::<_, BTreeMap<_, Numbers>>::new();
     for ((direction, kind, transport), count) in stats.messages.iter() {
-        let kinds = messages.entry(direction.as_str()).or_default();
+        let kinds = messages.entry(direction.as_str().into()).or_default();
         kinds
-            .entry(kind.as_str())
+            .entry(kind.as_str().into())
             .or_default()
-            .insert(transport.as_str(), count);
+            .insert(transport.as_str().into(), count);
     }
     messages
 }
 
 fn nested(
     counts: impl Iterator<Item = (&'static str, &'static str, u64)>,
-) -> BTreeMap<&'static str, Numbers> {
+) -> BTreeMap<Cow<'static, str>, Numbers> {
     let mut outer = BTreeMap::<_, Numbers>::new();
     for (first, second, count) in counts {
-        outer.entry(first).or_default().insert(second, count);
+        outer
+            .entry(first.into())
+            .or_default()
+            .insert(second.into(), count);
     }
     outer
 }

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::api::LockList;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
@@ -61,12 +62,6 @@ pub(crate) struct LockRenewal {
     token: u64,
 }
 
-/// The held locks, by name.
-#[derive(Serialize, ToSchema)]
-struct LockList {
-    locks: Vec<Lock>,
-}
-
 impl From<LockError> for Problem {
     fn from(error: LockError) -> Self {
         let detail = error.to_string();
@@ -107,7 +102,7 @@ async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Pro
 
 fn list_doc() -> Operation {
     Operation::new("listLocks", "List the held locks")
-        .json::<LockList>(200, "The locks, confirmed by a quorum.")
+        .json::<LockList<Lock>>(200, "The locks, confirmed by a quorum.")
         .error(503, UNAVAILABLE)
 }
 

@@ -10,13 +10,13 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::metadata::describe;
+use crate::api;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::MaintenanceJson;
 use crate::member::Lease;
 use crate::node::Expected;
 use crate::protocol::MetadataChange;
@@ -53,14 +53,14 @@ pub(crate) async fn begin(
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
     // Null only if the window has already ended.
-    Ok(Json(own.and_then(MaintenanceJson::new)).into_response())
+    Ok(Json(own.and_then(api::Maintenance::new)).into_response())
 }
 
 pub(crate) fn begin_doc() -> Operation {
     Operation::new("beginMaintenance", "Start or replace a maintenance window")
         .description("Restarting the agent ends the window.")
         .body::<MaintenanceBody>()
-        .json_or_null::<MaintenanceJson<'_>>(200, "The window, or null if it has already ended.")
+        .json_or_null::<api::Maintenance<'_>>(200, "The window, or null if it has already ended.")
 }
 
 /// Ends maintenance. Succeeds even if none is active.

@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
+use crate::api::{self, schema};
 use crate::daemon::http::extract::etag::is_not_modified;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
@@ -18,8 +19,6 @@ use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
-use crate::daemon::http::table::json::TableJson;
-use crate::daemon::json::{MemberJson, schema};
 use crate::member::NodeName;
 use crate::node::{MemberView, Snapshot};
 
@@ -101,7 +100,7 @@ pub(crate) fn list_doc() -> Operation {
             "The ETag of an earlier response.",
         )
         .response(304, "The content is unchanged.")
-        .json::<TableJson<'_>>(200, "The member table.")
+        .json::<api::Table<'_>>(200, "The member table.")
         .header(&[200, 304], headers::INDEX)
         .header(&[200, 304], headers::TABLE_ETAG)
         .error(503, "There are too many blocking queries.")
@@ -116,7 +115,7 @@ pub(crate) async fn one(
     let snapshot = app.sampled().await;
     let member = listed(&snapshot, path)?;
     let index = [(INDEX_HEADER, HeaderValue::from(snapshot.index))];
-    Ok((index, Json(MemberJson::new(member))).into_response())
+    Ok((index, Json(api::Member::new(member))).into_response())
 }
 
 pub(crate) fn one_doc() -> Operation {
@@ -126,7 +125,7 @@ pub(crate) fn one_doc() -> Operation {
             string(),
             "The member's name or full name, ignoring case.",
         )
-        .json::<MemberJson<'_>>(200, "The member.")
+        .json::<api::Member<'_>>(200, "The member.")
         .header(&[200], headers::INDEX)
         .error(404, "No member has this name.")
 }

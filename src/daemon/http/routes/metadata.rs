@@ -1,20 +1,23 @@
 //! `/v1/self/tags`, and the preconditions for changes of this node's metadata.
 
+use std::borrow::Cow;
+
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
+use super::local::{entity_tag, etag_header, tag_text};
+use crate::api::{UserTags, schema};
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{UserTags, schema};
 use crate::member::{Generation, MetadataError, Tags};
-use crate::node::{DescribeError, Described, Expected, MetadataVersion, Snapshot};
+use crate::node::{DescribeError, Described, Expected, MetadataVersion};
 use crate::protocol::MetadataChange;
 
 /// All tags of this node.
@@ -28,8 +31,7 @@ pub(crate) async fn tags(State(app): State<App>, query: Parameters) -> Result<Re
     let snapshot = app.node.snapshot();
     let own = snapshot.members.iter().find(|member| member.local);
     let metadata = own.and_then(|member| member.metadata.as_deref());
-    let tags = metadata.map(|metadata| &metadata.tags);
-    let json = Json(UserTags(tags));
+    let json = Json(UserTags::of(metadata));
     Ok((entity_tag(&snapshot).map(etag_header), json).into_response())
 }
 
@@ -40,7 +42,6 @@ pub(crate) fn tags_doc() -> Operation {
 }
 
 /// Replaces all tags of this node.
-#[cfg(feature = "daemon")]
 pub(crate) async fn put_tags(
     State(app): State<App>,
     query: Parameters,
@@ -58,7 +59,7 @@ pub(crate) async fn put_tags(
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
     }
     let etag = etag_header(tag_text(described.version));
-    Ok((etag, Json(UserTags(Some(&tags)))).into_response())
+    Ok((etag, Json(UserTags(Cow::Owned(tags)))).into_response())
 }
 
 pub(crate) fn put_tags_doc() -> Operation {
@@ -70,7 +71,6 @@ pub(crate) fn put_tags_doc() -> Operation {
 }
 
 /// Reads `?persist`, which needs a data directory.
-#[cfg(feature = "daemon")]
 pub(super) async fn persists(app: &App, query: &Parameters) -> Result<bool, Problem> {
     let persist = query.flag("persist")?;
     if persist && !app.registry.is_persistent().await {
@@ -136,26 +136,6 @@ pub(super) fn refusal(error: DescribeError) -> Problem {
         DescribeError::Refused(_) => StatusCode::BAD_REQUEST,
     };
     Problem::new(status, error.to_string())
-}
-
-/// The ETag of this node's metadata.
-pub(crate) fn entity_tag(snapshot: &Snapshot) -> Option<String> {
-    let own = snapshot.members.iter().find(|member| member.local)?;
-    let metadata = own.metadata.as_deref()?;
-    Some(tag_text(MetadataVersion {
-        generation: metadata.generation,
-        version: metadata.version,
-    }))
-}
-
-pub(super) fn tag_text(version: MetadataVersion) -> String {
-    format!("\"{}-{}\"", version.generation, version.version)
-}
-
-/// The header that carries a tag made by [`entity_tag`].
-pub(crate) fn etag_header(tag: String) -> [(header::HeaderName, HeaderValue); 1] {
-    let value = HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\""));
-    [(header::ETAG, value)]
 }
 
 /// Parses the precondition headers.

@@ -5,10 +5,9 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
 use serde_json::json;
-use utoipa::ToSchema;
 
+use crate::api;
 use crate::daemon::handlers::{CallCursor, CallView, Calls, Redriven};
 use crate::daemon::http::extract::body::EmptyBody;
 use crate::daemon::http::extract::path::path_id;
@@ -16,50 +15,11 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, integer};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{schema, timestamp};
+use crate::daemon::json::timestamp;
 
 const LIST: &str = "/v1/outbox";
 /// The default and maximum page size.
 const LIMIT_MAX: u64 = 1000;
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Calls)]
-struct CallsJson {
-    calls: Vec<CallJson>,
-    /// The cursor for the next page. Absent on the last page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    next: Option<String>,
-}
-
-/// A pending or failed delivery of an event to a handler or webhook.
-#[derive(Serialize, ToSchema)]
-#[schema(as = Call)]
-struct CallJson {
-    #[schema(minimum = 1)]
-    id: u64,
-    /// The name of the handler or webhook.
-    target: String,
-    /// The event's id in this node's log.
-    #[schema(minimum = 1)]
-    event: u64,
-    /// A `parked` delivery is not retried automatically.
-    #[schema(value_type = schema::CallState)]
-    state: &'static str,
-    /// The number of failed attempts.
-    attempts: u32,
-    /// The time of the next attempt. Absent if parked.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(format = DateTime, nullable = false)]
-    due: Option<String>,
-    /// The error from the last failed attempt.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    error: Option<String>,
-    /// When the event was logged.
-    #[schema(format = DateTime)]
-    created: String,
-}
 
 const PARKED: &str = "parked";
 const WAITING: &str = "waiting";
@@ -68,13 +28,13 @@ const fn state(parked: bool) -> &'static str {
     if parked { PARKED } else { WAITING }
 }
 
-impl From<CallView> for CallJson {
+impl From<CallView> for api::Call {
     fn from(call: CallView) -> Self {
-        CallJson {
+        api::Call {
             id: call.id,
             target: call.target,
             event: call.event,
-            state: state(call.parked),
+            state: state(call.parked).into(),
             attempts: call.attempts,
             due: (!call.parked).then(|| timestamp(call.due)),
             error: call.error,
@@ -103,9 +63,9 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     let calls = app.store.list_calls(after, limit as usize).await;
     let calls = calls.map_err(|_| no_store())?;
     let last = calls.last().filter(|_| calls.len() as u64 == limit);
-    let json = CallsJson {
+    let json = api::Calls {
         next: last.map(|last| format!("{}-{}", state(last.parked), last.id)),
-        calls: calls.into_iter().map(CallJson::from).collect(),
+        calls: calls.into_iter().map(api::Call::from).collect(),
     };
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(json)).into_response())
 }
@@ -125,7 +85,7 @@ pub(crate) fn list_doc() -> Operation {
         json!({"type": "integer", "minimum": 0, "default": LIMIT_MAX}),
         "The page size, capped at 1000.",
     )
-    .json::<CallsJson>(200, "The deliveries, parked ones first.")
+    .json::<api::Calls>(200, "The deliveries, parked ones first.")
     .error(503, "The store is unavailable.")
 }
 
@@ -148,7 +108,7 @@ pub(crate) async fn redrive(
     tracing::info!(call = id, "delivery retry requested over HTTP");
     match app.store.redrive_call(id).await.map_err(|_| no_store())? {
         Redriven::Again(call) => {
-            Ok((StatusCode::ACCEPTED, Json(CallJson::from(call))).into_response())
+            Ok((StatusCode::ACCEPTED, Json(api::Call::from(call))).into_response())
         }
         Redriven::Unknown => Err(unknown(id)),
         Redriven::NoTarget(target) => {
@@ -166,7 +126,7 @@ pub(crate) fn redrive_doc() -> Operation {
         .path("id", integer(1), "The delivery id.")
         .error(404, "There is no such delivery.")
         .optional_body::<EmptyBody>()
-        .json::<CallJson>(202, "The delivery was queued and its attempts reset.")
+        .json::<api::Call>(202, "The delivery was queued and its attempts reset.")
         .error(409, "The handler or webhook is no longer configured.")
 }
 

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use regex::{Regex, RegexBuilder};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use utoipa::ToSchema;
@@ -17,6 +17,7 @@ use utoipa::ToSchema;
 use super::events::accepts;
 use super::events::publish::payload;
 use super::events::stream::{Chunks, KEEP_ALIVE};
+use crate::api;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
@@ -87,33 +88,6 @@ pub(crate) struct QueryBody {
     timeout: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
-#[schema(as = QueryReplies)]
-struct RepliesJson {
-    /// One reply for each selected member, in order of arrival.
-    replies: Vec<ReplyJson>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = QueryReply)]
-struct ReplyJson {
-    member: String,
-    /// One of responded, failed, no-handler, unsupported, timed-out and unreachable.
-    status: &'static str,
-    /// The time since the query started.
-    elapsed_ms: f64,
-    /// The response, if it is UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload: Option<String>,
-    /// The response, if it is not UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(content_encoding = "base64")]
-    payload_base64: Option<String>,
-    /// The reason for the status failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-}
-
 pub(crate) async fn send(
     State(app): State<App>,
     parameters: Parameters,
@@ -156,7 +130,7 @@ pub(crate) fn send_doc() -> Operation {
              keep the connection open. With an Idempotency-Key, the response is buffered instead.",
         )
         .body::<QueryBody>()
-        .json::<RepliesJson>(200, "The query was sent.")
+        .json::<api::QueryReplies>(200, "The query was sent.")
         .content(200, LINES.media_type, string())
         .error(429, "There are too many queries. Nothing was sent.")
         .error(503, "This node is not ready. Nothing was sent.")
@@ -173,7 +147,7 @@ async fn write(
         match timeout(KEEP_ALIVE, replies.next()).await {
             Ok(Some(reply)) => {
                 // Plain fields always serialize, on one line.
-                let json = serde_json::to_string(&ReplyJson::from(reply)).unwrap_or_default();
+                let json = serde_json::to_string(&api::QueryReply::from(reply)).unwrap_or_default();
                 chunks.send(format!("{separator}{json}\n")).await?;
                 separator = framing.separator;
             }
@@ -261,11 +235,11 @@ fn refusal(error: QueryError) -> Problem {
     }
 }
 
-impl From<QueryReply> for ReplyJson {
+impl From<QueryReply> for api::QueryReply {
     fn from(reply: QueryReply) -> Self {
-        let mut json = ReplyJson {
+        let mut json = api::QueryReply {
             member: reply.member.to_string(),
-            status: reply.outcome.as_str(),
+            status: reply.outcome.as_str().into(),
             elapsed_ms: thousandths(reply.elapsed.as_secs_f64() * 1000.0),
             payload: None,
             payload_base64: None,

@@ -4,60 +4,26 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
+use crate::api;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{schema, timestamp};
+use crate::daemon::json::timestamp;
 use crate::node::{Snapshot, UnreachedView};
 use crate::protocol::ReachCause;
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Reachability)]
-struct ReachabilityJson<'a> {
-    /// Pairs with a connectivity problem, sorted by observer and subject.
-    pairs: Vec<PairJson<'a>>,
-    /// Whether this node is isolated, in which case it receives no reports.
-    isolated: bool,
-}
-
-/// An observer that cannot fully reach a subject, although both are alive.
-#[derive(Serialize, ToSchema)]
-#[schema(as = UnreachablePair)]
-struct PairJson<'a> {
-    observer: &'a str,
-    subject: &'a str,
-    #[schema(value_type = schema::UdpReach)]
-    datagram: &'static str,
-    #[schema(value_type = schema::TcpReach)]
-    stream: &'static str,
-    /// Whether the observer receives UDP packets from the subject.
-    heard: bool,
-    #[schema(format = DateTime)]
-    since: String,
-    #[schema(value_type = schema::ReachCause)]
-    cause: &'static str,
-    /// The likely cause and what to check.
-    detail: String,
-}
-
-/// The number of pairs in `GET /v1/reachability`, for UDP (`datagram`) and TCP (`stream`).
-#[derive(Serialize, ToSchema)]
-#[schema(as = PairCounts)]
-pub(crate) struct PairCountsJson {
-    datagram: usize,
-    stream: usize,
-}
 
 pub(crate) async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
     let snapshot = app.sampled().await;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    let body = ReachabilityJson {
-        pairs: snapshot.unreached.iter().map(PairJson::new).collect(),
+    let body = api::Reachability {
+        pairs: snapshot
+            .unreached
+            .iter()
+            .map(api::UnreachablePair::new)
+            .collect(),
         isolated: snapshot.node.isolated,
     };
     Ok((head, Json(body)).into_response())
@@ -68,27 +34,27 @@ pub(crate) fn show_doc() -> Operation {
         "getReachability",
         "List connectivity problems between members",
     )
-    .json::<ReachabilityJson<'_>>(200, "The affected pairs and likely causes.")
+    .json::<api::Reachability>(200, "The affected pairs and likely causes.")
 }
 
-impl<'a> PairJson<'a> {
-    fn new(pair: &'a UnreachedView) -> Self {
-        PairJson {
-            observer: pair.observer.as_str(),
-            subject: pair.subject.as_str(),
-            datagram: pair.datagram.as_str(),
-            stream: pair.stream.as_str(),
+impl api::UnreachablePair {
+    fn new(pair: &UnreachedView) -> Self {
+        api::UnreachablePair {
+            observer: pair.observer.to_string(),
+            subject: pair.subject.to_string(),
+            datagram: pair.datagram.as_str().into(),
+            stream: pair.stream.as_str().into(),
             heard: pair.heard,
             since: timestamp(pair.since),
-            cause: pair.cause.as_str(),
+            cause: pair.cause.as_str().into(),
             detail: detail(pair),
         }
     }
 }
 
-impl PairCountsJson {
+impl api::PairCounts {
     pub(crate) fn new(snapshot: &Snapshot) -> Self {
-        PairCountsJson {
+        api::PairCounts {
             datagram: snapshot.unreached_by_datagram(),
             stream: snapshot.unreached_by_stream(),
         }

@@ -1,22 +1,19 @@
 //! `/v1/self/services` and `/v1/self/checks`: this node's service instances and health checks.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer};
 use serde_json::json;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::metadata::{
-    conditional_doc, entity_tag, etag_header, expected, persist_doc, persists, refusal, tag_text,
-};
-use super::services::CheckJson;
+use super::local::{entity_tag, etag_header, tag_text};
+use super::metadata::{conditional_doc, expected, persist_doc, persists, refusal};
+use crate::api::{self, schema};
 use crate::daemon::checks::{CheckSpec, Outcome};
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -24,7 +21,6 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::schema;
 use crate::daemon::services::{Origin, Registration, RegistryError, ServiceSpec, TagsSpec};
 use crate::member::tags::is_tag_key;
 use crate::member::{Health, MetadataError, NodeName, ServiceError, ServiceInstance, Tags};
@@ -62,25 +58,6 @@ pub(crate) struct ServiceBody {
     checks: Option<Vec<CheckSpec>>,
 }
 
-/// A service instance of this node. Optional fields are omitted if they have their default.
-#[derive(Serialize, ToSchema)]
-#[schema(as = LocalService)]
-struct LocalServiceJson<'a> {
-    name: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    address: Option<&'a str>,
-    port: u16,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    weight: Option<u16>,
-    #[schema(value_type = schema::Tags)]
-    tags: BTreeMap<&'a str, &'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = schema::Tags)]
-    meta: Option<&'a Tags>,
-}
-
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CheckReport {
@@ -102,7 +79,7 @@ pub(crate) async fn show(
     let view = app.view();
     let own = view.members().find(|(member, ..)| member.local);
     let instance = own.and_then(|(_, _, services)| services.instance(&id));
-    let json = Json(LocalServiceJson::new(
+    let json = Json(api::LocalService::new(
         instance.ok_or_else(|| no_service(&id))?.get(),
     ));
     Ok((entity_tag(&view.snapshot).map(etag_header), json).into_response())
@@ -111,7 +88,7 @@ pub(crate) async fn show(
 pub(crate) fn show_doc() -> Operation {
     Operation::new("getService", "Get one of this node's service instances")
         .path("name", string(), ID_HELP)
-        .json::<LocalServiceJson<'_>>(200, "The instance.")
+        .json::<api::LocalService<'_>>(200, "The instance.")
         .header(&[200], headers::METADATA_ETAG)
         .error(404, UNKNOWN_HELP)
 }
@@ -148,7 +125,7 @@ pub(crate) async fn put(
     );
     let described = app.registry.register(definition, options).await?;
     let etag = etag_header(tag_text(described.version));
-    let json = Json(LocalServiceJson::new(&instance));
+    let json = Json(api::LocalService::new(&instance));
     if described.outcome != MetadataOutcome::Added {
         return Ok((etag, json).into_response());
     }
@@ -168,8 +145,8 @@ pub(crate) fn put_doc() -> Operation {
         "Fail if the instance already exists.",
     )
     .body::<ServiceBody>()
-    .json::<LocalServiceJson<'_>>(200, "The instance was replaced.")
-    .json::<LocalServiceJson<'_>>(201, "The instance was created.")
+    .json::<api::LocalService<'_>>(200, "The instance was replaced.")
+    .json::<api::LocalService<'_>>(201, "The instance was created.")
     .header(&[201], headers::LOCATION)
     .header(&[200, 201], headers::METADATA_ETAG)
 }
@@ -255,22 +232,24 @@ pub(crate) async fn checks(State(app): State<App>, query: Parameters) -> Result<
     let mut checks: Vec<_> = local
         .node_checks()
         .iter()
-        .map(|check| CheckJson::new(None, check))
+        .map(|check| api::CheckState::new(None, check))
         .collect();
     for instance in local.instances() {
         checks.extend(
             instance
                 .checks
                 .iter()
-                .map(|check| CheckJson::new(Some(&instance.id), check)),
+                .map(|check| api::CheckState::new(Some(&instance.id), check)),
         );
     }
     Ok(Json(checks).into_response())
 }
 
 pub(crate) fn checks_doc() -> Operation {
-    Operation::new("listChecks", "List this node's health checks")
-        .json_list::<CheckJson<'_>>(200, "The checks, with up to 4 KiB of their latest output.")
+    Operation::new("listChecks", "List this node's health checks").json_list::<api::CheckState<'_>>(
+        200,
+        "The checks, with up to 4 KiB of their latest output.",
+    )
 }
 
 pub(crate) async fn report(
@@ -322,13 +301,13 @@ impl ServiceBody {
     }
 }
 
-impl<'a> LocalServiceJson<'a> {
+impl<'a> api::LocalService<'a> {
     fn new(instance: &'a ServiceInstance) -> Self {
         let default_meta = instance
             .to_service()
             .map(|service| service.tags)
             .unwrap_or_default();
-        LocalServiceJson {
+        api::LocalService {
             name: &instance.name,
             id: Some(instance.id.as_str()).filter(|id| *id != instance.name),
             address: instance.address.as_deref(),

@@ -1,18 +1,15 @@
 //! `GET /v1/ring/{key}`: who owns a key.
 
-use std::net::SocketAddr;
-
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
 use serde_json::json;
-use utoipa::ToSchema;
 
 use super::health::not_ready;
 use super::members::INDEX_HEADER;
+use crate::api;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, string, strings};
@@ -20,7 +17,6 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::http::table::json::fingerprint;
-use crate::daemon::json::schema;
 use crate::daemon::services::View;
 use crate::member::NodeName;
 use crate::member::ring::{Ring, ZONE_TAG};
@@ -32,39 +28,6 @@ const OWNERS_DEFAULT: u64 = 3;
 const OWNERS_MAX: u64 = 1000;
 /// Longest key, in bytes.
 const KEY_BYTES_MAX: usize = 1024;
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Owners)]
-struct RingJson<'a> {
-    key: &'a str,
-    /// The table's fingerprint. Nodes with the same fingerprint return the same owners.
-    #[schema(pattern = "^[0-9a-f]{16}$")]
-    fingerprint: String,
-    index: u64,
-    /// The number of eligible members.
-    members: usize,
-    /// The primary owner, followed by the replicas.
-    owners: Vec<OwnerJson<'a>>,
-}
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = Owner)]
-struct OwnerJson<'a> {
-    name: &'a str,
-    /// The gossip address.
-    #[schema(value_type = Option<String>, required)]
-    address: Option<SocketAddr>,
-    /// A suspect member keeps its keys. An owner is `dead` only if this node is isolated.
-    #[schema(value_type = schema::OwnerStatus)]
-    status: &'static str,
-    /// The member's `zone` tag.
-    #[schema(required)]
-    zone: Option<&'a str>,
-    /// The address of the requested service on this member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = String)]
-    service_address: Option<SocketAddr>,
-}
 
 pub(crate) async fn show(
     State(app): State<App>,
@@ -90,13 +53,13 @@ pub(crate) async fn show(
     check(snapshot)?;
     let ring = ring(&view, &filter);
     let owners = ring.owners(&key, wanted).into_iter();
-    let body = RingJson {
-        key: &key,
+    let body = api::Owners {
+        key,
         fingerprint: fingerprint(snapshot),
         index: snapshot.index,
         members: ring.len(),
         owners: owners
-            .map(|owner| OwnerJson::new(snapshot, owner, &filter))
+            .map(|owner| api::Owner::new(snapshot, owner, &filter))
             .collect(),
     };
     let head = [
@@ -138,7 +101,7 @@ pub(crate) fn show_doc() -> Operation {
             "Only members with this tag: KEY=VALUE, KEY:VALUE, or KEY for any value. Repeat to \
              require several.",
         )
-        .json::<RingJson<'_>>(200, "The owners.")
+        .json::<api::Owners>(200, "The owners.")
         .header(&[200], headers::INDEX)
         .error(503, "This node does not know the cluster yet.")
         .header(&[503], headers::RETRY_AFTER)
@@ -162,14 +125,16 @@ fn check(snapshot: &Snapshot) -> Result<(), Problem> {
     }
 }
 
-impl<'a> OwnerJson<'a> {
-    fn new(snapshot: &'a Snapshot, owner: &NodeName, filter: &Filter) -> Self {
+impl api::Owner {
+    fn new(snapshot: &Snapshot, owner: &NodeName, filter: &Filter) -> Self {
         let member = snapshot.member(owner.as_str());
-        OwnerJson {
-            name: member.map_or("", |member| member.name.as_str()),
+        api::Owner {
+            name: member.map_or("", |member| member.name.as_str()).into(),
             address: member.and_then(|member| member.address),
-            status: member.map_or("", |member| member.status.as_str()),
-            zone: member.and_then(|member| member.tag(ZONE_TAG)),
+            status: member.map_or("", |member| member.status.as_str()).into(),
+            zone: member
+                .and_then(|member| member.tag(ZONE_TAG))
+                .map(String::from),
             service_address: member
                 .zip(filter.service())
                 .and_then(|(member, service)| member.service_address(service)),

@@ -1,75 +1,22 @@
 //! `GET /v1/services`: the service instances of the cluster, with their health.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::members::INDEX_HEADER;
+use crate::api;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, string, strings};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
-use crate::daemon::json::schema;
 use crate::daemon::services::catalog::{Catalog, Instance, routable};
-use crate::member::{Check, Health, Tags};
-
-#[derive(Serialize, ToSchema)]
-#[schema(as = ServiceInstances)]
-struct InstancesJson<'a> {
-    /// The index of the member table.
-    index: u64,
-    /// False while this node may not know the whole cluster.
-    complete: bool,
-    /// Sorted by service, member and ID.
-    instances: Vec<InstanceJson<'a>>,
-}
-
-/// One instance of a service.
-#[derive(Serialize, ToSchema)]
-#[schema(as = ServiceInstance)]
-struct InstanceJson<'a> {
-    service: &'a str,
-    id: &'a str,
-    member: &'a str,
-    /// An IP address or host name.
-    address: String,
-    /// 0 if the service has no port.
-    port: u16,
-    /// The weight for the current health.
-    weight: u16,
-    tags: &'a [String],
-    #[schema(value_type = schema::Tags)]
-    meta: &'a Tags,
-    /// The worst state of the checks and the member.
-    health: Health,
-    /// The cause of a state other than passing.
-    reason: String,
-    /// Whether discovery sends traffic to the instance.
-    routable: bool,
-    /// The instance's checks, then its member's node checks.
-    checks: Vec<CheckJson<'a>>,
-}
-
-/// The state of a health check.
-#[derive(Serialize, ToSchema)]
-#[schema(as = CheckState)]
-pub(super) struct CheckJson<'a> {
-    id: &'a str,
-    name: &'a str,
-    /// The ID of the instance, or null for a node check.
-    #[schema(required)]
-    instance: Option<&'a str>,
-    kind: &'a str,
-    status: Health,
-    output: &'a str,
-    notes: &'a str,
-}
+use crate::member::{Check, Health};
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["service", "name", "tag", "failing"])?;
@@ -86,7 +33,8 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
         let key = |one: &Instance<'_>| std::ptr::from_ref(one.service);
         let chosen: BTreeSet<_> = routable(catalog.instances(name)).iter().map(key).collect();
         let shown = all().filter(|one| !failing || one.health() != Health::Passing);
-        instances.extend(shown.map(|one| InstanceJson::new(one, chosen.contains(&key(&one)))));
+        instances
+            .extend(shown.map(|one| api::ServiceInstance::new(one, chosen.contains(&key(&one)))));
     }
     let head = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
@@ -95,7 +43,7 @@ pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Re
     let complete = Catalog::of(&view).is_some() && !view.snapshot.node.isolated;
     Ok((
         head,
-        Json(InstancesJson {
+        Json(api::ServiceInstances {
             index: catalog.index,
             complete,
             instances,
@@ -115,31 +63,31 @@ pub(crate) fn list_doc() -> Operation {
             "Only members with this tag: KEY=VALUE, or KEY for any value.",
         )
         .flag("failing", "Only instances that are not passing.")
-        .json::<InstancesJson<'_>>(200, "The instances.")
+        .json::<api::ServiceInstances<'_>>(200, "The instances.")
         .header(&[200], headers::INDEX)
 }
 
-impl<'a> InstanceJson<'a> {
+impl<'a> api::ServiceInstance<'a> {
     fn new(instance: Instance<'a>, routable: bool) -> Self {
         let Instance { host, service, .. } = instance;
         let own = service
             .checks
             .iter()
-            .map(|check| CheckJson::new(Some(&service.id), check));
+            .map(|check| api::CheckState::new(Some(&service.id), check));
         let of_node = host
             .checks()
             .iter()
-            .map(|check| CheckJson::new(None, check));
-        InstanceJson {
-            service: &service.name,
-            id: &service.id,
-            member: host.member.name.as_str(),
+            .map(|check| api::CheckState::new(None, check));
+        api::ServiceInstance {
+            service: Cow::Borrowed(&service.name),
+            id: Cow::Borrowed(&service.id),
+            member: host.member.name.as_str().into(),
             address: instance.address(),
             port: service.port,
             weight: instance.weight(),
-            tags: &service.tags,
-            meta: &service.meta,
-            health: instance.health(),
+            tags: Cow::Borrowed(&service.tags),
+            meta: Cow::Borrowed(&service.meta),
+            health: instance.health().as_str().into(),
             reason: instance.reason(),
             routable,
             checks: own.chain(of_node).collect(),
@@ -147,16 +95,16 @@ impl<'a> InstanceJson<'a> {
     }
 }
 
-impl<'a> CheckJson<'a> {
+impl<'a> api::CheckState<'a> {
     pub(super) fn new(instance: Option<&'a str>, check: &'a Check) -> Self {
-        CheckJson {
-            id: &check.id,
-            name: &check.name,
-            instance,
-            kind: &check.kind,
-            status: check.status,
-            output: &check.output,
-            notes: &check.notes,
+        api::CheckState {
+            id: Cow::Borrowed(&check.id),
+            name: Cow::Borrowed(&check.name),
+            instance: instance.map(Cow::from),
+            kind: Cow::Borrowed(&check.kind),
+            status: check.status.as_str().into(),
+            output: Cow::Borrowed(&check.output),
+            notes: Cow::Borrowed(&check.notes),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use axum::body::Bytes;
 
 use super::filter::Filter;
-use super::json::TableJson;
+use crate::api;
 use crate::daemon::services::View;
 use crate::node::Snapshot;
 
@@ -42,8 +42,8 @@ impl TableCache {
             return Ok(body.clone());
         }
         let table = match view {
-            Some(view) => TableJson::new(snapshot, filter.select(view).map(|(member, ..)| member)),
-            None => TableJson::new(
+            Some(view) => api::Table::new(snapshot, filter.select(view).map(|(member, ..)| member)),
+            None => api::Table::new(
                 snapshot,
                 snapshot.members.iter().filter(|it| filter.matches(it)),
             ),

@@ -1,9 +1,10 @@
 //! The `kind` and `name` filters of `GET /v1/events`.
 
+use crate::api::{GAP_KIND, HEALTH_KIND, USER_KIND};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{GAP_KIND, HEALTH_KIND, USER_KIND, kind};
+use crate::daemon::json::kind;
 use crate::daemon::store::Unreadable;
 use crate::node::{EVENT_BYTES_MAX, LogEntry, Logged, Page};
 use crate::protocol::EventKind;

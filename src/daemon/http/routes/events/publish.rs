@@ -5,9 +5,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use utoipa::ToSchema;
 
+use crate::api::{self, schema};
 use crate::daemon::digest::event_key;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -16,7 +17,7 @@ use crate::daemon::http::middleware::idempotency::{is_final, respond};
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::{delivery, schema};
+use crate::daemon::json::delivery;
 use crate::daemon::store::{Answer, Keyed, Outcome, Post, Verdict};
 use crate::daemon::telemetry::counters::KeyOutcome;
 use crate::member::{Delivery, EVENT_PAYLOAD_BYTES_MAX, EventError, EventName};
@@ -41,21 +42,6 @@ pub(crate) struct EventBody {
     pub(crate) payload_base64: Option<String>,
     #[schema(value_type = Option<schema::Delivery>, default = "at-least-once")]
     delivery: Option<String>,
-}
-
-/// An event that has been stored.
-#[derive(Serialize, ToSchema)]
-struct Published<'a> {
-    /// The cluster-wide id, by which every node deduplicates the event.
-    uid: String,
-    /// The id in this node's log.
-    id: u64,
-    /// The member that accepted the event. This is another member if its event with the same
-    /// idempotency key arrived first.
-    origin: &'a str,
-    origin_generation: u64,
-    /// The sequence number within the origin's generation and delivery mode.
-    sequence: u64,
 }
 
 /// Stores the event and responds. It is gossiped afterwards.
@@ -109,8 +95,8 @@ pub(crate) fn publish_doc() -> Operation {
                       retries of the losing request get 422.",
         )
         .body::<EventBody>()
-        .json::<Published<'_>>(201, "The event was stored.")
-        .json::<Published<'_>>(200, "The event was already sent with this key.")
+        .json::<api::Published>(201, "The event was stored.")
+        .json::<api::Published>(200, "The event was already sent with this key.")
         .header(&[200, 201], headers::LOCATION)
         .error(429, "Too many events are pending. Nothing was stored.")
         .error(503, "This node is not ready. Nothing was stored.")
@@ -195,10 +181,10 @@ fn render(verdict: &Verdict) -> Answer {
         Verdict::Accepted(accepted) => accepted,
         Verdict::KeyReused => return Answer::key_reused(),
     };
-    let published = Published {
+    let published = api::Published {
         uid: accepted.uid.to_string(),
         id: accepted.id,
-        origin: accepted.origin.as_str(),
+        origin: accepted.origin.to_string(),
         origin_generation: accepted.generation.0,
         sequence: accepted.sequence,
     };

@@ -16,10 +16,10 @@ use futures_core::Stream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
 use super::filter::EventFilter;
+use crate::api;
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
-use crate::daemon::json::EventJson;
 use crate::daemon::store::Unreadable;
 use crate::node::{Page, Reset};
 
@@ -148,10 +148,10 @@ fn text(page: &Page) -> String {
         );
     }
     for entry in &page.entries {
-        let event = EventJson::new(entry);
+        let event = api::Event::new(entry);
         // Plain fields always serialize, on one line.
         let data = serde_json::to_string(&event).unwrap_or_default();
-        let (id, kind) = (entry.id, event.kind());
+        let (id, kind) = (entry.id, &event.kind);
         let _ = write!(text, "id: {id}\nevent: {kind}\ndata: {data}\n\n");
     }
     text

@@ -1,0 +1,85 @@
+//! The results of joining, leaving, forgetting a member, publishing and registering a service.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::JoinResult;
+use super::schema::{self, one_of, schemas};
+use crate::member::Tags;
+
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct JoinResults {
+    pub(crate) results: Vec<JoinResult>,
+}
+
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct LeaveResult {
+    /// Members that acknowledged the leave.
+    pub(crate) acknowledged: usize,
+    /// Members that were alive.
+    pub(crate) expected: usize,
+}
+
+/// The progress of removing a member.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct Forgetting {
+    pub(crate) name: String,
+    /// `asking` while the member is being probed, `spreading` once the removal is being gossiped.
+    #[schema(value_type = ForgetState)]
+    pub(crate) state: String,
+    /// Alive members known to have removed it, including this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, nullable = false)]
+    pub(crate) known: Option<usize>,
+    /// Alive members, including this node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, nullable = false)]
+    pub(crate) alive: Option<usize>,
+    /// Whether every alive member has removed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) complete: Option<bool>,
+    /// Time left for the member to answer the probe.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) answer_within_ms: Option<u64>,
+}
+
+/// An event that has been stored.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct Published {
+    /// The cluster-wide id, by which every node deduplicates the event.
+    pub(crate) uid: String,
+    /// The id in this node's log.
+    pub(crate) id: u64,
+    /// The member that accepted the event. This is another member if its event with the same
+    /// idempotency key arrived first.
+    pub(crate) origin: String,
+    pub(crate) origin_generation: u64,
+    /// The sequence number within the origin's generation and delivery mode.
+    pub(crate) sequence: u64,
+}
+
+/// A service instance of this node. Optional fields are omitted if they have their default.
+#[derive(Serialize, Debug, ToSchema)]
+pub(crate) struct LocalService<'a> {
+    pub(crate) name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) address: Option<&'a str>,
+    pub(crate) port: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) weight: Option<u16>,
+    #[schema(value_type = schema::Tags)]
+    pub(crate) tags: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = schema::Tags)]
+    pub(crate) meta: Option<&'a Tags>,
+}
+
+schemas! {
+    ForgetState = one_of(["asking", "spreading"]);
+}

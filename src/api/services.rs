@@ -1,0 +1,61 @@
+//! `GET /v1/services`: service instances and their checks.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::schema;
+use crate::member::{Health, Tags};
+
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct ServiceInstances<'a> {
+    /// The index of the member table.
+    pub(crate) index: u64,
+    /// False while this node may not know the whole cluster.
+    pub(crate) complete: bool,
+    /// Sorted by service, member and ID.
+    pub(crate) instances: Vec<ServiceInstance<'a>>,
+}
+
+/// One instance of a service.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct ServiceInstance<'a> {
+    pub(crate) service: Cow<'a, str>,
+    pub(crate) id: Cow<'a, str>,
+    pub(crate) member: Cow<'a, str>,
+    /// An IP address or host name.
+    pub(crate) address: String,
+    /// 0 if the service has no port.
+    pub(crate) port: u16,
+    /// The weight for the current health.
+    pub(crate) weight: u16,
+    #[schema(value_type = Vec<String>)]
+    pub(crate) tags: Cow<'a, [String]>,
+    #[schema(value_type = schema::Tags)]
+    pub(crate) meta: Cow<'a, Tags>,
+    /// The worst state of the checks and the member.
+    #[schema(value_type = Health)]
+    pub(crate) health: Cow<'static, str>,
+    /// The cause of a state other than passing.
+    pub(crate) reason: String,
+    /// Whether discovery sends traffic to the instance.
+    pub(crate) routable: bool,
+    /// The instance's checks, then its member's node checks.
+    pub(crate) checks: Vec<CheckState<'a>>,
+}
+
+/// The state of a health check.
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
+pub(crate) struct CheckState<'a> {
+    pub(crate) id: Cow<'a, str>,
+    pub(crate) name: Cow<'a, str>,
+    /// The ID of the instance, or null for a node check.
+    #[schema(required)]
+    pub(crate) instance: Option<Cow<'a, str>>,
+    pub(crate) kind: Cow<'a, str>,
+    #[schema(value_type = Health)]
+    pub(crate) status: Cow<'static, str>,
+    pub(crate) output: Cow<'a, str>,
+    pub(crate) notes: Cow<'a, str>,
+}

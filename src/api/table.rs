@@ -1,0 +1,45 @@
+//! `GET /v1/members`: the member table.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Member, shared_with_followers};
+
+shared_with_followers! {
+    /// The member table, with any filter applied.
+    #[derive(Serialize, Deserialize, Clone, Debug)]
+    pub(crate) struct Table<'a> {
+        pub(crate) cluster: Cow<'a, str>,
+        /// This node's name.
+        pub(crate) local: Cow<'a, str>,
+        /// Increases with every change to a name, address, status, generation, incarnation, tag,
+        /// service or maintenance window.
+        pub(crate) index: u64,
+        /// A hash of the table. Nodes with the same table have the same fingerprint.
+        #[schema(pattern = "^[0-9a-f]{16}$")]
+        pub(crate) fingerprint: String,
+        /// Counts for the whole table, ignoring the filter.
+        #[serde(default)]
+        #[schema(required)]
+        pub(crate) counts: Counts,
+        pub(crate) members: Vec<Member<'a>>,
+    }
+
+    /// The number of members with each status.
+    #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default)]
+    pub(crate) struct Counts {
+        #[serde(default)]
+        #[schema(required)]
+        pub(crate) alive: usize,
+        #[serde(default)]
+        #[schema(required)]
+        pub(crate) suspect: usize,
+        #[serde(default)]
+        #[schema(required)]
+        pub(crate) dead: usize,
+        #[serde(default)]
+        #[schema(required)]
+        pub(crate) left: usize,
+    }
+}
