@@ -4,9 +4,13 @@
 //! virtual time; the origin is arbitrary. The standard library's `Instant` cannot be built from a
 //! number, so runs that used it could not be replayed.
 
+mod bucket;
+
 use std::fmt;
 use std::ops::Add;
 use std::time::Duration;
+
+pub(crate) use bucket::{LeakyBucket, TokenBucket};
 
 /// A point on the caller's monotonic time line, in nanoseconds since an arbitrary origin.
 ///
@@ -69,6 +73,11 @@ pub(crate) fn nanos(length: Duration) -> u64 {
     u64::try_from(length.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Exponential backoff: `first` doubled `times` times, but at most `max`.
+pub(crate) fn doubled(first: Duration, times: u32, max: Duration) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(times)).min(max)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,6 +92,13 @@ mod tests {
             Instant::FAR_FUTURE
         );
         assert_eq!(early + Duration::MAX, Instant::FAR_FUTURE);
+    }
+
+    #[test]
+    fn a_delay_doubles_up_to_its_limit() {
+        let (first, max) = (Duration::from_secs(1), Duration::from_secs(30));
+        let delays = [0, 1, 4, 5, u32::MAX].map(|times| doubled(first, times, max).as_secs());
+        assert_eq!(delays, [1, 2, 16, 30, 30]);
     }
 
     #[test]

@@ -3,9 +3,7 @@
 mod fanout;
 mod holders;
 mod sync_trigger;
-mod token_bucket;
 
 pub use fanout::{ROUNDS_MAX, Round, rounds};
 pub use holders::{HolderSet, Implausible};
 pub use sync_trigger::{Comparison, SyncTrigger};
-pub use token_bucket::TokenBucket;

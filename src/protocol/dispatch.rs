@@ -53,10 +53,10 @@ impl Subsystems {
     pub fn new(cx: &mut Context) -> Self {
         Subsystems {
             locator: Locator::new(cx),
-            queries: Queries::new(cx),
+            queries: Queries::new(),
             piggyback: Piggyback::new(cx),
-            metadata: MetadataServer::new(cx),
-            patcher: Patcher::new(cx),
+            metadata: MetadataServer::new(),
+            patcher: Patcher::new(),
             prober: Prober::new(cx),
             watches: Watches::default(),
             membership: Membership::new(cx),

@@ -51,14 +51,14 @@ mod write_window;
 
 use std::collections::BTreeMap;
 
-use super::common::{SyncTrigger, TokenBucket};
+use super::common::SyncTrigger;
 use super::config::Config;
 use super::context::{Context, Life, Timer};
 use super::outbox::{ExchangeId, StreamId};
 use super::stats::EventCount;
 use crate::member::{Capability, EventRef, NameHash, NodeName};
 use crate::sorted::SortedMap;
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use crate::wire::{EventHead, EventSpan, HEADER_BYTES};
 use acks::Collection;
 use at_most_once::AtMostOnce;
@@ -184,7 +184,7 @@ fn has_ended(cx: &Context, series: Series) -> bool {
 }
 
 impl UserEvents {
-    pub fn new(config: &Config, now: Instant) -> Self {
+    pub fn new(config: &Config) -> Self {
         UserEvents {
             sequencer: Sequencer::new(),
             gaps: Gaps::default(),
@@ -200,8 +200,8 @@ impl UserEvents {
             collections: SortedMap::new(),
             ack_requests: SortedMap::new(),
             announced: SortedMap::new(),
-            budget: TokenBucket::new(config.event_rate, config.event_burst, now),
-            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_RATE, now),
+            budget: TokenBucket::new(config.event_rate, config.event_burst),
+            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_RATE),
             broadcast_at: Instant::ORIGIN,
             retry_at: Instant::ORIGIN,
             reviewed: None,

@@ -23,10 +23,10 @@ mod reachability;
 mod tests;
 mod tree;
 
-use super::common::{HolderSet, TokenBucket};
+use super::common::HolderSet;
 use super::context::Context;
 use crate::member::NameHash;
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use coalescing::Coalescer;
 use pacing::Pacer;
 use queue::UpdateQueue;
@@ -61,7 +61,7 @@ impl Disseminator {
     pub fn new(cx: &Context) -> Self {
         let mut gossip = Disseminator {
             queue: UpdateQueue::new(cx.config.spreading),
-            push_budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
+            push_budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst),
             pacer: Pacer::default(),
             coalescer: Coalescer::new(cx.now),
             tree: Tree::new(cx),

@@ -21,13 +21,12 @@ mod seeds;
 #[cfg(test)]
 mod tests;
 
-use super::common::TokenBucket;
 use super::context::{Context, Life};
 use super::outbox::StreamId;
 use super::stats::Rejection;
 use crate::member::{Generation, NameHash};
 use crate::sorted::SortedMap;
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use crate::wire::RefusalCode;
 use admission::Admission;
 use conflict::Conflict;
@@ -89,7 +88,7 @@ impl Lifecycle {
             self_join: false,
             discard_until: Instant::ORIGIN,
             admissions: SortedMap::new(),
-            join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND, cx.now),
+            join_budget: TokenBucket::new(JOINS_PER_SECOND, JOINS_PER_SECOND),
             conflict: Conflict::default(),
             leaving: None,
             removals: SortedMap::new(),

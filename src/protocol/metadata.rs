@@ -15,10 +15,10 @@ mod patching;
 #[cfg(test)]
 mod tests;
 
-use super::common::TokenBucket;
 use super::context::Context;
 use super::outbox::StreamId;
 use super::stats::Queue;
+use crate::time::TokenBucket;
 use crate::wire::{self, Message, Pull, Update, Values};
 
 pub use correction::{correct_announcement, correct_record};
@@ -46,9 +46,9 @@ pub struct MetadataServer {
 
 impl MetadataServer {
     /// Creates a server with a full budget.
-    pub fn new(cx: &Context) -> Self {
+    pub fn new() -> Self {
         MetadataServer {
-            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_BURST, cx.now),
+            serve_budget: TokenBucket::new(SERVE_RATE, SERVE_BURST),
         }
     }
 

@@ -93,7 +93,7 @@ impl Prober {
             round_robin: RoundRobin::default(),
             slots: Slots::new(cx.local.hash, cx.config.probe_period, cx.now),
             early_probes: EarlyProbes::default(),
-            relay_limiter: RelayLimiter::new(),
+            relay_limiter: RelayLimiter::default(),
             paths: Paths::default(),
             tcp_check: TcpCheck::new(cx.local.hash, cx.now),
             diagnosis: Diagnosis::default(),

@@ -35,9 +35,9 @@ pub struct Queries {
 }
 
 impl Queries {
-    pub fn new(cx: &Context) -> Self {
+    pub fn new() -> Self {
         Queries {
-            origin: Origin::new(cx),
+            origin: Origin::new(),
             responder: Responder::default(),
         }
     }

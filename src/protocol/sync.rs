@@ -19,7 +19,7 @@ mod tests;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 
-use super::common::{Comparison, SyncTrigger, TokenBucket};
+use super::common::{Comparison, SyncTrigger};
 use super::config::Spreading;
 use super::context::{Context, Life, Timer};
 use super::gossip::Piggyback;
@@ -27,7 +27,7 @@ use super::outbox::StreamId;
 use super::probe::{Probe, Prober, Purpose};
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use crate::wire::{Gossip, Sender};
 use batch_check::BatchCheck;
 use digest::RecordHash;
@@ -64,7 +64,7 @@ impl AntiEntropy {
             batch_check: BatchCheck::default(),
             serving: SortedMap::new(),
             partial_deltas: SortedMap::new(),
-            hash_budget: TokenBucket::new(HASHED_PER_SECOND, HASHED_PER_SECOND, cx.now),
+            hash_budget: TokenBucket::new(HASHED_PER_SECOND, HASHED_PER_SECOND),
             cookie_secret: cx.rngs.exchange.next_u64(),
         }
     }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use crate::sorted::SortedMap;
+use crate::time::{Instant, LeakyBucket};
 use crate::wire::DecodeError;
 
 /// Maximum tracked addresses. The least recently seen is evicted, but unknown sources, which are
@@ -72,10 +73,7 @@ pub struct Stranger {
 #[derive(Debug, Default)]
 pub(in crate::node) struct RejectedSources {
     all: SortedMap<SocketAddr, Stranger>,
-    /// The used part of the log budget.
-    logged: u32,
-    /// Start of the current refill interval.
-    refilled_at: Option<SystemTime>,
+    log_budget: LeakyBucket,
 }
 
 impl RejectedSources {
@@ -128,18 +126,12 @@ impl RejectedSources {
 
     /// Takes one line from the log budget.
     fn may_log(&mut self, now: SystemTime) -> bool {
-        let since = *self.refilled_at.get_or_insert(now);
-        let passed = now.duration_since(since).unwrap_or_default();
-        let over = passed.as_secs() / LOG_INTERVAL.as_secs();
-        if over > 0 {
-            self.logged = self
-                .logged
-                .saturating_sub(u32::try_from(over).unwrap_or(u32::MAX));
-            self.refilled_at = Some(now);
-        }
-        let may = self.logged < LOG_BURST;
-        self.logged += u32::from(may);
-        may
+        let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH);
+        let now = Instant::ORIGIN + since_epoch.unwrap_or_default();
+        let capacity = LOG_INTERVAL * LOG_BURST;
+        // A wall clock that steps back must not silence the log until it has caught up.
+        self.log_budget.spill(now, capacity);
+        self.log_budget.try_add(now, LOG_INTERVAL, capacity)
     }
 
     /// Clears `from`. If it had reached the reporting threshold, returns whether it was logged.

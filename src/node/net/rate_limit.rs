@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::time::Instant;
+use crate::time::{Instant, LeakyBucket};
 
 /// Sustained rate per host: 1,000 datagrams a second.
 const PACE: Duration = Duration::from_millis(1);
@@ -27,12 +27,11 @@ pub(in crate::node) struct RateLimiter {
     members: HashSet<SocketAddr>,
     /// The table index and time of the last refresh of `members`.
     members_of: Option<(u64, Instant)>,
-    /// The time at which each host's allowance is full again. The random hasher prevents deliberate
-    /// collisions.
-    hosts: HashMap<IpAddr, Instant>,
+    /// The allowance of each host. The random hasher prevents deliberate collisions.
+    hosts: HashMap<IpAddr, LeakyBucket>,
     forgotten_at: Instant,
     /// The same for all untracked hosts together.
-    others: Instant,
+    others: LeakyBucket,
     refused: u64,
 }
 
@@ -42,7 +41,7 @@ impl RateLimiter {
         if self.has_member(from) {
             return true;
         }
-        let admitted = spend(self.host(from.ip(), now), now);
+        let admitted = self.host(from.ip(), now).try_add(now, PACE, BURST);
         self.refused += u64::from(!admitted);
         admitted
     }
@@ -77,7 +76,7 @@ impl RateLimiter {
     }
 
     /// The allowance that applies to `ip`.
-    fn host(&mut self, ip: IpAddr, now: Instant) -> &mut Instant {
+    fn host(&mut self, ip: IpAddr, now: Instant) -> &mut LeakyBucket {
         let host = host_of(ip);
         if self.hosts.len() >= HOSTS_MAX && !self.hosts.contains_key(&host) {
             self.forget_silent(now);
@@ -85,25 +84,15 @@ impl RateLimiter {
                 return &mut self.others;
             }
         }
-        self.hosts.entry(host).or_insert(now)
+        self.hosts.entry(host).or_default()
     }
 
     fn forget_silent(&mut self, now: Instant) {
         if now.since(self.forgotten_at) >= RENEWAL_PERIOD {
             self.forgotten_at = now;
-            self.hosts.retain(|_, full_at| *full_at > now);
+            self.hosts.retain(|_, host| !host.level(now).is_zero());
         }
     }
-}
-
-/// Charges one datagram to an allowance, unless it is exhausted.
-fn spend(full_at: &mut Instant, now: Instant) -> bool {
-    let next = (*full_at).max(now) + PACE;
-    let left = next.since(now) <= BURST;
-    if left {
-        *full_at = next;
-    }
-    left
 }
 
 /// The IPv4 address, or the /64 of an IPv6 address.

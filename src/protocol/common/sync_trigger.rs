@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::member::NameHash;
-use crate::time::Instant;
+use crate::time::{Instant, doubled};
 
 /// Consecutive mismatches required while tables keep changing.
 const MISMATCHES_MIN: u32 = 3;
@@ -11,7 +11,8 @@ const MISMATCHES_MIN: u32 = 3;
 const SPACING: Duration = Duration::from_millis(100);
 /// Consecutive syncs without effect before backing off.
 const FRUITLESS_MAX: u32 = 4;
-/// The maximum backoff.
+/// The first and the longest backoff.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 
 /// The result of comparing an ack's fingerprint with the local one.
@@ -87,11 +88,9 @@ impl SyncTrigger {
         self.running = false;
         self.fruitless = if moved == 0 { self.fruitless + 1 } else { 0 };
         // The loser of two racing syncs finds nothing, so only a series causes backoff.
-        let doublings = self.fruitless.saturating_sub(FRUITLESS_MAX).min(4);
-        let spacing = if self.fruitless < FRUITLESS_MAX {
-            SPACING
-        } else {
-            Duration::from_secs(1 << doublings).min(BACKOFF_MAX)
+        let spacing = match self.fruitless.checked_sub(FRUITLESS_MAX) {
+            Some(excess) => doubled(BACKOFF_MIN, excess, BACKOFF_MAX),
+            None => SPACING,
         };
         self.not_before = now + spacing;
     }

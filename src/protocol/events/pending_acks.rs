@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::member::{Generation, NameHash};
 use crate::sorted::SortedMap;
-use crate::time::Instant;
+use crate::time::{Instant, doubled};
 
 /// Generations tracked individually, as many as one retry can name. Receivers reach older ones by
 /// following links.
@@ -253,8 +253,8 @@ impl PendingAcks {
         for (_, member) in &due {
             if let Some(retries) = self.retries.get_mut(member) {
                 retries.attempts += 1;
-                let doublings = retries.attempts.saturating_sub(FAST_RETRIES).min(16);
-                retries.due = now + pause.saturating_mul(1 << doublings).min(PAUSE_MAX);
+                let doublings = retries.attempts.saturating_sub(FAST_RETRIES);
+                retries.due = now + doubled(pause, doublings, PAUSE_MAX);
             }
         }
         due.into_iter().map(|(_, member)| member).collect()

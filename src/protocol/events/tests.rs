@@ -38,7 +38,7 @@ fn receiver(wire: WireRange) -> (UserEvents, Context) {
     let metadata = Arc::make_mut(&mut record.record).metadata.as_mut();
     Arc::make_mut(metadata.unwrap()).wire = wire;
     cx.merge(&record);
-    (UserEvents::new(&cx.config, cx.now), cx)
+    (UserEvents::new(&cx.config), cx)
 }
 
 #[test]

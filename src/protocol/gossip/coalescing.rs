@@ -9,10 +9,9 @@ use std::time::Duration;
 use super::Disseminator;
 use super::queue::{Form, Urgency};
 use crate::member::Metadata;
-use crate::protocol::common::TokenBucket;
 use crate::protocol::config::Spreading;
 use crate::protocol::context::{Context, Life};
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use crate::wire::Patch;
 
 /// The versions released per second, and their burst.
@@ -51,7 +50,7 @@ pub struct Coalescer {
 impl Coalescer {
     pub fn new(now: Instant) -> Self {
         Coalescer {
-            budget: TokenBucket::new(RELEASE_RATE, RELEASE_BURST, now),
+            budget: TokenBucket::new(RELEASE_RATE, RELEASE_BURST),
             deadline: None,
             lull_at: now,
             last_patch: None,

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::protocol::context::Context;
-use crate::time::{Instant, nanos};
+use crate::time::{Instant, LeakyBucket, nanos};
 
 /// The rate in datagrams per second, and the burst, above which pushes are batched.
 const PACKET_RATE: u32 = 20;
@@ -23,8 +23,8 @@ const REPEAT_WINDOWS: u32 = 6;
 #[derive(Clone, Debug, Default)]
 pub struct Pacer {
     pushed_at: Instant,
-    /// The time at which the datagrams so far would have been sent at the sustained rate.
-    drained_at: Instant,
+    /// The datagrams sent, which drain at the sustained rate.
+    sent: LeakyBucket,
     /// Whether the latest push filled a datagram, so that waiting would save nothing.
     full: bool,
 }
@@ -43,8 +43,9 @@ impl Pacer {
 
     /// Records a sent datagram. The backlog is capped, so that batching ends soon after the storm.
     pub fn record_datagram(&mut self, cx: &Context) {
-        let drained_at = self.drained_at.max(cx.now) + packet_time(cx.backoff.factor());
-        self.drained_at = drained_at.min(cx.now + packet_time(PACKET_BURST + PACKET_RATE / 2));
+        self.sent.add(cx.now, packet_time(cx.backoff.factor()));
+        self.sent
+            .spill(cx.now, packet_time(PACKET_BURST + PACKET_RATE / 2));
     }
 
     /// The earliest time of the next push.
@@ -67,7 +68,7 @@ impl Pacer {
     }
 
     fn is_batching(&self) -> bool {
-        self.drained_at.since(self.pushed_at) > packet_time(PACKET_BURST)
+        self.sent.level(self.pushed_at) > packet_time(PACKET_BURST)
     }
 }
 

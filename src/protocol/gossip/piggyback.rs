@@ -32,7 +32,7 @@ impl Piggyback {
     pub fn new(cx: &Context) -> Self {
         Piggyback {
             keys: KeyManager::default(),
-            events: UserEvents::new(&cx.config, cx.now),
+            events: UserEvents::new(&cx.config),
             gossip: Disseminator::new(cx),
         }
     }

@@ -16,9 +16,8 @@ use super::Disseminator;
 use super::payload::Payload;
 use super::queue::Form;
 use crate::member::{NameHash, Status};
-use crate::protocol::common::TokenBucket;
 use crate::protocol::context::{Context, Instance, Timer};
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use crate::wire::{Announcement, Attachment, MetadataDigest, Patch};
 
 /// The number of children of a member.
@@ -66,7 +65,7 @@ pub struct Tree {
 impl Tree {
     pub fn new(cx: &Context) -> Self {
         Tree {
-            budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst, cx.now),
+            budget: TokenBucket::new(cx.config.push_rate, cx.config.push_burst),
             broadcasts: BTreeMap::new(),
             forwards: VecDeque::new(),
             repeats: VecDeque::new(),

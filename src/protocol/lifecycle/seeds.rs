@@ -9,7 +9,7 @@ use rand::seq::IteratorRandom;
 
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
-use crate::time::Instant;
+use crate::time::{Instant, doubled};
 
 /// The maximum number of seeds.
 pub const JOIN_ADDRESSES_MAX: usize = 256;
@@ -229,7 +229,7 @@ impl Seeds {
         if let Some(held) = self.addresses.get_mut(&address) {
             let patient = now.since(held.silent_since) >= PATIENCE;
             let max = if patient { PAUSE_MAX_LATER } else { PAUSE_MAX };
-            let pause = first_pause.saturating_mul(1 << held.tries.min(16)).min(max);
+            let pause = doubled(first_pause, held.tries, max);
             held.tries += 1;
             held.redirects = 0;
             held.others.clear();

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use crate::time::Instant;
+use crate::time::{Instant, doubled};
 
-/// The length of the first quarantine, and the maximum number of doublings.
+/// The lengths of the first and of the longest quarantine.
 const SHORTEST: Duration = Duration::from_secs(60);
-const DOUBLINGS_MAX: u16 = 5;
+const LONGEST: Duration = Duration::from_secs(32 * 60);
 /// The probes of one recovery test: the total, the batch size and the acks required.
 const PROBES: usize = 40;
 const PROBES_AT_ONCE: usize = 4;
@@ -41,9 +41,8 @@ impl Quarantine {
     /// Starts the quarantine for the eviction count `strikes`.
     #[must_use]
     pub fn new(strikes: u16, now: Instant) -> Self {
-        let doublings = strikes.saturating_sub(1).min(DOUBLINGS_MAX);
         Quarantine {
-            ends: now + SHORTEST * (1 << doublings),
+            ends: now + doubled(SHORTEST, strikes.saturating_sub(1).into(), LONGEST),
             asked: 0,
             answered: 0,
             last_asked: now,

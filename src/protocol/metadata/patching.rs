@@ -2,9 +2,9 @@
 
 use crate::member::Record;
 use crate::protocol::command::Notification;
-use crate::protocol::common::TokenBucket;
 use crate::protocol::context::Context;
 use crate::protocol::stats::Rejection;
+use crate::time::TokenBucket;
 use crate::wire::{Announcement, Attachment, Attachments, Extension, Gossip, RecordUpdate};
 
 /// The faulty patches tried per second. Finding the fault can take milliseconds.
@@ -27,10 +27,10 @@ pub struct Patcher {
 
 impl Patcher {
     /// Creates a patcher with a full budget.
-    pub fn new(cx: &Context) -> Self {
+    pub fn new() -> Self {
         let rate = FAULTY_PATCHES_PER_SECOND;
         Patcher {
-            fault_budget: TokenBucket::new(rate, rate, cx.now),
+            fault_budget: TokenBucket::new(rate, rate),
         }
     }
 

@@ -33,7 +33,7 @@ fn announced_metadata_is_fetched_from_its_holder() {
     let [Message::Pull(pull)] = &peer.take_messages()[..] else {
         panic!("expected one request")
     };
-    MetadataServer::new(&owner).on_pull(&mut owner, StreamId(1), pull);
+    MetadataServer::new().on_pull(&mut owner, StreamId(1), pull);
     let [Message::Values(values)] = &owner.take_messages()[..] else {
         panic!("expected one reply")
     };

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::protocol::config::Config;
 use crate::protocol::stats::{ProbeKind, ProbeLoad};
-use crate::time::Instant;
+use crate::time::{Instant, LeakyBucket};
 
 /// The drain rate in pings per second, or per probe period if that is shorter.
 const RATE: u32 = 32;
@@ -58,7 +58,7 @@ impl Priority {
 #[derive(Clone, Debug)]
 pub struct Budget {
     interval: Duration,
-    empty_at: Instant,
+    bucket: LeakyBucket,
     shed: u64,
     exempt: u64,
 }
@@ -68,7 +68,7 @@ impl Budget {
     pub fn new(config: &Config) -> Self {
         Budget {
             interval: config.probe_period.min(Duration::from_secs(1)) / RATE,
-            empty_at: Instant::ORIGIN,
+            bucket: LeakyBucket::default(),
             shed: 0,
             exempt: 0,
         }
@@ -98,7 +98,7 @@ impl Budget {
         let cost = factor * cost(kind);
         let admitted = self.has_room(now, priority, cost);
         if admitted {
-            self.empty_at = self.empty_at.max(now) + self.interval * cost;
+            self.bucket.add(now, self.interval * cost);
         }
         admitted
     }
@@ -109,8 +109,8 @@ impl Budget {
     }
 
     fn has_room(&mut self, now: Instant, priority: Priority, cost: u32) -> bool {
-        let level = self.empty_at.since(now) + self.interval * cost;
-        let admitted = level <= self.interval * priority.limit();
+        let capacity = self.interval * priority.limit();
+        let admitted = self.bucket.has_room(now, self.interval * cost, capacity);
         self.shed += u64::from(!admitted);
         admitted
     }

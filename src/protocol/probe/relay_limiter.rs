@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::member::NameHash;
 use crate::sorted::SortedMap;
-use crate::time::Instant;
+use crate::time::{Instant, LeakyBucket};
 
 /// The maximum number of concurrent pings for others.
 pub const RELAYING_MAX: usize = 128;
@@ -19,46 +19,32 @@ pub const TOTAL_BURST: u32 = 2_000;
 /// The maximum number of tracked requesters. Idle ones are evicted.
 pub const ASKERS_MAX: usize = 4_096;
 
-/// Rate limits per requester and in total, using the generic cell rate algorithm (ITU-T I.371).
-#[derive(Clone, Debug)]
+/// Rate limits per requester and in total.
+#[derive(Clone, Debug, Default)]
 pub struct RelayLimiter {
-    total: Instant,
-    askers: SortedMap<NameHash, Instant>,
+    total: LeakyBucket,
+    askers: SortedMap<NameHash, LeakyBucket>,
 }
 
 impl RelayLimiter {
-    #[must_use]
-    pub fn new() -> Self {
-        RelayLimiter {
-            total: Instant::ORIGIN,
-            askers: SortedMap::new(),
-        }
-    }
-
     /// Whether one more ping for `asker` is allowed. If so, it is counted.
     pub fn take(&mut self, now: Instant, asker: NameHash) -> bool {
         if !self.askers.contains_key(&asker) && self.askers.len() >= ASKERS_MAX {
-            self.askers.retain(|_, reached| *reached > now);
+            self.askers.retain(|_, own| !own.level(now).is_zero());
             if self.askers.len() >= ASKERS_MAX {
                 return false;
             }
         }
-        let own = self.askers.get(&asker).copied().unwrap_or(now);
-        let own = advance(own, now, (ASKER_PAUSE, ASKER_BURST));
-        let total = advance(self.total, now, (TOTAL_PAUSE, TOTAL_BURST));
-        let (Some(own), Some(total)) = (own, total) else {
-            return false;
-        };
-        self.total = total;
-        self.askers.insert(asker, own);
-        true
+        let mut own = self.askers.get(&asker).copied().unwrap_or_default();
+        let admitted = own.try_add(now, ASKER_PAUSE, ASKER_PAUSE * ASKER_BURST)
+            && self
+                .total
+                .try_add(now, TOTAL_PAUSE, TOTAL_PAUSE * TOTAL_BURST);
+        if admitted {
+            self.askers.insert(asker, own);
+        }
+        admitted
     }
-}
-
-/// The next theoretical arrival time, or `None` if it exceeds the burst.
-fn advance(reached: Instant, now: Instant, (pause, burst): (Duration, u32)) -> Option<Instant> {
-    let next = reached.max(now) + pause;
-    (next.since(now) <= pause.saturating_mul(burst)).then_some(next)
 }
 
 #[cfg(test)]
@@ -77,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_member_has_a_burst_and_then_a_rate() {
-        let mut pace = RelayLimiter::new();
+        let mut pace = RelayLimiter::default();
         assert_eq!(taken(&mut pace, NOW, who(1), 5_000), ASKER_BURST as usize);
         assert!(pace.take(NOW, who(2)), "others are served");
         let later = NOW + Duration::from_secs(1);
@@ -92,7 +78,7 @@ mod tests {
     /// Forged requester names must not raise the total rate.
     #[test]
     fn the_total_rate_is_limited() {
-        let mut pace = RelayLimiter::new();
+        let mut pace = RelayLimiter::default();
         let served = (0..10_000).filter(|&n| pace.take(NOW, who(n))).count();
         assert_eq!(served, TOTAL_BURST as usize);
         let later = NOW + Duration::from_secs(1);
@@ -102,7 +88,7 @@ mod tests {
 
     #[test]
     fn requesters_are_bounded_and_idle_ones_are_evicted() {
-        let mut pace = RelayLimiter::new();
+        let mut pace = RelayLimiter::default();
         let mut now = NOW;
         for n in 0..4 * ASKERS_MAX as u64 {
             now = now + Duration::from_millis(1);

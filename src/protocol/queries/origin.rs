@@ -12,10 +12,9 @@ use crate::member::{
     Capability, Generation, NameHash, NodeName, QueryError, QueryOutcome, QueryReply,
 };
 use crate::protocol::command::Notification;
-use crate::protocol::common::TokenBucket;
 use crate::protocol::context::{Context, Exchange, Life, Timer};
 use crate::sorted::{SortedMap, SortedSet};
-use crate::time::Instant;
+use crate::time::{Instant, TokenBucket};
 use crate::wire::{
     MessageV2, QueryBody, QueryHeader, QueryRequest, QueryState, QueryStatus, Target,
 };
@@ -83,11 +82,11 @@ pub struct Origin {
 }
 
 impl Origin {
-    pub(super) fn new(cx: &Context) -> Self {
+    pub(super) fn new() -> Self {
         Origin {
             last_id: 0,
             // The bucket allows one overdraft.
-            rate: TokenBucket::new(QUERIES_PER_SECOND, BURST - 1, cx.now),
+            rate: TokenBucket::new(QUERIES_PER_SECOND, BURST - 1),
             open: SortedMap::new(),
             udp_turn: 0,
             tcp_turn: 0,

@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn setup(size: u8) -> (Context, Queries) {
     let cx = context(0, size);
-    let mut queries = Queries::new(&cx);
+    let mut queries = Queries::new();
     queries.responder.enable();
     (cx, queries)
 }

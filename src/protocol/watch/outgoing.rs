@@ -9,7 +9,7 @@ use super::{HANDSHAKE_TIMEOUT, handshake_gossip, request};
 use crate::member::{NameHash, NodeId};
 use crate::protocol::context::{Context, Life, Timer};
 use crate::protocol::outbox::{ExchangeId, WatchAction, WatchEnd};
-use crate::time::Instant;
+use crate::time::{Instant, doubled};
 use crate::wire::{Ack, Message, News, Ping, ProbeSeq, Target, WatchHandshake};
 
 /// The number of watched successors.
@@ -50,8 +50,8 @@ struct Subject {
 struct Watch {
     subject: Subject,
     connection: Option<Connection>,
-    /// The lower bound of the next reconnect delay.
-    backoff: Duration,
+    /// The reconnect delays drawn since the backoff was reset.
+    retries: u32,
     /// The number of failed attempts since a FIN, while the port is being checked.
     rechecks: Option<usize>,
     /// A FIN before this time is not checked, so that a proxy cannot cause a reconnect loop.
@@ -203,7 +203,7 @@ impl Watch {
         let mut watch = Watch {
             subject,
             connection: None,
-            backoff: BACKOFF_MIN,
+            retries: 0,
             rechecks: None,
             next_check: cx.now,
         };
@@ -263,7 +263,7 @@ impl Watch {
 
     fn on_lost(&mut self, cx: &mut Context, connection: Connection, end: WatchEnd) -> WatchSignal {
         if cx.now.since(connection.opened_at) >= STABLE {
-            (self.backoff, self.next_check) = (BACKOFF_MIN, cx.now);
+            (self.retries, self.next_check) = (0, cx.now);
         }
         if end != WatchEnd::Closed || cx.now < self.next_check {
             self.retry_later(cx);
@@ -295,9 +295,9 @@ impl Watch {
 
     /// Draws a delay and doubles the backoff.
     fn next_delay(&mut self, cx: &mut Context) -> Duration {
-        let delay = self.backoff.mul_f64(cx.rngs.watches.random_range(1.0..2.0));
-        self.backoff = (2 * self.backoff).min(BACKOFF_MAX / 2);
-        delay
+        let backoff = doubled(BACKOFF_MIN, self.retries, BACKOFF_MAX / 2);
+        self.retries = self.retries.saturating_add(1);
+        backoff.mul_f64(cx.rngs.watches.random_range(1.0..2.0))
     }
 }
 
