@@ -1,7 +1,7 @@
 //! Runs the protocol core on tokio, with sockets, timers and published snapshots.
 //!
 //! One task, the driver, owns the core and its sockets. Readers load an immutable [`Snapshot`]
-//! without blocking, and commands reach the driver through a channel. On each wake-up the driver
+//! without blocking, and requests reach the driver through a channel. On each wake-up the driver
 //! handles received messages before it fires timers.
 //!
 //! Internally, each module imports only those before it: `error`, `net`, `crypto`, `discovery`,
@@ -40,10 +40,10 @@ pub use crypto::key_text;
 pub use crypto::rejected_sources::{Strangeness, Stranger};
 pub use discovery::joins::JoinResult;
 pub use discovery::resolve::ResolveError;
-pub use driver::command::{
+pub use driver::publisher::sampling::SampleGuard;
+pub use driver::results::{
     DescribeError, Described, Expected, LeaveReport, MetadataVersion, RegisterError,
 };
-pub use driver::publisher::sampling::SampleGuard;
 pub use error::{AddressError, Fault, StartError, Stopped};
 pub use events::backlog::{BACKLOG_BYTES_MAX, BACKLOG_EVENTS_MAX, Backlog, Place};
 pub use events::first_second::FirstSecond;
@@ -60,7 +60,7 @@ pub use events::store::{
 pub use net::accept_errors::Refusals;
 pub use net::address::{AddressSpec, DEFAULT_GOSSIP_PORT};
 #[cfg(feature = "locks")]
-pub(crate) use net::channel::Channel;
+pub(crate) use net::channels::connection::Channel;
 pub use net::interfaces::is_of_this_host;
 #[cfg(feature = "daemon")]
 pub(crate) use net::packet_info;

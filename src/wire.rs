@@ -89,7 +89,7 @@ pub const SEALING_BYTES: usize = 40;
 /// Largest frame on a stream, its length prefix excluded.
 pub const STREAM_FRAME_BYTES_MAX: usize = 256 * 1024;
 /// The message type of channel frames, which the driver handles without the core.
-#[cfg(feature = "locks")]
+#[cfg(feature = "runtime")]
 pub(crate) const CHANNEL_MESSAGE_TYPE: u8 = 64;
 
 const CLUSTER_DOMAIN: u64 = 2;

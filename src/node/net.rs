@@ -3,8 +3,7 @@
 pub(super) mod accept_errors;
 pub(super) mod address;
 pub(super) mod advertise;
-#[cfg(feature = "locks")]
-pub(super) mod channel;
+pub(super) mod channels;
 pub(super) mod checksums;
 pub(super) mod inbound;
 pub(super) mod interfaces;

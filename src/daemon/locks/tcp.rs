@@ -58,7 +58,7 @@ impl Tcp {
         async move {
             let slots = Arc::new(Semaphore::new(INBOUND_MAX));
             let mut tasks = JoinSet::new();
-            while let Some(channel) = incoming.recv().await {
+            while let Some(channel) = incoming.next().await {
                 while tasks.try_join_next().is_some() {}
                 let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
                     continue;

@@ -1,9 +1,7 @@
 //! Network coordinates and nearest-first ordering.
 
-use tokio::sync::oneshot;
-
 use super::handle::Node;
-use crate::node::driver::command::Command;
+use crate::node::driver::Driver;
 use crate::node::snapshot::MemberView;
 use crate::node::snapshot::selection::Selection;
 use crate::protocol::Coordinates;
@@ -15,13 +13,8 @@ impl Node {
     /// 0.6 s if a member is silent. The results are cached, so most calls send nothing. A stopped
     /// node returns the coordinates that it last knew.
     pub async fn coordinates(&self) -> Coordinates {
-        let (reply, refreshed) = oneshot::channel();
-        // Either error means that the node has stopped.
-        let _ = self
-            .commands
-            .send(Command::RefreshCoordinates { reply })
-            .await;
-        let _ = refreshed.await;
+        // An error means that the node has stopped.
+        let _ = self.request(Driver::refresh_coordinates).await;
         self.cached_coordinates()
     }
 

@@ -11,7 +11,7 @@ use super::handle::{Node, PublishError};
 use super::subscription::Subscription;
 use crate::member::ring::Ring;
 use crate::member::{Delivery, EventName, NodeName, Service, Status, Tags};
-use crate::node::driver::command::{DescribeError, Described, Expected};
+use crate::node::driver::results::{DescribeError, Described, Expected};
 use crate::node::error::Stopped;
 use crate::node::events::store::{Accepted, Draft};
 use crate::node::snapshot::selection::Selection;

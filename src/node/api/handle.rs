@@ -9,19 +9,21 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::member::{EVENT_PAYLOAD_BYTES_MAX, EventError, EventRange, EventRef, NodeName};
 use crate::node::discovery::joins::JoinResult;
-use crate::node::driver::command::{Command, DescribeError, Described, Expected, LeaveReport};
 use crate::node::driver::publisher::sampling::Sampling;
+use crate::node::driver::results::{DescribeError, Described, Expected, LeaveReport};
 use crate::node::driver::traffic::Traffic;
+use crate::node::driver::{Driver, Request};
 use crate::node::error::Stopped;
 use crate::node::events::backlog::Backlog;
 use crate::node::events::first_second::FirstSecond;
 use crate::node::events::log::EventLog;
 use crate::node::events::store::{AcceptError, Accepted, Draft, Offer, Store};
+use crate::node::net::channels::Channels;
 use crate::node::queries::responder::Responders;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::node::snapshot::{Readiness, Snapshot};
 use crate::protocol::{
-    Coordinates, Decision, DeliveryState, Forgetting, MetadataChange, PathsReport,
+    Coordinates, Decision, DeliveryState, Forgetting, Input, MetadataChange, PathsReport,
 };
 
 /// The reason an event was not published. The event was not stored.
@@ -68,14 +70,13 @@ pub struct Node {
     pub(super) converged: watch::Receiver<bool>,
     pub(super) coordinates: watch::Receiver<Coordinates>,
     pub(super) responders: Weak<Responders>,
-    pub(super) commands: mpsc::Sender<Command>,
+    pub(super) requests: mpsc::Sender<Request>,
     pub(super) events: EventLog,
     pub(super) store: Arc<dyn Store>,
     pub(super) first_second: FirstSecond,
     pub(super) backlog: Backlog,
     pub(super) traffic: Traffic,
-    #[cfg(feature = "locks")]
-    pub(super) channels: Arc<crate::node::net::channel::Channels>,
+    pub(super) channels: Arc<Channels>,
 }
 
 impl std::fmt::Debug for Node {
@@ -123,7 +124,7 @@ impl Node {
             return Err(EventError::LargePayload(draft.payload.len()).into());
         }
         self.first_second.over().await;
-        if self.commands.is_closed() {
+        if self.requests.is_closed() {
             return Err(Stopped.into());
         }
         if self.snapshot().node.readiness != Readiness::Ready {
@@ -144,12 +145,8 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn delivery(&self, event: EventRef) -> Result<Option<DeliveryState>, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Delivery { event, reply })
+        self.call(move |driver| driver.core().delivery(&event))
             .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
     }
 
     /// The ranges of this node's events that members have reported as lost, oldest first.
@@ -157,12 +154,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] if the node has stopped.
     pub async fn reported_gaps(&self) -> Result<Vec<(NodeName, EventRange)>, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::ReportedGaps { reply })
-            .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
+        self.call(|driver| driver.core().reported_gaps()).await
     }
 
     /// Which node declared `name` suspect or dead, and on what evidence; see
@@ -171,12 +163,7 @@ impl Node {
     /// # Errors
     /// The node has stopped.
     pub async fn decision(&self, name: NodeName) -> Result<Option<Decision>, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Decision { name, reply })
-            .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
+        self.call(move |driver| driver.core().decision(&name)).await
     }
 
     /// Joins through `addresses` and waits until each has responded or failed. Each is
@@ -186,12 +173,8 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn join(&self, addresses: Vec<String>) -> Result<Vec<JoinResult>, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Join { addresses, reply })
+        self.request(|driver, reply| driver.join(addresses, reply))
             .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
     }
 
     /// Removes the member `name` from the whole cluster and returns the progress. Repeat the call,
@@ -200,7 +183,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
-        self.request_forget(name, false).await
+        self.call(move |driver| driver.forget(&name, false)).await
     }
 
     /// Like [`forget`](Self::forget), but without probing the member first, so it also works on an
@@ -209,16 +192,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn force_forget(&self, name: NodeName) -> Result<Forgetting, Stopped> {
-        self.request_forget(name, true).await
-    }
-
-    async fn request_forget(&self, name: NodeName, force: bool) -> Result<Forgetting, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Forget { name, force, reply })
-            .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
+        self.call(move |driver| driver.forget(&name, true)).await
     }
 
     /// Tests the paths to the active members: small and maximum-size UDP, TCP, and the reverse
@@ -228,12 +202,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn examine(&self) -> Result<PathsReport, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Examine { reply })
-            .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
+        self.request(Driver::examine).await
     }
 
     /// Announces the leave to all alive members, waits up to the leave timeout for their acks, and
@@ -243,12 +212,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node had stopped already.
     pub async fn leave(&self) -> Result<LeaveReport, Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Leave { reply })
-            .await
-            .map_err(|_| Stopped)?;
-        let report = answer.await.map_err(|_| Stopped)?;
+        let report = self.request(Driver::leave).await?;
         self.stopped().await;
         Ok(report)
     }
@@ -256,7 +220,7 @@ impl Node {
     /// Stops the node without notifying other members, and waits until its sockets are closed.
     pub async fn stop(&self) {
         // An error means that it has stopped.
-        let _ = self.commands.send(Command::Stop).await;
+        let _ = self.submit(Driver::stop).await;
         self.stopped().await;
     }
 
@@ -270,14 +234,8 @@ impl Node {
         change: MetadataChange,
         expected: Expected,
     ) -> Result<Described, DescribeError> {
-        let (reply, answer) = oneshot::channel();
-        let command = Command::Describe {
-            change,
-            expected,
-            reply,
-        };
-        self.commands.send(command).await.map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)?
+        self.call(move |driver| driver.describe(&change, &expected))
+            .await?
     }
 
     /// Like [`converged`](Node::converged), but speeds up detection for `length`: every member that
@@ -290,10 +248,8 @@ impl Node {
         length: Duration,
         pause: Duration,
     ) -> Result<watch::Receiver<bool>, Stopped> {
-        self.commands
-            .send(Command::AwaitAgreement { length, pause })
-            .await
-            .map_err(|_| Stopped)?;
+        self.submit(move |driver| driver.execute(Input::AwaitAgreement { length, pause }))
+            .await?;
         Ok(self.converged.clone())
     }
 
@@ -309,8 +265,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn set_join(&self, addresses: Vec<String>) -> Result<(), Stopped> {
-        let command = Command::SetJoin { addresses };
-        self.commands.send(command).await.map_err(|_| Stopped)
+        self.submit(|driver| driver.set_join(addresses)).await
     }
 
     /// Waits for one iteration of the node's event loop. Use it with a timeout as a liveness check.
@@ -318,19 +273,47 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn turn(&self) -> Result<(), Stopped> {
-        let (reply, answer) = oneshot::channel();
-        self.commands
-            .send(Command::Turn { reply })
-            .await
-            .map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)
+        self.call(|_| ()).await
     }
 
     /// Waits until the node has stopped, its tasks have ended and its sockets are closed.
     pub async fn stopped(&self) {
         // This first wait keeps the caller from waking at every change of the table.
-        self.commands.closed().await;
+        self.requests.closed().await;
         let mut changes = self.changes.clone();
         while changes.changed().await.is_ok() {}
+    }
+
+    /// Queues `action` for the driver, without waiting for it to run.
+    pub(super) async fn submit(
+        &self,
+        action: impl FnOnce(&mut Driver) + Send + Sync + 'static,
+    ) -> Result<(), Stopped> {
+        self.requests
+            .send(Box::new(action))
+            .await
+            .map_err(|_| Stopped)
+    }
+
+    /// Has the driver `start` an operation, and waits for its reply.
+    pub(super) async fn request<T: Send + 'static>(
+        &self,
+        start: impl FnOnce(&mut Driver, oneshot::Sender<T>) + Send + Sync + 'static,
+    ) -> Result<T, Stopped> {
+        let (reply, answer) = oneshot::channel();
+        self.submit(|driver| start(driver, reply)).await?;
+        answer.await.map_err(|_| Stopped)
+    }
+
+    /// Runs `action` on the driver, and returns its result once its effects are in the snapshot.
+    pub(super) async fn call<T: Send + 'static>(
+        &self,
+        action: impl FnOnce(&mut Driver) -> T + Send + Sync + 'static,
+    ) -> Result<T, Stopped> {
+        self.request(|driver, reply| {
+            let result = action(driver);
+            driver.reply_after_flush(reply, result);
+        })
+        .await
     }
 }

@@ -1,11 +1,10 @@
 //! Cluster-wide key rotation. A step is refused if it would cut a member off.
 
 use thiserror::Error;
-use tokio::sync::oneshot;
 
 use super::handle::Node;
 use crate::member::{KeyId, KeyringChange, KeyringError, NodeName};
-use crate::node::driver::command::Command;
+use crate::node::driver::Driver;
 use crate::node::error::Stopped;
 use crate::protocol::KeyringReport;
 use crate::wire::SealingMode;
@@ -74,9 +73,7 @@ impl Node {
         if self.snapshot().node.sealing.mode.is_none() {
             return Err(KeysError::Unsealed);
         }
-        let (reply, answer) = oneshot::channel();
-        self.command(Command::PollKeyrings { reply }).await?;
-        Ok(answer.await.map_err(|_| Stopped)?)
+        Ok(self.request(Driver::poll_keyrings).await?)
     }
 
     /// Changes the keyring on all alive members and lists their keys afterwards. Idempotent. A key
@@ -88,10 +85,8 @@ impl Node {
     pub async fn change_keys(&self, change: KeyringChange) -> Result<KeyringReport, KeysError> {
         let before = self.keys().await?;
         check(&change, &before)?;
-        let (reply, answer) = oneshot::channel();
-        self.command(Command::ChangeKeyring { change, reply })
-            .await?;
-        if answer.await.map_err(|_| Stopped)?? {
+        let changed = self.call(move |driver| driver.change_keyring(&change));
+        if changed.await?? {
             self.keys().await
         } else {
             Ok(before)
@@ -103,11 +98,7 @@ impl Node {
     /// # Errors
     /// [`Stopped`] when the node has stopped.
     pub async fn set_sealing(&self, mode: SealingMode) -> Result<(), Stopped> {
-        self.command(Command::SetSealing { mode }).await
-    }
-
-    async fn command(&self, command: Command) -> Result<(), Stopped> {
-        self.commands.send(command).await.map_err(|_| Stopped)
+        self.submit(move |driver| driver.set_sealing(mode)).await
     }
 }
 

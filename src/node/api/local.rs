@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::handle::Node;
 use crate::member::{Lease, Tags};
-use crate::node::driver::command::{DescribeError, Described, Expected, MetadataVersion};
+use crate::node::driver::results::{DescribeError, Described, Expected, MetadataVersion};
 use crate::protocol::MetadataChange;
 
 impl Node {

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use tokio::sync::oneshot;
-
 use super::handle::Node;
 use crate::member::Attribute;
-use crate::node::driver::command::{Command, DescribeError};
-use crate::node::error::Stopped;
-use crate::node::net::channel::Channels;
+use crate::node::driver::results::DescribeError;
+use crate::node::net::channels::Channels;
+use crate::protocol::Command;
 
 impl Node {
     pub(crate) fn channels(&self) -> &Arc<Channels> {
@@ -20,9 +18,8 @@ impl Node {
         attribute: Attribute,
         value: String,
     ) -> Result<(), DescribeError> {
-        let (reply, answer) = oneshot::channel();
-        let command = Command::SetAttribute(attribute, value, reply);
-        self.commands.send(command).await.map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)?
+        self.call(move |driver| driver.set_metadata(Command::SetAttribute(attribute, &value)))
+            .await??;
+        Ok(())
     }
 }

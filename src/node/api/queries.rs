@@ -1,10 +1,7 @@
 //! Sending queries and responding to them.
 
-use tokio::sync::oneshot;
-
 use super::handle::Node;
 use crate::member::QueryError;
-use crate::node::driver::command::Command;
 use crate::node::driver::queries::Caller;
 use crate::node::queries::query::Query;
 use crate::node::queries::replies::QueryReplies;
@@ -31,21 +28,15 @@ impl Node {
     pub async fn query(&self, query: Query) -> Result<QueryReplies, QueryError> {
         let members = query.select(&self.snapshot())?;
         let (sender, replies) = QueryReplies::channel(&members);
-        let (started, result) = oneshot::channel();
-        let caller = Caller {
-            started,
-            replies: sender,
-        };
-        let command = Command::Query {
-            query,
-            members,
-            caller,
-        };
-        self.commands
-            .send(command)
-            .await
-            .map_err(|_| QueryError::Stopped)?;
-        result.await.map_err(|_| QueryError::Stopped)??;
+        self.request(move |driver, started| {
+            let caller = Caller {
+                started,
+                replies: sender,
+            };
+            driver.start_query(&query, &members, caller);
+        })
+        .await
+        .map_err(|_| QueryError::Stopped)??;
         Ok(replies)
     }
 

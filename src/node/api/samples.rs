@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::handle::Node;
-use crate::node::driver::command::Command;
+use crate::node::driver::Driver;
 use crate::node::driver::publisher::sampling::SampleGuard;
 
 /// Maximum wait for samples. A reader of a stalled node gets the old ones.
@@ -15,7 +15,7 @@ impl Node {
     /// refreshed every second. The rest of a snapshot is always current.
     pub async fn sample_on_demand(&self) {
         // A stopped node takes no samples anyway.
-        let _ = self.commands.send(Command::SampleOnDemand).await;
+        let _ = self.submit(Driver::sample_on_demand).await;
     }
 
     /// Waits up to a second for a snapshot with current samples, and keeps them current while the
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
     use crate::member::{Generation, NodeId, Status, Tags};
     use crate::node::api::start::start;
-    use crate::node::driver::command::Expected;
+    use crate::node::driver::results::Expected;
     use crate::node::options::Options;
     use crate::node::snapshot::Snapshot;
     use crate::protocol::MetadataChange;

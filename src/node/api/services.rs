@@ -1,11 +1,8 @@
 //! Methods of [`Node`] that register service instances and report their health.
 
-use tokio::sync::oneshot;
-
 use super::handle::Node;
 use crate::member::{Health, ServiceChange, ServiceInstance};
-use crate::node::driver::command::{Command, Described, Expected, RegisterError};
-use crate::node::error::Stopped;
+use crate::node::driver::results::{Described, Expected, RegisterError};
 use crate::node::snapshot::instances::DiscoveredInstance;
 use crate::node::snapshot::selection::Selection;
 
@@ -75,14 +72,8 @@ impl Node {
         changes: Vec<ServiceChange>,
         expected: Expected,
     ) -> Result<Described, RegisterError> {
-        let (reply, answer) = oneshot::channel();
-        let command = Command::ChangeServices {
-            changes,
-            expected,
-            reply,
-        };
-        self.commands.send(command).await.map_err(|_| Stopped)?;
-        answer.await.map_err(|_| Stopped)?
+        self.call(move |driver| driver.change_services(&changes, &expected))
+            .await?
     }
 
     /// The instances of the selected service that should receive traffic; see

@@ -7,28 +7,29 @@ use tokio::sync::{mpsc, watch};
 
 use super::handle::Node;
 use crate::node::crypto::encryption::Encryption;
-use crate::node::discovery::resolve;
+use crate::node::discovery::resolve::{self, Family};
 use crate::node::driver::clock::Clock;
+use crate::node::driver::events::EventPipeline;
 use crate::node::driver::publisher::Publisher;
 use crate::node::driver::traffic::Traffic;
+use crate::node::driver::transport::Transport;
 use crate::node::driver::{Driver, Parts};
 use crate::node::error::StartError;
-use crate::node::events::cursor;
 use crate::node::events::first_second::FirstSecond;
-use crate::node::events::log::EventLog;
-use crate::node::events::marks::Marks;
-use crate::node::events::store::{self, Kept, Restored};
+use crate::node::events::store::{self, Restored};
 use crate::node::net::address::{AddressSpec, Host};
 use crate::node::net::advertise::Advertised;
+use crate::node::net::channels::Channels;
 use crate::node::net::sockets::Sockets;
 use crate::node::options::Options;
 use crate::node::snapshot::service_cache::ServiceCache;
 use crate::protocol::{self, Bootstrap, Command, Effects, Identity, Input, NodeError, Outbox};
+use crate::wire::{ClusterTag, Sealer};
 
 /// Whether nodes watch each other for process exits unless configured otherwise.
 pub(super) const EXIT_DETECTION_DEFAULT: bool = true;
-/// Capacity of the command channel.
-const COMMANDS_MAX: usize = 64;
+/// Capacity of the channel from the handles.
+const REQUESTS_MAX: usize = 64;
 
 /// The bind and advertise settings, including the forms that [`Options`] cannot express.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,62 +84,45 @@ pub(crate) async fn start_at(
     }
     let encryption = encryption(&options, bound);
     let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
-    let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
-    let next_id = restored.next_event_id.unwrap_or(first_id);
-    let events = EventLog::new(options.generation, restored.events, Some(next_id));
-    let (durable, made_durable) = mpsc::unbounded_channel();
-    options.store.follow(Kept {
-        events: events.clone(),
-        snapshot: Arc::clone(publisher.slot()),
-        local: options.name.clone(),
-        generation: options.generation,
-        durable,
-    });
+    let services = ServiceCache::default();
+    let events = EventPipeline::new(&options, restored, &publisher, services.clone());
     let first_second = match options.store.life() {
         Some(_) => FirstSecond::passed(),
         None => FirstSecond::of(options.generation),
     };
-    let backlog = publisher.backlog().clone();
-    let traffic = Traffic::default();
-    let (commands, requests) = mpsc::channel(COMMANDS_MAX);
-    let (changed, changes) = watch::channel(publisher.index());
+    let (requests, request_queue) = mpsc::channel(REQUESTS_MAX);
     let coordinates = watch::Sender::new(core.coordinates().clone());
     let responders = Arc::default();
+    let sealer = Sealer::new(&options.cluster, options.keyring.clone(), options.sealing);
     let node = Node {
-        services: ServiceCache::default(),
+        services,
         snapshot: Arc::clone(publisher.slot()),
         sampling: publisher.sampling().clone(),
-        changes,
+        changes: publisher.changes(),
         converged: publisher.converged(),
         coordinates: coordinates.subscribe(),
         responders: Arc::downgrade(&responders),
-        commands,
-        events: events.clone(),
+        requests,
+        events: events.log().clone(),
         store: Arc::clone(&options.store),
         first_second,
-        backlog: backlog.clone(),
-        traffic: traffic.clone(),
-        #[cfg(feature = "locks")]
-        channels: Arc::clone(&encryption.channels),
+        backlog: publisher.backlog().clone(),
+        traffic: Traffic::default(),
+        channels: Channels::new(ClusterTag::of(&options.cluster), sealer),
     };
     let parts = Parts {
         core,
         clock,
-        sockets,
+        family: Family::of(sockets.listening),
+        transport: Transport::new(&options.cluster, sockets, encryption, node.channels.clone()),
         advertised,
         publisher,
-        changed,
         coordinates,
         responders,
         events,
-        durable: made_durable,
-        backlog,
-        marks: Marks::of(&restored.marks),
-        encryption,
-        traffic,
+        traffic: node.traffic.clone(),
     };
-    let driver = Driver::new(parts, options).with_service_cache(node.services.clone());
-    tokio::spawn(driver.run(requests));
+    tokio::spawn(Driver::new(parts, options).run(request_queue));
     Ok(node)
 }
 

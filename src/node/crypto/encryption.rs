@@ -2,14 +2,13 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::nonces::Nonces;
 use super::rejected_sources::{RejectedSources, Strangeness, Stranger};
 use crate::member::{KeyId, Keyring, NodeName};
-#[cfg(feature = "locks")]
-use crate::node::net::channel::Channels;
 use crate::protocol::{Counts, Direction, Rejection, Stats, StreamId, Transport};
 use crate::wire::{
     self, Carrier, ClusterTag, DecodeError, List, Message, RefusalCode, Refused, SEALING_BYTES,
@@ -37,9 +36,6 @@ pub struct SealingView {
 #[derive(Debug)]
 pub(in crate::node) struct Encryption {
     sealer: Sealer,
-    /// Channels encrypt on their own tasks, with a copy of the keys.
-    #[cfg(feature = "locks")]
-    pub(in crate::node) channels: Arc<Channels>,
     cluster: ClusterTag,
     nonces: Nonces,
     strangers: RejectedSources,
@@ -58,11 +54,6 @@ impl Encryption {
         mode: SealingMode,
     ) -> Self {
         Encryption {
-            #[cfg(feature = "locks")]
-            channels: Channels::new(
-                ClusterTag::of(cluster),
-                Sealer::new(cluster, ring.clone(), mode),
-            ),
             sealer: Sealer::new(cluster, ring, mode),
             cluster: ClusterTag::of(cluster),
             nonces: Nonces::default(),
@@ -77,15 +68,11 @@ impl Encryption {
     pub(in crate::node) fn set_ring(&mut self, ring: &Arc<Keyring>) {
         self.revision += 1;
         self.sealer.set_ring(Arc::clone(ring));
-        #[cfg(feature = "locks")]
-        self.channels.sealer().set_ring(Arc::clone(ring));
     }
 
     pub(in crate::node) fn set_mode(&mut self, mode: SealingMode) {
         self.revision += 1;
         self.sealer.set_mode(mode);
-        #[cfg(feature = "locks")]
-        self.channels.sealer().set_mode(mode);
     }
 
     /// Increases with every change that needs a new snapshot.
@@ -140,21 +127,21 @@ impl Encryption {
         }
     }
 
-    /// Decrypts a frame of a TCP reply.
-    pub(in crate::node) fn decrypt_reply<'a>(
+    /// Decrypts a frame of a TCP reply, and returns the position of the plaintext.
+    pub(in crate::node) fn decrypt_reply(
         &mut self,
         from: SocketAddr,
-        bytes: &'a mut [u8],
-    ) -> Option<&'a [u8]> {
+        bytes: &mut [u8],
+    ) -> Option<Range<usize>> {
         match self.sealer.open(Carrier::Stream, None, bytes) {
             Ok(opened) => {
                 self.note_accepted(from);
                 self.count_overhead(Transport::Stream, opened.key);
-                Some(&bytes[opened.frame])
+                Some(opened.frame)
             }
             Err(error) => {
                 let strange = self.record_rejection(error, Some((from, true)));
-                strange.is_none().then_some(bytes)
+                strange.is_none().then_some(0..bytes.len())
             }
         }
     }

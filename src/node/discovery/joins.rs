@@ -10,6 +10,7 @@ use super::resolve::ResolveError;
 use super::resolve::{Family, JoinAddress, resolve};
 use crate::protocol::JoinOutcome;
 use crate::sorted::{SortedMap, SortedSet};
+use crate::time::Instant;
 
 /// Intervals for re-resolving names before and after the first join. DNS may be stale or incomplete
 /// at startup (prometheus/alertmanager#1449, grafana/mimir#10866).
@@ -66,6 +67,7 @@ struct Open {
 pub(in crate::node) struct Joins {
     list: SortedSet<String>,
     family: Family,
+    renew_at: Option<Instant>,
     /// Number of lookups in progress for the list.
     listed: usize,
     /// The socket addresses already passed to the core, per list entry.
@@ -74,33 +76,32 @@ pub(in crate::node) struct Joins {
     commands: u64,
     pending: Vec<Pending>,
     lookups: mpsc::Sender<Lookup>,
+    results: mpsc::Receiver<Lookup>,
     tasks: JoinSet<()>,
 }
 
 impl Joins {
-    /// Also returns the receiver of lookup results.
-    pub(in crate::node) fn new(
-        list: Vec<String>,
-        family: Family,
-    ) -> (Self, mpsc::Receiver<Lookup>) {
+    pub(in crate::node) fn new(list: Vec<String>, family: Family) -> Self {
         let (lookups, results) = mpsc::channel(16);
-        let joins = Joins {
+        Joins {
             list: list.into_iter().collect(),
             family,
+            renew_at: Some(Instant::ORIGIN),
             listed: 0,
             submitted: SortedMap::new(),
             unresolved: SortedMap::new(),
             commands: 0,
             pending: Vec::new(),
             lookups,
+            results,
             tasks: JoinSet::new(),
-        };
-        (joins, results)
+        }
     }
 
     /// Replaces the join list. Late results for removed entries are ignored.
     pub(in crate::node) fn set_list(&mut self, list: Vec<String>) {
         self.list = list.into_iter().collect();
+        self.renew_at = Some(Instant::ORIGIN);
         self.listed = 0;
         self.submitted
             .retain(|address, _| self.list.contains(address));
@@ -108,8 +109,19 @@ impl Joins {
             .retain(|address, _| self.list.contains(address));
     }
 
+    /// The time at which [`renew_list`](Self::renew_list) is due.
+    pub(in crate::node) fn next_renewal(&self) -> Option<Instant> {
+        self.renew_at
+    }
+
+    /// Resolves the join list and schedules the next round.
+    pub(in crate::node) fn renew_list(&mut self, now: Instant, joined: Joined) {
+        self.look_up_list();
+        self.renew_at = self.look_up_again(joined).map(|pause| now + pause);
+    }
+
     /// Resolves the join list, unless a previous round is still running.
-    pub(in crate::node) fn look_up_list(&mut self) {
+    fn look_up_list(&mut self) {
         if self.listed == 0 {
             self.listed = self.list.len();
             for address in self.list.clone() {
@@ -162,13 +174,22 @@ impl Joins {
     }
 
     /// The delay until the list is resolved again; `None` if it holds only IP addresses.
-    pub(in crate::node) fn look_up_again(&self, joined: Joined) -> Option<Duration> {
+    fn look_up_again(&self, joined: Joined) -> Option<Duration> {
         let named =
             |text: &String| !matches!(JoinAddress::parse(text), Ok(JoinAddress::Literal(_)));
         self.list.iter().any(named).then_some(match joined {
             Joined::NotYet => RESOLVE_SOON,
             Joined::Yes => RESOLVE_LATER,
         })
+    }
+
+    /// Waits for a result to pass to [`take`](Self::take).
+    pub(in crate::node) async fn next_lookup(&mut self) -> Option<Lookup> {
+        self.results.recv().await
+    }
+
+    pub(in crate::node) fn queued_lookup(&mut self) -> Option<Lookup> {
+        self.results.try_recv().ok()
     }
 
     /// Processes a lookup result and returns the addresses to join.
@@ -355,7 +376,7 @@ mod tests {
     /// hid a later success.
     #[tokio::test]
     async fn every_address_gets_its_own_answer() {
-        let (mut joins, _lookups) = Joins::new(Vec::new(), Family::V4);
+        let mut joins = Joins::new(Vec::new(), Family::V4);
         let (reply, mut answer) = oneshot::channel();
         let names = ["many", "dead", "x", "dead"];
         joins.look_up(names.map(str::to_owned).to_vec(), reply);
@@ -388,7 +409,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_address_is_passed_to_the_core_once() {
-        let (mut joins, _lookups) = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
+        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
         let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
         assert!(joins.take(found(list, "n1", &[1])).is_empty());
@@ -401,14 +422,14 @@ mod tests {
 
     #[tokio::test]
     async fn replacing_the_list_discards_late_results() {
-        let (mut joins, mut lookups) = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
+        let mut joins = Joins::new(vec!["n1".into(), "n2".into()], Family::V4);
         let list = Requester::List;
         assert_eq!(joins.take(found(list, "n1", &[1])), [address(1)]);
         joins.listed = 1;
         joins.set_list(vec!["127.0.0.1:3".into()]);
         assert!(joins.take(found(list, "n2", &[2])).is_empty(), "late");
         joins.look_up_list();
-        let lookup = lookups.recv().await.expect("looked up");
+        let lookup = joins.next_lookup().await.expect("looked up");
         assert_eq!(joins.take(lookup), [address(3)]);
     }
 
@@ -416,7 +437,7 @@ mod tests {
     async fn only_names_are_looked_up_again() {
         let again = |list: &[&str], joined| {
             let list = list.iter().map(|&text| text.to_owned()).collect();
-            Joins::new(list, Family::V4).0.look_up_again(joined)
+            Joins::new(list, Family::V4).look_up_again(joined)
         };
         assert_eq!(again(&["127.0.0.1:1", "[::1]:1"], Joined::NotYet), None);
         assert_eq!(again(&["n1"], Joined::NotYet), Some(RESOLVE_SOON));
@@ -426,13 +447,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_list_that_is_being_looked_up_is_not_looked_up_twice() {
-        let (mut joins, mut lookups) = Joins::new(vec!["127.0.0.1:1".into()], Family::V4);
+        let mut joins = Joins::new(vec!["127.0.0.1:1".into()], Family::V4);
         joins.look_up_list();
         joins.look_up_list();
-        let lookup = lookups.recv().await.expect("looked up");
-        assert!(lookups.try_recv().is_err(), "once");
+        let lookup = joins.next_lookup().await.expect("looked up");
+        assert!(joins.queued_lookup().is_none(), "once");
         assert_eq!(joins.take(lookup), [address(1)]);
         joins.look_up_list();
-        assert!(lookups.recv().await.is_some());
+        assert!(joins.next_lookup().await.is_some());
     }
 }

@@ -4,12 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use thiserror::Error;
-#[cfg(feature = "srv")]
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-#[cfg(feature = "srv")]
-use super::{resolv_conf::ResolvConf, srv};
+use super::srv;
 use crate::node::error::StartError;
 use crate::node::net::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
 use crate::node::net::interfaces::route_source;
@@ -158,26 +156,18 @@ async fn look_up_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> 
         .map_err(|error| error.to_string())
 }
 
-#[cfg(not(feature = "srv"))]
-async fn look_up_service(_name: &str) -> Result<Vec<SocketAddr>, String> {
-    Err("SRV lookups need rumord's `srv` feature".into())
-}
-
 /// Skips targets that do not resolve.
-#[cfg(feature = "srv")]
 async fn look_up_service(name: &str) -> Result<Vec<SocketAddr>, String> {
-    let conf = ResolvConf::read().await;
     // Allow for search domains that time out before the right one is tried.
-    let targets = timeout(RESOLVE_TIMEOUT * 3, srv::look_up(name, &conf))
+    let targets = timeout(RESOLVE_TIMEOUT * 3, srv::hosts(name))
         .await
         .map_err(|_| TIMED_OUT)??;
     let mut lookups = JoinSet::new();
-    for target in targets {
+    for (host, port) in targets {
         lookups.spawn(async move {
             // The trailing dot bypasses the search domains.
-            let host = format!("{}.", target.host);
-            let found = look_up_host(&host, target.port).await;
-            found.map_err(|error| format!("{}: {error}", target.host))
+            let found = look_up_host(&format!("{host}."), port).await;
+            found.map_err(|error| format!("{host}: {error}"))
         });
     }
     let (mut addresses, mut reason) = (Vec::new(), String::new());

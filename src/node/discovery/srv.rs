@@ -26,17 +26,23 @@ type Answer = Message<Vec<u8>>;
 
 /// The data of an SRV record.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Target {
+struct Target {
     /// Smaller is better.
     priority: u16,
     /// An absolute name without the trailing dot.
-    pub(super) host: String,
-    pub(super) port: u16,
+    host: String,
+    port: u16,
+}
+
+/// The hosts and ports of the service `name`, according to the system's name servers.
+pub(super) async fn hosts(name: &str) -> Result<Vec<(String, u16)>, String> {
+    let targets = look_up(name, &ResolvConf::read().await).await?;
+    Ok(targets.into_iter().map(|it| (it.host, it.port)).collect())
 }
 
 /// The targets of the service `name`, by priority and without duplicates. A search domain that
 /// fails is skipped. If all fail, the error lists the reason for each.
-pub(super) async fn look_up(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, String> {
+async fn look_up(name: &str, conf: &ResolvConf) -> Result<Vec<Target>, String> {
     let mut reasons = Vec::new();
     for candidate in conf.candidates(name) {
         match look_up_absolute(&candidate, conf).await {

@@ -1,60 +1,185 @@
-//! Connects the core's event subsystem to the store.
+//! Carries events between the core, the store and the log.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::oneshot;
+use arc_swap::ArcSwap;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
-use super::Driver;
-use crate::member::{EventRange, EventRef, UserEvent};
-use crate::node::events::log::Logged;
-use crate::node::events::store::{Arrival, Durable};
-use crate::protocol::{Command, Input, StreamId};
+use super::publisher::Publisher;
+use crate::member::{EventRange, EventRef, NodeName, UserEvent};
+use crate::node::events::backlog::Backlog;
+use crate::node::events::cursor;
+use crate::node::events::health::HealthTracker;
+use crate::node::events::log::{EventLog, Logged};
+use crate::node::events::marks::Marks;
+use crate::node::events::store::{Arrival, Durable, Kept, Restored, Store};
+use crate::node::options::Options;
+use crate::node::snapshot::Snapshot;
+use crate::node::snapshot::service_cache::ServiceCache;
+use crate::protocol::{Event, Node, StreamId};
+use crate::time::Instant;
 
 /// The result of a store read for the peer on a stream; `None` if the read failed.
 pub(super) type EventsRead = (StreamId, Option<Vec<Arc<UserEvent>>>);
 
 /// Timeout for such a read. The peer has given up by then.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum store confirmations handled per wake-up.
-const DURABLE_BATCH_MAX: usize = 64;
 
-impl Driver {
+/// A result from the store.
+pub(super) enum StoreInput {
+    Durable(Durable),
+    Read(EventsRead),
+}
+
+/// Logs the core's events, passes user events to the store, and collects the store's results.
+pub(in crate::node) struct EventPipeline {
+    local: NodeName,
+    snapshot: Arc<ArcSwap<Snapshot>>,
+    store: Arc<dyn Store>,
+    log: EventLog,
+    /// Whether the next flush tells the store about new member events.
+    log_grown: bool,
+    health: HealthTracker,
+    backlog: Backlog,
+    /// Received events to pass to the store at the next flush.
+    arrivals: Vec<Arrival>,
+    /// High-water mark per origin, including writes that the store still has queued.
+    marks: Marks,
+    /// Whether the next flush compares `marks` with the core's.
+    marks_due: bool,
+    /// Commit notifications from the store.
+    durable: mpsc::UnboundedReceiver<Durable>,
+    /// Store reads for peers that are catching up.
+    reads: JoinSet<EventsRead>,
+}
+
+impl EventPipeline {
+    /// Restores the log and has the store follow it. The pipeline keeps `services` current.
+    pub(in crate::node) fn new(
+        options: &Options,
+        restored: Restored,
+        publisher: &Publisher,
+        services: ServiceCache,
+    ) -> Self {
+        let first_id = cursor::base(&options.name, options.generation).saturating_add(1);
+        let next_id = restored.next_event_id.unwrap_or(first_id);
+        let log = EventLog::new(options.generation, restored.events, Some(next_id));
+        let (durable_sender, durable) = mpsc::unbounded_channel();
+        options.store.follow(Kept {
+            events: log.clone(),
+            snapshot: Arc::clone(publisher.slot()),
+            local: options.name.clone(),
+            generation: options.generation,
+            durable: durable_sender,
+        });
+        EventPipeline {
+            local: options.name.clone(),
+            snapshot: Arc::clone(publisher.slot()),
+            store: Arc::clone(&options.store),
+            log,
+            log_grown: false,
+            health: HealthTracker(services),
+            backlog: publisher.backlog().clone(),
+            arrivals: Vec::new(),
+            marks: Marks::of(&restored.marks),
+            marks_due: false,
+            durable,
+            reads: JoinSet::new(),
+        }
+    }
+
+    pub(in crate::node) fn log(&self) -> &EventLog {
+        &self.log
+    }
+
+    pub(super) async fn next_input(&mut self) -> Option<StoreInput> {
+        tokio::select! {
+            biased;
+            Some(durable) = self.durable.recv() => Some(StoreInput::Durable(durable)),
+            Some(Ok(read)) = self.reads.join_next() => Some(StoreInput::Read(read)),
+            else => None,
+        }
+    }
+
+    pub(super) fn queued_durable(&mut self) -> Option<Durable> {
+        self.durable.try_recv().ok()
+    }
+
+    pub(super) fn queued_read(&mut self) -> Option<EventsRead> {
+        self.reads.try_join_next()?.ok()
+    }
+
     /// Starts a store read for the peer on `stream`.
-    pub(super) fn read_events(&mut self, stream: StreamId, ranges: Vec<EventRange>) {
+    pub(super) fn read(&mut self, stream: StreamId, ranges: Vec<EventRange>) {
         let (reply, events) = oneshot::channel();
         self.store.read_events(ranges, reply);
-        self.event_reads.spawn(async move {
+        self.reads.spawn(async move {
             let events = tokio::time::timeout(READ_TIMEOUT, events).await;
             (stream, events.ok().and_then(Result::ok))
         });
     }
 
-    pub(super) fn attach_store(&mut self) {
-        let gaps = &self.store.load_gaps();
-        self.execute(Command::AttachEventStore { gaps });
+    /// Updates the core's share of the backlog.
+    pub(super) fn count_backlog(&self, core: &Node) {
+        self.backlog.set_core(core.event_backlog());
     }
 
-    pub(super) fn on_events_read(&mut self, (stream, events): EventsRead) {
-        self.execute(Command::EventsRead {
-            stream,
-            events: events.as_deref(),
-        });
+    /// Expires old log entries and has the marks reviewed. Call it periodically.
+    pub(super) fn maintain(&mut self) {
+        self.log.expire(SystemTime::now());
+        self.marks_due = true;
+    }
+
+    /// Records this node's health, which no member event announces at startup.
+    pub(super) fn log_initial_health(&mut self) {
+        self.log_health(&self.local.clone());
+    }
+
+    /// Handles an event of `core` whose effects are in the snapshot.
+    pub(super) fn on_event(&mut self, event: &Event, core: &Node, now: Instant) {
+        match event {
+            Event::Join { .. } => self.marks_due = true,
+            Event::Member(event) => {
+                self.log
+                    .append(SystemTime::now(), Logged::Member(event.clone()));
+                self.log_health(&event.member);
+                self.log_grown = true;
+            }
+            Event::User(event) => {
+                self.marks.advance(&event.event_ref());
+                self.arrivals.push(Arrival::Event(Arc::clone(event)));
+            }
+            Event::UserMissed { first, last } => {
+                let mut names = core.members(now).map(|member| member.name);
+                self.on_gap(names.find(|name| name.hash() == first.origin), first, *last);
+            }
+            _ => {}
+        }
+    }
+
+    /// Logs the changes in the health of a member's instances since the last call.
+    fn log_health(&mut self, name: &NodeName) {
+        let snapshot = self.snapshot.load();
+        let mut members = snapshot.members.iter();
+        let Some(member) = members.find(|member| member.name.hash() == name.hash()) else {
+            return self.health.remove(name);
+        };
+        if let Some(metadata) = &member.metadata {
+            for event in self.health.update(name, metadata) {
+                self.log.append(SystemTime::now(), Logged::Health(event));
+            }
+        }
     }
 
     /// Logs that the events from `first` to the sequence number `last` are lost.
-    pub(super) fn on_gap(&mut self, first: &EventRef, last: u64) {
+    fn on_gap(&mut self, origin: Option<NodeName>, first: &EventRef, last: u64) {
         let upto = EventRef {
             sequence: last,
             ..*first
         };
         self.marks.advance(&upto);
-        let mut names = self
-            .core
-            .members(self.clock.now())
-            .map(|member| member.name);
-        let origin = names.find(|name| name.hash() == first.origin);
-        drop(names);
         tracing::warn!(
             origin = origin.as_ref().map(|name| name.as_str()),
             generation = %first.generation,
@@ -70,50 +195,29 @@ impl Driver {
             if self.store.receive_gap(&gap) {
                 return;
             }
-            self.events.append(SystemTime::now(), Logged::Gap(gap));
+            self.log.append(SystemTime::now(), Logged::Gap(gap));
             self.store.wake();
         }
         self.arrivals.push(Arrival::Missed(upto));
     }
 
-    pub(super) fn on_durable(&mut self, durable: Durable) {
-        let now = self.clock.now();
-        match durable {
-            Durable::Own(events) => {
-                let (events, permits): (Vec<Arc<UserEvent>>, Vec<_>) = events.into_iter().unzip();
-                let input = Input::Publish { events: &events };
-                self.handle(now, input);
-                // Count the events in the core before releasing their slots.
-                self.backlog.set_core(self.core.event_backlog());
-                drop(permits);
-            }
-            Durable::Received(events) => {
-                let input = Input::Stored { events: &events };
-                self.handle(now, input);
-            }
+    /// Passes the new events to the store. All events of `core` must have been handled, or the
+    /// store would take them for duplicates of its marks.
+    pub(super) fn flush(&mut self, core: &Node) {
+        if std::mem::take(&mut self.log_grown) {
+            self.store.wake();
         }
-    }
-
-    /// Handles queued results from the store, which a UDP flood would otherwise starve.
-    pub(super) fn take_durable_batch(&mut self) {
-        for _ in 0..DURABLE_BATCH_MAX {
-            let Ok(durable) = self.durable.try_recv() else {
-                break;
-            };
-            self.on_durable(durable);
+        if std::mem::take(&mut self.marks_due) {
+            self.note_marks(core);
         }
-        while let Some(Ok(read)) = self.event_reads.try_join_next() {
-            self.on_events_read(read);
-        }
-        self.backlog.set_core(self.core.event_backlog());
+        self.hand_over_arrivals();
     }
 
     /// Persists the positions at which this node joined, so that its next run does not fetch
-    /// earlier events. Call this only after the core's delivered events are in `arrivals`, or the
-    /// store would take them for duplicates.
-    pub(super) fn note_marks(&mut self) {
-        let publishing = (self.local, self.core.state().generation);
-        for mark in self.core.event_marks() {
+    /// earlier events.
+    fn note_marks(&mut self, core: &Node) {
+        let publishing = (self.local.hash(), core.state().generation);
+        for mark in core.event_marks() {
             if (mark.upto.origin, mark.upto.generation) != publishing
                 && !self.marks.know(&mark.upto)
             {
@@ -124,7 +228,7 @@ impl Driver {
     }
 
     /// Passes received events to the store, which confirms them with [`Durable::Received`].
-    pub(super) fn hand_over_arrivals(&mut self) {
+    fn hand_over_arrivals(&mut self) {
         if !self.arrivals.is_empty() {
             self.store.receive(std::mem::take(&mut self.arrivals));
         }

@@ -1,29 +1,31 @@
-//! Keeps the transport's knowledge of peers in step with the member table.
+//! The addresses of the other members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
 
-use super::Driver;
-use crate::node::snapshot::MemberView;
+use crate::node::snapshot::{MemberView, Snapshot};
 
-impl Driver {
-    /// Call after a changed table has been published.
-    pub(super) fn on_table_changed(&mut self) {
-        let snapshot = self.publisher.slot().load_full();
-        let changed = self.publisher.take_changed_addresses();
-        let is_affected =
-            |member: &&MemberView| member.address.is_some_and(|at| changed.contains(&at));
-        let mut members: Vec<_> = snapshot.members.iter().filter(is_affected).collect();
-        // A recycled address belongs to its active, or else its latest, member.
-        members.sort_by_key(|member| (member.status.is_active(), member.generation));
-        let known = members
-            .iter()
-            .filter_map(|member| Some((member.name.hash(), member.metadata.as_deref()?)));
-        self.checksums.update_members(&changed, known);
+/// The addresses of the other members, active ones first.
+pub(super) fn addresses(snapshot: &Snapshot) -> impl Iterator<Item = SocketAddr> {
+    let others = |active: bool| {
+        let members = snapshot.members.iter();
+        members
+            .filter(move |member| !member.local && member.status.is_active() == active)
+            .filter_map(|member| member.address)
+    };
+    others(true).chain(others(false))
+}
 
+/// The addresses already reported as advertised by several members.
+#[derive(Default)]
+pub(super) struct AddressConflicts(HashSet<SocketAddr>);
+
+impl AddressConflicts {
+    /// Warns about new conflicts among `members`, which are all those at the `changed` addresses.
+    pub(super) fn update(&mut self, changed: &BTreeSet<SocketAddr>, members: Vec<&MemberView>) {
         let shared = shared_addresses(members);
         for (address, names) in &shared {
-            if !self.shared_addresses.contains(address) {
+            if !self.0.contains(address) {
                 tracing::warn!(
                     %address,
                     members = names.join(", "),
@@ -32,8 +34,8 @@ impl Driver {
                 );
             }
         }
-        self.shared_addresses.retain(|it| !changed.contains(it));
-        self.shared_addresses.extend(shared.into_keys());
+        self.0.retain(|it| !changed.contains(it));
+        self.0.extend(shared.into_keys());
     }
 }
 

@@ -48,6 +48,7 @@ pub(in crate::node) struct Publisher {
     index_base: u64,
     revision: u64,
     shown: NodeState,
+    changes: watch::Sender<u64>,
     converged: watch::Sender<bool>,
     published_at: Instant,
     sampled_at: Option<Instant>,
@@ -128,6 +129,7 @@ impl Publisher {
             index_base: base,
             revision: core.revision(),
             shown: core.state(),
+            changes: watch::Sender::new(base + core.revision()),
             converged: watch::channel(false).0,
             published_at: now,
             sampled_at: None,
@@ -159,6 +161,16 @@ impl Publisher {
         &self.slot
     }
 
+    /// The index as of the latest [`announce_change`](Self::announce_change).
+    pub(in crate::node) fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.subscribe()
+    }
+
+    /// Wakes the watchers of the index.
+    pub(in crate::node) fn announce_change(&self) {
+        self.changes.send_replace(self.index());
+    }
+
     /// Whether the newest snapshot shows that all members agree.
     pub(in crate::node) fn converged(&self) -> watch::Receiver<bool> {
         self.converged.subscribe()
@@ -183,14 +195,14 @@ impl Publisher {
         self.index_base + self.revision
     }
 
-    /// Publishes a snapshot if one is due. Returns the index if it has increased.
+    /// Publishes a snapshot if one is due. Returns whether the index has increased.
     pub(in crate::node) fn update(
         &mut self,
         core: &Node,
         now: Instant,
         clock: &Clock,
         encryption: &Encryption,
-    ) -> Option<u64> {
+    ) -> bool {
         let state = core.state();
         let changed = core.revision() != self.revision;
         let turned = readiness(&state) != readiness(&self.shown)
@@ -200,13 +212,13 @@ impl Publisher {
         let turned = turned || encryption.revision() != self.encryption_revision;
         let due = now.since(self.published_at) >= SAMPLE_PERIOD || self.sampling.is_awaited();
         if !changed && !turned && !due {
-            return None;
+            return false;
         }
         let base = cursor::base(&self.local, state.generation);
         self.index_base = self.index_base.max(base);
         self.revision = core.revision();
         self.publish(core, now, clock, encryption);
-        changed.then(|| self.index())
+        changed
     }
 
     /// Updates the detector statistics for the next snapshot.

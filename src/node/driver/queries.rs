@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::Driver;
-use crate::member::{NodeName, QueryError};
-use crate::node::queries::query::Query;
+use crate::member::QueryError;
 use crate::node::queries::replies::ReplySender;
 use crate::node::queries::responder::{Answer, IncomingQuery, Responders};
-use crate::protocol::{Command, Notification};
+use crate::protocol::Notification;
 
 /// The maximum total size of the responses that callers have not read yet.
 const UNREAD_BYTES_MAX: usize = 128 << 20;
@@ -30,7 +28,7 @@ pub(super) struct QueryRouter {
     responders: Arc<Responders>,
     answer_sender: mpsc::UnboundedSender<Answer>,
     /// Holds at most one answer for each query that the core has admitted.
-    pub(super) answers: mpsc::UnboundedReceiver<Answer>,
+    answers: mpsc::UnboundedReceiver<Answer>,
 }
 
 impl QueryRouter {
@@ -44,6 +42,20 @@ impl QueryRouter {
             answer_sender,
             answers,
         }
+    }
+
+    /// Registers the caller of the query that the core starts next.
+    pub(super) fn begin(&mut self, caller: Caller) {
+        self.starting = Some(caller);
+    }
+
+    /// Waits for an answer from a responder.
+    pub(super) async fn next_answer(&mut self) -> Option<Answer> {
+        self.answers.recv().await
+    }
+
+    pub(super) fn queued_answer(&mut self) -> Option<Answer> {
+        self.answers.try_recv().ok()
     }
 
     /// Forwards `notification` if it concerns a query.
@@ -72,29 +84,6 @@ impl QueryRouter {
                     .dispatch(IncomingQuery::new(query, self.answer_sender.clone()));
             }
             _ => {}
-        }
-    }
-}
-
-impl Driver {
-    pub(super) fn start_query(&mut self, query: &Query, members: &[NodeName], caller: Caller) {
-        self.queries.starting = Some(caller);
-        self.execute(Command::Query {
-            name: &query.name,
-            payload: &query.payload,
-            members,
-            timeout: query.timeout,
-        });
-    }
-
-    pub(super) fn on_query_answer(&mut self, (token, answer): Answer) {
-        self.execute(Command::AnswerQuery { token, answer });
-    }
-
-    /// Handles queued answers, which a UDP flood would otherwise starve.
-    pub(super) fn take_query_answers(&mut self) {
-        while let Ok(answer) = self.queries.answers.try_recv() {
-            self.on_query_answer(answer);
         }
     }
 }

@@ -331,33 +331,6 @@ impl EventLog {
     }
 }
 
-#[cfg(feature = "store")]
-impl EventLog {
-    /// Whether any entry after `id` meets `condition`, which runs with the log locked.
-    pub(crate) fn any_after(&self, id: u64, condition: impl Fn(&Logged) -> bool) -> bool {
-        self.ring()
-            .entries
-            .after(id)
-            .any(|entry| condition(&entry.what))
-    }
-
-    /// Evicts the routine entries up to the id `last`, except for the newest `keep`.
-    pub(crate) fn trim(&self, keep: usize, last: u64) {
-        self.ring().entries.trim(keep, last);
-    }
-
-    /// Whether all of `ids` are known to be evicted routine entries.
-    pub(crate) fn was_trimmed(&self, ids: &std::ops::Range<u64>) -> bool {
-        self.ring().entries.was_trimmed(ids)
-    }
-
-    /// The id from which on nothing has been evicted.
-    pub(crate) fn complete_from(&self) -> u64 {
-        let trimmed_below = self.ring().entries.trimmed_below();
-        trimmed_below.max(self.oldest())
-    }
-}
-
 impl Ring {
     fn append(&mut self, time: SystemTime, what: Logged) -> u64 {
         self.head += 1;

@@ -29,6 +29,9 @@ const CANDIDATES_MAX: usize = 16;
 const UNCONFIRMED_PERIODS: u32 = 2;
 /// The same for an address that has worked before.
 const CONFIRMED_PERIODS: u32 = 10;
+/// Minimum interval between periodic reviews. They need no timer of their own, because the driver
+/// wakes at least once per probe period.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why an address was chosen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +70,7 @@ pub(in crate::node) struct Advertised {
     /// Peers whose routes decide a detected address.
     targets: Vec<SocketAddr>,
     traffic: InboundTraffic,
+    review_at: Instant,
 }
 
 #[derive(PartialEq, Debug)]
@@ -119,6 +123,7 @@ impl Advertised {
             is_guess: reason == Reason::BestInterface,
             targets,
             traffic: InboundTraffic::default(),
+            review_at: Instant::ORIGIN,
         })
     }
 
@@ -156,13 +161,19 @@ impl Advertised {
         }
     }
 
+    pub(in crate::node) fn is_review_due(&self, now: Instant) -> bool {
+        now >= self.review_at
+    }
+
     /// Checks the address against the host's network, and proposes a better one if there is one.
     /// `members` are the addresses of the other members, active ones first.
     pub(in crate::node) fn review(
         &mut self,
         members: impl Iterator<Item = SocketAddr>,
         probe_period: Duration,
+        now: Instant,
     ) -> Option<(SocketAddr, Reason)> {
+        self.review_at = now + REVIEW_INTERVAL;
         if self.policy == Policy::Forwarded {
             return None;
         }

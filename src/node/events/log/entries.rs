@@ -1,5 +1,8 @@
 //! The entries that a log holds in memory, and their limits.
 
+#[cfg(feature = "store")]
+mod retention;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -74,22 +77,5 @@ impl Entries {
             main.next_if(|entry| routine.peek().is_none_or(|other| entry.id < other.id))
                 .or_else(|| routine.next())
         })
-    }
-
-    /// The id below which routine entries may be missing.
-    #[cfg(feature = "store")]
-    pub(super) fn trimmed_below(&self) -> u64 {
-        match self.routine.front() {
-            // A store restores only as many as fit.
-            Some(oldest) if self.routine.len() == EVENTS_MAX => oldest.id,
-            _ => self.trimmed.back().map_or(0, |run| run.end),
-        }
-    }
-
-    #[cfg(feature = "store")]
-    pub(super) fn was_trimmed(&self, ids: &Range<u64>) -> bool {
-        let index = self.trimmed.partition_point(|run| run.end < ids.end);
-        let run = self.trimmed.get(index);
-        run.is_some_and(|run| run.start <= ids.start)
     }
 }

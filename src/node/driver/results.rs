@@ -1,23 +1,10 @@
-//! Commands that a handle sends to the driver, and their results.
-
-use std::time::Duration;
+//! The preconditions and results of requests to the driver.
 
 use thiserror::Error;
-use tokio::sync::oneshot;
 
-use super::queries::Caller;
-use crate::member::{
-    EventRange, EventRef, Generation, KeyringChange, KeyringError, MetadataError, NodeName,
-    ServiceChange, ServiceError,
-};
-use crate::node::discovery::joins::JoinResult;
+use crate::member::{Generation, MetadataError, ServiceError};
 use crate::node::error::Stopped;
-use crate::node::queries::query::Query;
-use crate::protocol::{
-    Decision, DeliveryState, Forgetting, KeyringReport, MetadataChange, MetadataOutcome,
-    PathsReport,
-};
-use crate::wire::SealingMode;
+use crate::protocol::MetadataOutcome;
 
 /// Identifies one version of a node's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,80 +82,4 @@ pub struct LeaveReport {
     pub acknowledged: usize,
     /// Other members that were alive.
     pub expected: usize,
-}
-
-/// A request from a handle to the driver.
-pub(in crate::node) enum Command {
-    Join {
-        addresses: Vec<String>,
-        reply: oneshot::Sender<Vec<JoinResult>>,
-    },
-    Forget {
-        name: NodeName,
-        force: bool,
-        reply: oneshot::Sender<Forgetting>,
-    },
-    Leave {
-        reply: oneshot::Sender<LeaveReport>,
-    },
-    Describe {
-        change: MetadataChange,
-        expected: Expected,
-        reply: oneshot::Sender<Result<Described, DescribeError>>,
-    },
-    #[cfg(feature = "locks")]
-    SetAttribute(
-        crate::member::Attribute,
-        String,
-        oneshot::Sender<Result<(), DescribeError>>,
-    ),
-    ChangeServices {
-        changes: Vec<ServiceChange>,
-        expected: Expected,
-        reply: oneshot::Sender<Result<Described, RegisterError>>,
-    },
-    Delivery {
-        event: EventRef,
-        reply: oneshot::Sender<Option<DeliveryState>>,
-    },
-    Decision {
-        name: NodeName,
-        reply: oneshot::Sender<Option<Decision>>,
-    },
-    ReportedGaps {
-        reply: oneshot::Sender<Vec<(NodeName, EventRange)>>,
-    },
-    Query {
-        query: Query,
-        members: Vec<NodeName>,
-        caller: Caller,
-    },
-    RefreshCoordinates {
-        reply: oneshot::Sender<()>,
-    },
-    PollKeyrings {
-        reply: oneshot::Sender<KeyringReport>,
-    },
-    Examine {
-        reply: oneshot::Sender<PathsReport>,
-    },
-    ChangeKeyring {
-        change: KeyringChange,
-        reply: oneshot::Sender<Result<bool, KeyringError>>,
-    },
-    SetSealing {
-        mode: SealingMode,
-    },
-    Stop,
-    AwaitAgreement {
-        length: Duration,
-        pause: Duration,
-    },
-    SetJoin {
-        addresses: Vec<String>,
-    },
-    SampleOnDemand,
-    Turn {
-        reply: oneshot::Sender<()>,
-    },
 }

@@ -1,4 +1,4 @@
-//! Long-lived request and reply connections on the gossip port, which bypass the protocol core.
+//! The two ends of a channel, and its frames.
 //!
 //! Frames are encrypted like gossip. Each carries a nonce from either side and its position in the
 //! conversation, so a recorded frame is valid nowhere else:
@@ -9,61 +9,27 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::Arc;
 
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
-use super::stream::{Handover, read_frame, write_frame};
-use crate::wire::{self, CHANNEL_MESSAGE_TYPE, Carrier, ClusterTag, Sealer};
+use super::{Channels, Nonce};
+use crate::node::net::stream::{read_frame, write_frame};
+use crate::wire::Carrier;
 
 const CHUNK_BYTES: usize = 128 * 1024;
 const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const BACKLOG: usize = 128;
 
-type Nonce = [u8; 16];
-
-/// Opens and accepts the channels of one node.
-#[derive(Debug)]
-pub(crate) struct Channels {
-    /// The frame header and message type.
-    prefix: Vec<u8>,
-    sealer: Mutex<Sealer>,
-    listener: OnceLock<mpsc::Sender<Channel>>,
-}
-
 impl Channels {
-    pub(in crate::node) fn new(cluster: ClusterTag, sealer: Sealer) -> Arc<Self> {
-        let mut prefix = wire::head(cluster);
-        prefix.push(CHANNEL_MESSAGE_TYPE);
-        Arc::new(Channels {
-            prefix,
-            sealer: Mutex::new(sealer),
-            listener: OnceLock::new(),
-        })
-    }
-
-    pub(in crate::node) fn sealer(&self) -> MutexGuard<'_, Sealer> {
-        self.sealer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the inbound channels, to be [accepted](Channel::accept). Call it only once.
-    pub(crate) fn listen(&self) -> mpsc::Receiver<Channel> {
+    /// Starts taking inbound channels. Call it only once.
+    pub(crate) fn listen(self: &Arc<Self>) -> Listener {
         let (sender, incoming) = mpsc::channel(BACKLOG);
         self.listener.get_or_init(|| sender);
-        incoming
-    }
-
-    /// Claims a connection if `frame`, which has been decrypted, opens a channel.
-    pub(in crate::node) fn claim(self: &Arc<Self>, frame: &[u8]) -> Option<Handover> {
-        let listener = self.listener.get()?;
-        let nonce = Nonce::try_from(frame.strip_prefix(&self.prefix[..])?).ok()?;
-        let (channels, listener) = (Arc::clone(self), listener.clone());
-        Some(Handover(Box::new(move |socket| {
-            // A full backlog closes the connection.
-            let _ = listener.try_send(Channel::new(channels, socket, nonce));
-        })))
+        let channels = Arc::clone(self);
+        Listener { channels, incoming }
     }
 
     pub(crate) async fn connect(self: &Arc<Self>, address: SocketAddr) -> io::Result<Channel> {
@@ -74,6 +40,20 @@ impl Channels {
         let nonce = Nonce::try_from(channel.read().await?).map_err(|_| invalid())?;
         channel.prefix.extend(nonce);
         Ok(channel)
+    }
+}
+
+/// The source of inbound channels.
+pub(crate) struct Listener {
+    channels: Arc<Channels>,
+    incoming: mpsc::Receiver<(TcpStream, Nonce)>,
+}
+
+impl Listener {
+    /// The next channel, which has yet to be [accepted](Channel::accept).
+    pub(crate) async fn next(&mut self) -> Option<Channel> {
+        let (socket, nonce) = self.incoming.recv().await?;
+        Some(Channel::new(Arc::clone(&self.channels), socket, nonce))
     }
 }
 
@@ -185,7 +165,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::wire::SealingMode;
+    use crate::wire::{ClusterTag, Sealer, SealingMode};
 
     async fn pair() -> (Channel, Channel) {
         let channels = Channels::new(
@@ -198,7 +178,7 @@ mod tests {
             let (mut socket, _) = listener.accept().await.unwrap();
             let hello = read_frame(&mut socket).await.unwrap().unwrap();
             channels.claim(&hello).unwrap().0(socket);
-            let mut channel = incoming.recv().await.unwrap();
+            let mut channel = incoming.next().await.unwrap();
             channel.accept().await.unwrap();
             channel
         };

@@ -1,0 +1,172 @@
+//! The operations that handles request. Each is atomic, since the driver owns the core.
+
+use tokio::sync::oneshot::Sender;
+
+use super::queries::Caller;
+use super::results::{DescribeError, Described, Expected, LeaveReport, RegisterError};
+use super::{Driver, metadata};
+use crate::member::{KeyringChange, KeyringError, NodeName, Service, ServiceChange};
+use crate::node::discovery::joins::JoinResult;
+use crate::node::queries::query::Query;
+use crate::protocol::{
+    Command, Event, Forgetting, Input, KeyringReport, MetadataChange, MetadataOutcome, Node,
+    Notification, PathsReport,
+};
+use crate::wire::SealingMode;
+
+impl Driver {
+    pub(in crate::node) fn core(&self) -> &Node {
+        self.core.node()
+    }
+
+    /// Sends `result` once the effects of the request are in the snapshot.
+    pub(in crate::node) fn reply_after_flush<T: Send + 'static>(
+        &mut self,
+        reply: Sender<T>,
+        result: T,
+    ) {
+        self.waiters.await_flush(reply, result);
+    }
+
+    pub(in crate::node) fn join(&mut self, addresses: Vec<String>, reply: Sender<Vec<JoinResult>>) {
+        // An explicit join revives a forgotten node.
+        self.execute(Input::Return);
+        self.joins.look_up(addresses, reply);
+    }
+
+    pub(in crate::node) fn set_join(&mut self, addresses: Vec<String>) {
+        self.joins.set_list(addresses);
+    }
+
+    pub(in crate::node) fn leave(&mut self, reply: Sender<LeaveReport>) {
+        self.waiters.await_leave(reply);
+        let timeout = self.leave_timeout;
+        self.execute(Input::Leave { timeout });
+    }
+
+    /// Ends the loop after the next flush.
+    pub(in crate::node) fn stop(&mut self) {
+        self.stopped = true;
+    }
+
+    pub(in crate::node) fn forget(&mut self, name: &NodeName, force: bool) -> Forgetting {
+        self.execute(if force {
+            Command::ForceForget(name)
+        } else {
+            Input::Forget { name }.into()
+        });
+        self.core().forgetting(name)
+    }
+
+    pub(in crate::node) fn examine(&mut self, reply: Sender<PathsReport>) {
+        self.waiters.await_paths(reply);
+        self.execute(Input::Examine);
+    }
+
+    pub(in crate::node) fn refresh_coordinates(&mut self, reply: Sender<()>) {
+        self.waiters.await_coordinates(reply);
+        self.execute(Command::RefreshCoordinates);
+    }
+
+    pub(in crate::node) fn sample_on_demand(&mut self) {
+        self.publisher.sample_on_demand();
+    }
+
+    pub(in crate::node) fn start_query(
+        &mut self,
+        query: &Query,
+        members: &[NodeName],
+        caller: Caller,
+    ) {
+        self.queries.begin(caller);
+        self.execute(Command::Query {
+            name: &query.name,
+            payload: &query.payload,
+            members,
+            timeout: query.timeout,
+        });
+    }
+
+    pub(in crate::node) fn poll_keyrings(&mut self, reply: Sender<KeyringReport>) {
+        if self.transport.encryption().has_keys() {
+            self.waiters.await_keyrings(reply);
+            self.execute(Input::PollKeyrings);
+        }
+    }
+
+    /// Returns whether the keyring changed.
+    pub(in crate::node) fn change_keyring(
+        &mut self,
+        change: &KeyringChange,
+    ) -> Result<bool, KeyringError> {
+        self.execute(Input::ChangeKeyring { change });
+        let set = self.core.latest(|event| match event {
+            Event::KeyringSet(outcome) => Some(*outcome),
+            _ => None,
+        });
+        // A core with a keyring always reports a result.
+        set.unwrap_or(Ok(false))
+    }
+
+    pub(in crate::node) fn set_sealing(&mut self, mode: SealingMode) {
+        self.transport.set_mode(mode);
+    }
+
+    /// Applies `change` if `expected` holds.
+    pub(in crate::node) fn describe(
+        &mut self,
+        change: &MetadataChange,
+        expected: &Expected,
+    ) -> Result<Described, DescribeError> {
+        let id = match change {
+            MetadataChange::PutService(Service { name, .. })
+            | MetadataChange::RemoveService(name) => Some(name.as_str()),
+            _ => None,
+        };
+        metadata::check(self.core(), id, expected)?;
+        self.set_metadata(Input::Describe { change }.into())
+    }
+
+    /// Runs a command that reports its result as [`Event::MetadataSet`].
+    pub(in crate::node) fn set_metadata(
+        &mut self,
+        command: Command<'_>,
+    ) -> Result<Described, DescribeError> {
+        self.execute(command);
+        let set = self.core.latest(|event| match event {
+            Event::MetadataSet(outcome) => Some(outcome.clone()),
+            _ => None,
+        });
+        Ok(Described {
+            // The core always reports a result.
+            outcome: set.unwrap_or(Ok(MetadataOutcome::Unchanged))?,
+            version: metadata::version(self.core()),
+        })
+    }
+
+    /// Like [`describe`](Self::describe), for service instances.
+    pub(in crate::node) fn change_services(
+        &mut self,
+        changes: &[ServiceChange],
+        expected: &Expected,
+    ) -> Result<Described, RegisterError> {
+        let id = changes.first().and_then(ServiceChange::id);
+        metadata::check(self.core(), id, expected)?;
+        let mut outcome = Ok(MetadataOutcome::Unchanged);
+        let mut others = Vec::new();
+        for notification in self
+            .core
+            .call(self.clock.now(), Command::ChangeServices(changes))
+        {
+            match notification {
+                Notification::ServicesChanged(result) => outcome = result,
+                other => others.push(other),
+            }
+        }
+        self.route(others);
+        Ok(Described {
+            outcome: outcome?,
+            version: metadata::version(self.core()),
+        })
+    }
+}

@@ -1,0 +1,338 @@
+//! Translates between the network and the core, which sees only admitted plaintext.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::peers::AddressConflicts;
+use super::streams::Streams;
+use crate::member::Keyring;
+use crate::node::crypto::encryption::Encryption;
+use crate::node::net::advertise::Advertised;
+use crate::node::net::channels::Channels;
+use crate::node::net::checksums::Checksums;
+use crate::node::net::outbound;
+use crate::node::net::rate_limit::RateLimiter;
+use crate::node::net::sockets::Sockets;
+use crate::node::net::stream::StreamInput;
+use crate::node::net::udp::{Received, Udp};
+use crate::node::snapshot::{MemberView, Snapshot};
+use crate::protocol::{Command, Input, StreamId, Transmit, WatchAction};
+use crate::time::Instant;
+use crate::wire::{self, ClusterTag, SealingMode};
+
+/// Largest datagram that can arrive.
+const RECEIVE_BYTES: usize = 65_536;
+
+/// The gossip sockets, with the rate limit, checksums and encryption.
+pub(in crate::node) struct Transport {
+    cluster: ClusterTag,
+    udp: Udp,
+    buffer: Vec<u8>,
+    streams: Streams,
+    /// Channels encrypt on their own tasks, with a copy of the keys.
+    channels: Arc<Channels>,
+    rate_limiter: RateLimiter,
+    checksums: Checksums,
+    encryption: Encryption,
+    conflicts: AddressConflicts,
+    /// The actions that await the next flush.
+    watch_actions: Vec<WatchAction>,
+}
+
+impl Transport {
+    /// Starts accepting connections on the current runtime.
+    pub(in crate::node) fn new(
+        cluster: &str,
+        sockets: Sockets,
+        encryption: Encryption,
+        channels: Arc<Channels>,
+    ) -> Self {
+        let cluster = ClusterTag::of(cluster);
+        Transport {
+            cluster,
+            udp: sockets.udp,
+            buffer: vec![0; RECEIVE_BYTES],
+            streams: Streams::new(sockets.tcp),
+            channels,
+            rate_limiter: RateLimiter::default(),
+            checksums: Checksums::new(cluster),
+            encryption,
+            conflicts: AddressConflicts::default(),
+            watch_actions: Vec::new(),
+        }
+    }
+
+    pub(super) fn encryption(&self) -> &Encryption {
+        &self.encryption
+    }
+
+    pub(super) fn set_ring(&mut self, ring: &Arc<Keyring>) {
+        self.encryption.set_ring(ring);
+        self.channels.sealer().set_ring(Arc::clone(ring));
+    }
+
+    pub(super) fn set_mode(&mut self, mode: SealingMode) {
+        self.encryption.set_mode(mode);
+        self.channels.sealer().set_mode(mode);
+    }
+
+    /// Total datagrams dropped by the rate limit.
+    pub(super) fn refused(&self) -> u64 {
+        self.rate_limiter.refused()
+    }
+
+    /// Exempts the `addresses` of the table `index` from the rate limit.
+    pub(super) fn exempt_members(
+        &mut self,
+        index: u64,
+        now: Instant,
+        addresses: impl FnOnce() -> Vec<SocketAddr>,
+    ) {
+        self.rate_limiter.follow(index, now, addresses);
+    }
+
+    /// Learns which members are now at the `changed` addresses.
+    pub(super) fn update_peers(&mut self, snapshot: &Snapshot, changed: &BTreeSet<SocketAddr>) {
+        let is_affected =
+            |member: &&MemberView| member.address.is_some_and(|at| changed.contains(&at));
+        let mut members: Vec<_> = snapshot.members.iter().filter(is_affected).collect();
+        // A recycled address belongs to its active, or else its latest, member.
+        members.sort_by_key(|member| (member.status.is_active(), member.generation));
+        let known = members
+            .iter()
+            .filter_map(|member| Some((member.name.hash(), member.metadata.as_deref()?)));
+        self.checksums.update_members(changed, known);
+        self.conflicts.update(changed, members);
+    }
+
+    /// Waits for an input from a connection, or returns `None` when datagrams are ready.
+    pub(super) async fn next_input(&mut self) -> Option<StreamInput> {
+        tokio::select! {
+            biased;
+            _ = self.udp.readable() => None,
+            Some(input) = self.streams.next_input() => Some(input),
+        }
+    }
+
+    pub(super) fn queued_input(&mut self) -> Option<StreamInput> {
+        self.streams.queued_input()
+    }
+
+    /// Discards everything that has arrived but was not read.
+    pub(super) fn discard_queued(&mut self) {
+        self.udp.discard_queued(&mut self.buffer);
+        while let Some(input) = self.streams.queued_input() {
+            if let StreamInput::Closed { stream } | StreamInput::Request { stream, .. } = input {
+                self.forget_stream(stream);
+            }
+        }
+    }
+
+    /// Reads one datagram, and tells `advertised` where it arrived. `None` if it is dropped.
+    pub(super) fn receive(
+        &mut self,
+        advertised: &mut Advertised,
+        now: Instant,
+    ) -> io::Result<Option<Input<'_>>> {
+        let Received { bytes, from, to } = self.udp.try_receive(&mut self.buffer, now)?;
+        let payload = &mut self.buffer[..bytes];
+        if !self.rate_limiter.admit(from, now) || !self.checksums.admit(from, payload, now) {
+            return Ok(None);
+        }
+        let expected = self.rate_limiter.has_member(from);
+        let Some(payload) = self.encryption.decrypt_datagram((from, expected), payload) else {
+            return Ok(None);
+        };
+        if let Some(to) = to
+            && wire::peek_kind(self.cluster, payload).is_some()
+        {
+            advertised.observe(from.ip(), to, expected, now);
+        }
+        Ok(Some(Input::Datagram { from, payload }))
+    }
+
+    /// The command for the core that `input` implies, if any. It borrows its frame from `storage`.
+    pub(super) fn accept<'a>(
+        &mut self,
+        input: StreamInput,
+        storage: &'a mut Vec<u8>,
+        now: Instant,
+    ) -> Option<Command<'a>> {
+        let input = match input {
+            StreamInput::Opened { stream, reply } => {
+                self.streams.insert(stream, reply);
+                return None;
+            }
+            StreamInput::Request {
+                stream,
+                from,
+                frame,
+            } => {
+                *storage = frame;
+                let frame = self.open_request(stream, storage)?;
+                Input::Request {
+                    stream,
+                    from,
+                    frame,
+                }
+            }
+            StreamInput::Closed { stream } => {
+                self.forget_stream(stream);
+                Input::StreamClosed { stream }
+            }
+            StreamInput::Reply {
+                exchange,
+                from,
+                frame,
+            } => {
+                *storage = frame;
+                let frame = self.open_reply(from, storage, now);
+                Input::Reply { exchange, frame }
+            }
+            StreamInput::Ended { exchange } => Input::ExchangeEnded { exchange },
+            StreamInput::WatchEnded { exchange, end } => {
+                self.streams.close_watch(exchange);
+                return Some(Command::WatchEnded { exchange, end });
+            }
+        };
+        Some(input.into())
+    }
+
+    /// Decrypts a request frame for the core, unless it opens a channel. If decryption fails, the
+    /// reply reveals the mismatch to the peer.
+    fn open_request<'a>(&mut self, stream: StreamId, frame: &'a mut [u8]) -> Option<&'a [u8]> {
+        self.checksums.note_request(stream, frame);
+        let Some(frame) = self.encryption.decrypt_request(stream, frame) else {
+            self.streams.reply(stream, vec![self.encryption.mark()]);
+            return None;
+        };
+        match self.channels.claim(frame) {
+            Some(handover) => (!self.streams.reply(stream, handover)).then_some(frame),
+            None => Some(frame),
+        }
+    }
+
+    /// Decrypts a reply frame. If that fails, it becomes a refusal and the peer is notified over
+    /// UDP.
+    fn open_reply<'a>(
+        &mut self,
+        from: SocketAddr,
+        frame: &'a mut Vec<u8>,
+        now: Instant,
+    ) -> &'a [u8] {
+        if let Some(plaintext) = self.encryption.decrypt_reply(from, frame) {
+            return &frame[plaintext];
+        }
+        if let Some(notice) = self.encryption.mismatch_notice(from) {
+            self.udp.send(&notice, from, now);
+        }
+        *frame = self.encryption.refusal();
+        frame
+    }
+
+    fn forget_stream(&mut self, stream: StreamId) {
+        self.streams.remove(stream);
+        self.encryption.forget_stream(stream);
+        self.checksums.forget_stream(stream);
+    }
+
+    /// Notes the pings among the `transmits` that a timer produced.
+    pub(super) fn note_probes(&mut self, transmits: &[Transmit], now: Instant) {
+        self.checksums.note_probes(transmits, now);
+    }
+
+    /// Keeps `action` for the next flush.
+    pub(super) fn defer(&mut self, action: WatchAction) {
+        self.watch_actions.push(action);
+    }
+
+    /// Executes the deferred actions and sends `transmits`.
+    pub(super) fn flush(&mut self, transmits: impl Iterator<Item = Transmit>, now: Instant) {
+        for action in std::mem::take(&mut self.watch_actions) {
+            self.apply(action, now);
+        }
+        for transmit in transmits {
+            self.send(transmit, now);
+        }
+    }
+
+    fn apply(&mut self, action: WatchAction, now: Instant) {
+        match action {
+            WatchAction::Connect {
+                exchange,
+                to,
+                frame,
+            } => {
+                let frames = self.seal_request(to, vec![frame], now);
+                self.streams.connect_watch(exchange, to);
+                self.streams.send_on_watch(exchange, frames);
+            }
+            WatchAction::Confirm {
+                exchange,
+                to,
+                frame,
+            } => {
+                let frames = self.seal_request(to, vec![frame], now);
+                self.streams.send_on_watch(exchange, frames);
+                tracing::debug!(%to, "watch established");
+            }
+            WatchAction::Close { exchange } => self.streams.close_watch(exchange),
+            WatchAction::Accept { stream, frame } => {
+                let frames = self.seal_reply(stream, vec![frame]);
+                self.streams.accept_watch(stream, frames);
+            }
+        }
+    }
+
+    fn send(&mut self, transmit: Transmit, now: Instant) {
+        match transmit {
+            Transmit::Datagram { to, payload } => {
+                let Some(mut payload) = self.encryption.encrypt_datagram(to, payload) else {
+                    return;
+                };
+                let copy = self.checksums.protect_datagram(to, &mut payload, now);
+                self.udp.send(&payload, to, now);
+                if let Some(copy) = copy {
+                    self.udp.send(&copy, to, now);
+                }
+            }
+            Transmit::Open {
+                exchange,
+                to,
+                frames,
+                timeout,
+            } => {
+                let frames = self.seal_request(to, frames, now);
+                self.streams.open(outbound::Request {
+                    exchange,
+                    to,
+                    frames,
+                    timeout,
+                });
+            }
+            Transmit::Answer { stream, frames } => {
+                let frames = self.seal_reply(stream, frames);
+                self.streams.reply(stream, frames);
+            }
+        }
+    }
+
+    fn seal_request(&mut self, to: SocketAddr, frames: Vec<Vec<u8>>, now: Instant) -> Vec<Vec<u8>> {
+        let mut frames = self.encryption.encrypt_request(to, frames);
+        self.checksums.protect_request(to, &mut frames, now);
+        frames
+    }
+
+    fn seal_reply(&mut self, stream: StreamId, frames: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+        let mut frames = self.encryption.encrypt_reply(stream, frames);
+        self.checksums.protect_reply(stream, &mut frames);
+        frames
+    }
+
+    /// Closes all connections and waits for their tasks.
+    pub(super) async fn end(&mut self) {
+        self.streams.end().await;
+    }
+}
