@@ -39,6 +39,7 @@
 //! |---|---|
 //! | [`time`] | an integer `Instant` supplied by the caller |
 //! | `sorted` | small maps and sets as sorted vectors |
+//! | `value` | parsers for durations, sizes, numbers and words in settings and requests |
 //! | [`member`] | names, generations, statuses, records and their merge order |
 //! | [`wire`] | frames, messages, bounded decoding and encryption |
 //! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
@@ -127,5 +128,8 @@ pub mod security {}
 mod sorted;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod time;
+#[cfg(feature = "serde-config")]
+#[deny(clippy::disallowed_methods, clippy::disallowed_types)]
+mod value;
 #[deny(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod wire;

@@ -25,7 +25,7 @@
 mod accrual;
 mod command;
 mod common;
-mod config;
+pub(crate) mod config;
 mod context;
 mod coordinates;
 mod dispatch;

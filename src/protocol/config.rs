@@ -1,6 +1,8 @@
 //! The protocol's parameters, with the reason for each default.
 
 #[cfg(feature = "serde-config")]
+pub(crate) mod parameters;
+#[cfg(feature = "serde-config")]
 mod serialization;
 
 use std::time::Duration;

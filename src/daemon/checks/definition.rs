@@ -11,6 +11,7 @@ use super::Status;
 use super::connect::Endpoint;
 use super::grpc::GrpcCheck;
 use super::http::HttpCheck;
+use crate::value;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -253,7 +254,7 @@ fn duration(
     min: Duration,
 ) -> Result<Option<Duration>, InvalidField> {
     let Some(text) = text else { return Ok(None) };
-    match humantime::parse_duration(text) {
+    match value::duration(text) {
         Ok(duration) if (min..=DURATION_MAX).contains(&duration) => Ok(Some(duration)),
         _ => Err(InvalidField::new(
             field,

@@ -9,6 +9,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
+use crate::value;
+
 /// The unread fields of a JSON object. Every error starts with the path of its field.
 pub(crate) struct Fields {
     /// Empty, or ends with a dot.
@@ -62,7 +64,7 @@ impl Fields {
     pub(super) fn duration(&mut self, name: &str, min: Duration) -> Result<Option<String>, String> {
         let duration = match self.remove(name) {
             None => return Ok(None),
-            Some(Value::String(text)) => humantime::parse_duration(&text).ok(),
+            Some(Value::String(text)) => value::duration(&text).ok(),
             Some(value) => value.as_u64().map(Duration::from_nanos),
         };
         let problem = "expected a duration with a unit, such as \"10s\"";

@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use super::error::Place;
 use super::sources::RawSettings;
-use super::values::{invalid, normalize_word};
+use super::values::invalid;
 use super::{AgentConfig, Settings, SettingsError};
 use crate::member::is_advertisable;
 use crate::node::{AddressError, AddressSpec, DEFAULT_GOSSIP_PORT};
+use crate::value::normalize_word;
 
 /// Default port of the HTTP API.
 pub(crate) const DEFAULT_HTTP_PORT: u16 = 7481;

@@ -109,4 +109,5 @@ pub fn all() -> impl Iterator<Item = &'static Key> {
         .chain(security::KEYS)
         .chain(encryption::KEYS)
         .chain(tuning::KEYS)
+        .chain(tuning::PARAMETERS)
 }

@@ -7,7 +7,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{Place, SettingsError};
-use super::values::{Text, has_possible_port, invalid, normalize_word};
+use super::values::{Text, has_possible_port, invalid};
 use super::{parse_member_name, split_tag, suggest};
 use crate::daemon::handlers::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SIGNATURE_HEADERS, SerfFilter,
@@ -16,6 +16,7 @@ use crate::daemon::handlers::{
 use crate::member::tags::KEY_BYTES_MAX;
 use crate::member::{NodeName, keyed_hash};
 use crate::protocol::EventKind;
+use crate::value::{duration, normalize_word};
 
 /// Maximum number of handlers and webhooks.
 const TARGETS_MAX: usize = 64;
@@ -368,7 +369,7 @@ fn event_kinds() -> impl Iterator<Item = &'static str> {
 }
 
 fn timeout(value: &DeValue<'_>) -> Result<Duration, String> {
-    let timeout = Duration::read(&scalar(value)?)?;
+    let timeout = duration(&scalar(value)?)?;
     if timeout.is_zero() || timeout > TIMEOUT_MAX {
         return Err("must be more than 0 and at most 1h, such as 30s".into());
     }

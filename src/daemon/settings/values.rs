@@ -1,8 +1,7 @@
-//! Parsing and formatting of setting values.
+//! Values that only the agent's settings have, and the formatting of defaults.
 
 use std::fmt::Debug;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
 use tracing_subscriber::EnvFilter;
@@ -11,9 +10,9 @@ use ureq::http::uri::Authority;
 
 use crate::daemon::dns::Zone;
 use crate::member::NodeName;
+use crate::value::{self, Choice, InvalidValue, normalize_word};
 
 use super::choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
-use crate::protocol::Schedule;
 
 /// A value that can be parsed from a flag, variable or file.
 pub(crate) trait Text: Sized {
@@ -22,22 +21,14 @@ pub(crate) trait Text: Sized {
 }
 
 /// The standard message for a value that cannot be parsed.
-pub(super) fn invalid(what: &str, text: &str, expected: &str) -> String {
-    format!("invalid {what} {text:?}: expected {expected}")
+pub(super) fn invalid(what: &'static str, text: &str, expected: &str) -> String {
+    InvalidValue::new(what, text, expected).into()
 }
 
 /// Parses a member name, shortening it if it is too long for the wire.
 pub(crate) fn parse_member_name(text: &str) -> Result<NodeName, String> {
     NodeName::shorten(text)
         .map_err(|_| invalid("name", text, "1-253 characters from A-Z a-z 0-9 . _ -"))
-}
-
-/// Parses a number of bytes with an optional decimal (`kB`) or binary (`KiB`) unit.
-pub(super) fn parse_size<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
-    let size = text.trim().trim_start_matches('+').trim_end_matches("/s");
-    let bytes = parse_size::parse_size(size)
-        .map_err(|_| invalid("size", text, "bytes, such as 65536 or 64KiB"))?;
-    T::try_from(bytes).map_err(|_| invalid("size", text, "less than 4GiB"))
 }
 
 /// Parses `text` into `slot`.
@@ -54,13 +45,7 @@ impl<T: Text> Text for Option<T> {
 
 impl Text for Duration {
     fn read(text: &str) -> Result<Self, String> {
-        humantime::parse_duration(text).map_err(|_| {
-            invalid(
-                "duration",
-                text,
-                "a number with a unit, such as 500ms or 5s",
-            )
-        })
+        Ok(value::duration(text)?)
     }
 }
 
@@ -87,74 +72,25 @@ impl Text for PathBuf {
     }
 }
 
-impl Text for bool {
+impl<T: Choice> Text for T {
     fn read(text: &str) -> Result<Self, String> {
-        match normalize_word(text).as_str() {
-            "on" => Ok(true),
-            "off" => Ok(false),
-            _ => Err(invalid("value", text, "one of on, off")),
-        }
+        Ok(value::choice(text)?)
     }
 }
 
-impl Text for f64 {
-    fn read(text: &str) -> Result<Self, String> {
-        text.trim()
-            .parse()
-            .map_err(|_| invalid("number", text, "a decimal, such as 4 or 9.4"))
-    }
-}
-
-impl Text for u32 {
-    fn read(text: &str) -> Result<Self, String> {
-        integer(text)
-    }
-}
-
-impl Text for usize {
-    fn read(text: &str) -> Result<Self, String> {
-        integer(text)
-    }
-}
-
-fn integer<T: FromStr>(text: &str) -> Result<T, String> {
-    text.trim()
-        .parse()
-        .map_err(|_| invalid("number", text, "a non-negative integer, such as 3"))
-}
-
-macro_rules! text_of_choice {
+/// Implements [`Choice`] with the public items of the same names.
+macro_rules! choices {
     ($($choice:ident)+) => {$(
-        impl Text for $choice {
-            fn read(text: &str) -> Result<Self, String> {
-                let expected = || format!("one of {}", $choice::WORDS.join(", "));
-                $choice::from_word(&normalize_word(text))
-                    .ok_or_else(|| invalid("value", text, &expected()))
+        impl Choice for $choice {
+            const WORDS: &[&str] = $choice::WORDS;
+
+            fn from_word(word: &str) -> Option<Self> {
+                $choice::from_word(word)
             }
         }
     )+};
 }
-text_of_choice!(Profile HttpWrites LogFormat Sealing Schedule TlsClientAuth);
-
-/// Maps the usual spellings of a keyword to the canonical one.
-pub(super) fn normalize_word(text: &str) -> String {
-    let word = text.trim().to_ascii_lowercase().replace('_', "-");
-    match word.as_str() {
-        "true" | "yes" | "enabled" => "on".into(),
-        "false" | "no" | "none" | "disabled" => "off".into(),
-        "warning" => "warn".into(),
-        "err" => "error".into(),
-        _ => word,
-    }
-}
-
-pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
-    match normalize_word(text).as_str() {
-        "on" => Ok(true),
-        "off" => Ok(false),
-        _ => Err(invalid("value", text, "one of on, off")),
-    }
-}
+choices!(Profile HttpWrites LogFormat Sealing TlsClientAuth);
 
 /// Validates and normalises a log filter: comma-separated `LEVEL` or `TARGET=LEVEL` directives.
 ///
@@ -234,14 +170,9 @@ mod tests {
     #[test]
     fn durations_round_trip() {
         for text in ["24h", "90m", "5s", "500ms", "1500ms", "200us", "7ns", "0s"] {
-            let duration = Duration::read(text).expect(text);
+            let duration = value::duration(text).expect(text);
             assert_eq!(write_duration(&duration), text);
         }
-        assert!(
-            Duration::read("5")
-                .expect_err("no unit")
-                .contains("500ms or 5s")
-        );
     }
 
     #[test]

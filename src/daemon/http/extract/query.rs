@@ -7,6 +7,7 @@ use axum::http::Uri;
 use axum::http::request::Parts;
 
 use crate::daemon::http::problem::Problem;
+use crate::value;
 
 /// Maximum length of a value.
 const VALUE_BYTES_MAX: usize = 1024;
@@ -94,7 +95,7 @@ impl Parameters {
             )
         };
         self.one(name)?
-            .map(|text| humantime::parse_duration(text).map_err(refuse))
+            .map(|text| value::duration(text).map_err(refuse))
             .transpose()
     }
 }

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use crate::daemon::settings::addresses::{self, join_addresses};
 use crate::daemon::settings::choices::{HttpWrites, LogFormat};
-use crate::daemon::settings::values::{
-    Text, invalid, log_directives, parse_size, parse_switch, put, write_duration,
-};
+use crate::daemon::settings::values::{Text, invalid, log_directives, put, write_duration};
 use crate::daemon::settings::{metadata, targets};
 use crate::member::NodeName;
+use crate::value;
 
 use super::{Key, Kind};
 
@@ -77,7 +76,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::Choice(&["on", "off"]),
         example: "on",
         default: |settings| Some(if settings.voter { "on" } else { "off" }.into()),
-        set: |settings, text| parse_switch(text).map(|on| settings.voter = on),
+        set: |settings, text| put(&mut settings.voter, text),
     },
     Key {
         name: "event_retention_size",
@@ -88,7 +87,7 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::Text,
         example: "1GiB",
         default: |_| None,
-        set: |settings, text| match parse_size::<u64>(text)? {
+        set: |settings, text| match value::size::<u64>(text)? {
             bytes if bytes < 1 << 20 => Err(invalid("size", text, "at least 1MiB")),
             bytes => {
                 settings.event_retention_size = Some(bytes);
@@ -116,7 +115,7 @@ pub(super) static KEYS: &[Key] = &[
         example: "5s",
         default: |settings| Some(write_duration(&settings.leave_timeout)),
         set: |settings, text| {
-            let timeout = Duration::read(text)?;
+            let timeout = value::duration(text)?;
             if timeout > LEAVE_TIMEOUT_MAX {
                 return Err(invalid("timeout", text, "at most 10m"));
             }

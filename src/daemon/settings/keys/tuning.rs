@@ -1,10 +1,10 @@
 //! Protocol settings: the profile and the parameters that override it.
 
 use crate::daemon::settings::choices::Profile;
-use crate::daemon::settings::values::{
-    Text, parse_size, parse_switch, put, write_duration, write_number,
-};
+use crate::daemon::settings::values::{Text, put, write_duration, write_number};
 use crate::protocol::Schedule;
+use crate::protocol::config::parameters::with_parameters;
+use crate::value;
 
 use super::{Key, Kind};
 
@@ -12,10 +12,16 @@ const DETECTION: &str = "Failure detection (defaults depend on the profile)";
 const GOSSIP: &str = "Gossip (defaults depend on the profile)";
 
 /// Defines the setting for a field of the protocol configuration. The profile supplies its default.
-macro_rules! field {
+macro_rules! key {
+    ($field:ident, duration, $($rest:tt)*) => {
+        key!($field, duration: Text, write_duration, $($rest)*)
+    };
+    ($field:ident, $parser:ident, $($rest:tt)*) => {
+        key!($field, $parser: Number, write_number, $($rest)*)
+    };
     (
-        $field:ident: $kind:ident($value_name:literal), $heading:expr,
-        $parse:expr, $write:expr, $help:literal $(,)?
+        $field:ident, $parser:ident: $kind:ident, $write:ident,
+        $heading:ident, $value_name:literal, $help:literal
     ) => {
         Key {
             name: stringify!($field),
@@ -25,29 +31,24 @@ macro_rules! field {
             kind: Kind::$kind,
             example: "",
             default: |settings| Some($write(&settings.protocol.$field)),
-            set: |settings, text| $parse(text).map(|value| settings.protocol.$field = value),
+            set: |settings, text| {
+                settings.protocol.$field = value::$parser(text)?;
+                Ok(())
+            },
         }
     };
 }
 
-macro_rules! duration {
-    ($field:ident, $heading:expr, $help:literal) => {
-        field!($field: Text("DURATION"), $heading, Text::read, write_duration, $help)
+macro_rules! keys {
+    ($($field:ident: $parser:ident $(=> $heading:ident, $name:literal, $help:literal)?;)*) => {
+        &[$($(key!($field, $parser, $heading, $name, $help),)?)*]
     };
 }
 
-macro_rules! number {
-    ($field:ident, $value_name:literal, $heading:expr, $help:literal) => {
-        field!($field: Number($value_name), $heading, Text::read, write_number, $help)
-    };
-}
+/// The numeric parameters.
+pub(super) static PARAMETERS: &[Key] = with_parameters!(keys);
 
-macro_rules! size {
-    ($field:ident, $heading:expr, $help:literal) => {
-        field!($field: Number("BYTES"), $heading, parse_size, write_number, $help)
-    };
-}
-
+/// The choices, which precede the parameters.
 pub(super) static KEYS: &[Key] = &[
     Key {
         name: "profile",
@@ -84,111 +85,6 @@ pub(super) static KEYS: &[Key] = &[
         kind: Kind::Choice(&["on", "off"]),
         example: "on",
         default: |settings| Some(if settings.exit_detection { "on" } else { "off" }.into()),
-        set: |settings, text| parse_switch(text).map(|on| settings.exit_detection = on),
+        set: |settings, text| put(&mut settings.exit_detection, text),
     },
-    duration!(
-        probe_period,
-        DETECTION,
-        "Interval between the probes that each node sends, 100ms to 1m"
-    ),
-    duration!(
-        pause_tolerance,
-        DETECTION,
-        "Time a member may be unresponsive before it is declared dead, from one probe period to 10m"
-    ),
-    number!(
-        pause_tolerance_factor_max,
-        "FACTOR",
-        DETECTION,
-        "Maximum multiplier for the pause tolerance of a member that was wrongly declared dead, 1 \
-         to 64"
-    ),
-    duration!(
-        ack_timeout,
-        DETECTION,
-        "Minimum time to wait for a probe's ack, from 1ms to a quarter of the probe period. Grows \
-         for slow members"
-    ),
-    duration!(
-        relay_timeout,
-        DETECTION,
-        "Time to wait for indirect probes before sending more, from the ack timeout to half the \
-         probe period"
-    ),
-    number!(
-        relays,
-        "COUNT",
-        DETECTION,
-        "Number of indirect probes after a missed ack, 1 to 16. Later rounds use more"
-    ),
-    number!(
-        phi_suspect,
-        "PHI",
-        DETECTION,
-        "Phi threshold for marking a member suspect, 1 to 50"
-    ),
-    number!(
-        phi_late,
-        "PHI",
-        DETECTION,
-        "Phi that must accrue after the pause tolerance before a member is declared dead, 0.1 to 50"
-    ),
-    number!(
-        phi_dead,
-        "PHI",
-        DETECTION,
-        "Minimum phi threshold for declaring a member dead, from the suspect threshold to 50. \
-         Grows with cluster size"
-    ),
-    size!(
-        push_rate,
-        GOSSIP,
-        "Rate limit for membership updates in bytes per second, at least 4KiB"
-    ),
-    size!(
-        push_burst,
-        GOSSIP,
-        "Burst size for membership updates, at least the push rate"
-    ),
-    duration!(
-        push_gap,
-        GOSSIP,
-        "Interval between retransmissions of an update, up to 10s"
-    ),
-    size!(
-        event_rate,
-        GOSSIP,
-        "Rate limit for user events in bytes per second, at least 4KiB"
-    ),
-    size!(
-        event_burst,
-        GOSSIP,
-        "Burst size for user events, at least the event rate"
-    ),
-    duration!(
-        event_retention,
-        GOSSIP,
-        "Time to keep user events for members that missed them, 1m to 10000h"
-    ),
-    size!(
-        datagram_bytes_max,
-        GOSSIP,
-        "Maximum UDP payload, 1232 to 65000 bytes"
-    ),
-    number!(
-        heartbeats_per_message,
-        "COUNT",
-        GOSSIP,
-        "Number of other members' heartbeats piggybacked on each scheduled probe, 0 to 32"
-    ),
-    duration!(
-        join_retry,
-        GOSSIP,
-        "Initial delay before retrying a join address, 10ms to 1m. Doubles up to 30s"
-    ),
-    duration!(
-        dead_retention,
-        GOSSIP,
-        "Time to keep dead and departed members in the member list, 1m to 10000h"
-    ),
 ];
