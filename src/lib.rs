@@ -45,6 +45,7 @@
 //! | [`protocol`] | the sans-IO state machine: inputs in, messages and events out |
 //! | `api` | the JSON responses of the HTTP API, for the agent and its clients |
 //! | `node` | the tokio driver and embedding API: sockets, snapshots, the event log |
+//! | `connector` | outgoing TCP, TLS and HTTP for webhooks, checks and the follower |
 //! | `follower` | an HTTP client that follows a cluster without joining it |
 //! | `daemon` | settings, storage, HTTP, DNS, telemetry and signals |
 //! | `cli` | the commands, which are clients of the HTTP API |
@@ -111,6 +112,8 @@
 mod api;
 #[cfg(feature = "daemon")]
 pub mod cli;
+#[cfg(any(feature = "daemon", feature = "follower"))]
+mod connector;
 #[cfg(feature = "serde")]
 pub mod daemon;
 #[cfg(feature = "follower")]

@@ -4,7 +4,6 @@
 //! closes its connection or kills its command.
 
 mod command;
-mod connect;
 mod definition;
 mod grpc;
 mod http;
@@ -13,10 +12,11 @@ mod outcome;
 mod tests;
 
 pub(crate) use self::definition::{Check, CheckSpec, InvalidField, Kind, Target};
-pub(super) use self::http::basic_auth;
 pub(crate) use self::outcome::{Outcome, Status};
 
 use std::time::Duration;
+
+use crate::connector;
 
 impl Target {
     /// Runs the check once. An error or a timeout gives a critical outcome.
@@ -25,16 +25,18 @@ impl Target {
             match self {
                 Target::Http(check) => check.run().await,
                 Target::Grpc(check) => check.run().await,
-                Target::Command(words) => command::run(words).await,
+                Target::Command(words) => {
+                    let result = command::run(words).await;
+                    Ok(result.unwrap_or_else(|error| (Status::Critical, error)))
+                }
                 Target::Tcp(endpoint) => {
                     let connected = endpoint.connect().await;
                     connected.map(|_| (Status::Passing, "Success".to_owned()))
                 }
             }
         };
-        let result = tokio::time::timeout(timeout, run).await;
-        let result = result.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")));
-        let (status, detail) = result.unwrap_or_else(|error| (Status::Critical, error));
+        let result = connector::within(timeout, run).await;
+        let (status, detail) = result.unwrap_or_else(|error| (Status::Critical, error.to_string()));
         let output = match self {
             Target::Http(check) => format!("HTTP {check}: {detail}"),
             Target::Grpc(check) => format!("gRPC check {check}: {detail}"),
@@ -43,10 +45,4 @@ impl Target {
         };
         Outcome::new(status, output)
     }
-}
-
-/// Formats an error with its causes. hyper's own messages omit the IO error.
-fn describe(error: impl std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

@@ -2,18 +2,14 @@
 
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::body::Bytes;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Request, StatusCode, Uri, header};
-use hyper_util::rt::TokioIo;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::http::uri::Authority;
+use hyper::{Request, StatusCode, header};
 use thiserror::Error;
-use tokio::net::TcpStream;
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
 use super::FollowError;
 use super::table::{View, read};
+use crate::connector::{self, Connection, Endpoint, within};
 
 /// Long-poll timeout.
 const WAIT: Duration = Duration::from_secs(10);
@@ -24,7 +20,10 @@ const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The HTTP interface of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Agent(String);
+pub struct Agent {
+    address: String,
+    endpoint: Endpoint,
+}
 
 /// The reason for failing over to the next agent.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -47,15 +46,12 @@ pub enum AgentError {
     Isolated,
 }
 
-/// A connection that is closed when it is dropped.
-struct Connection {
-    sender: SendRequest<Empty<Bytes>>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.task.abort();
+impl AgentError {
+    fn of(error: connector::Error) -> Self {
+        match error {
+            connector::Error::Timeout(_) => AgentError::Silent,
+            other => AgentError::Connection(other.to_string()),
+        }
     }
 }
 
@@ -72,15 +68,15 @@ impl Agent {
             return refuse("uses TLS, which followers do not support");
         }
         let rest = text.strip_prefix("http://").unwrap_or(text);
-        let rest = rest.trim_end_matches('/');
-        match rest.parse::<Uri>().map(Uri::into_parts) {
-            Ok(parts) if parts.scheme.is_none() && parts.path_and_query.is_none() => {}
-            _ => return refuse("is not a valid address"),
-        }
-        match rest.rsplit_once(':') {
-            Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
-                Ok(Agent(rest.to_owned()))
-            }
+        let address = rest.trim_end_matches('/');
+        let Ok(authority) = address.parse::<Authority>() else {
+            return refuse("is not a valid address");
+        };
+        match authority.port_u16() {
+            Some(port) if !address.starts_with(':') => Ok(Agent {
+                address: address.to_owned(),
+                endpoint: Endpoint::new(authority.host(), port),
+            }),
             _ => refuse("has no port"),
         }
     }
@@ -88,7 +84,7 @@ impl Agent {
     /// Its `host:port`.
     #[must_use]
     pub fn address(&self) -> &str {
-        &self.0
+        &self.address
     }
 
     /// Passes the current table and every later one to `publish`, until an error occurs.
@@ -96,9 +92,9 @@ impl Agent {
         &self,
         mut publish: impl FnMut(View) -> Result<(), AgentError>,
     ) -> AgentError {
-        let mut connection = match self.connect().await {
+        let mut connection = match within(TIMEOUT, Connection::open(&self.endpoint, None)).await {
             Ok(connection) => connection,
-            Err(error) => return error,
+            Err(error) => return AgentError::of(error),
         };
         let mut shown = 0;
         loop {
@@ -117,41 +113,21 @@ impl Agent {
         }
     }
 
-    async fn connect(&self) -> Result<Connection, AgentError> {
-        let failed = |error: &dyn std::fmt::Display| AgentError::Connection(error.to_string());
-        let connected = timeout(TIMEOUT, TcpStream::connect(&self.0)).await;
-        let stream = connected.map_err(|_| AgentError::Silent)?;
-        let stream = TokioIo::new(stream.map_err(|error| failed(&error))?);
-        let (sender, connection) = http1::handshake(stream)
-            .await
-            .map_err(|error| failed(&error))?;
-        let task = tokio::spawn(async move {
-            // A closed connection makes the next request fail.
-            let _ = connection.await;
-        });
-        Ok(Connection { sender, task })
-    }
-
     /// The table once its index is above `shown`, or as it is after [`WAIT`].
     async fn fetch(&self, connection: &mut Connection, shown: u64) -> Result<View, AgentError> {
         let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
-        let request = Request::get(path).header(header::HOST, &self.0);
-        let request = request
-            .body(Empty::new())
-            .map_err(|error| AgentError::Connection(error.to_string()))?;
-        let answered = timeout(WAIT + TIMEOUT, connection.sender.send_request(request)).await;
-        let answer = answered
-            .map_err(|_| AgentError::Silent)?
-            .map_err(|error| AgentError::Connection(error.to_string()))?;
+        let request = Request::get(path).header(header::HOST, self.endpoint.to_string());
+        let send = async { connection.send(request.body(Full::default())?).await };
+        let answer = within(WAIT + TIMEOUT, send).await.map_err(AgentError::of)?;
         if answer.status() != StatusCode::OK {
             return Err(AgentError::Status(answer.status()));
         }
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
-        let body = timeout(WAIT + TIMEOUT, body).await;
-        let body = body
-            .map_err(|_| AgentError::Silent)?
-            .map_err(|error| AgentError::Connection(error.to_string()))?;
-        read(&body.to_bytes(), &self.0).map_err(AgentError::Table)
+        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
+        let collect = async { body.collect().await.map_err(connector::Error::Protocol) };
+        let body = within(WAIT + TIMEOUT, collect)
+            .await
+            .map_err(AgentError::of)?;
+        read(&body.to_bytes(), &self.address).map_err(AgentError::Table)
     }
 }
 
@@ -162,9 +138,11 @@ mod tests {
     #[test]
     fn addresses_are_parsed_and_invalid_ones_are_reported() {
         for text in ["n1:7481", "http://n1:7481", "http://n1:7481/"] {
-            assert_eq!(Agent::parse(text), Ok(Agent("n1:7481".into())), "{text}");
+            assert_eq!(Agent::parse(text).expect(text).address(), "n1:7481");
         }
-        assert_eq!(Agent::parse("[::1]:7481"), Ok(Agent("[::1]:7481".into())));
+        let agent = Agent::parse("[::1]:7481").expect("valid");
+        assert_eq!(agent.address(), "[::1]:7481");
+        assert_eq!(agent.endpoint, Endpoint::new("[::1]", 7481));
         for wrong in [
             "",
             "n1",

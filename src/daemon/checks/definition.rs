@@ -8,9 +8,10 @@ use thiserror::Error;
 use utoipa::ToSchema;
 
 use super::Status;
-use super::connect::Endpoint;
 use super::grpc::GrpcCheck;
 use super::http::HttpCheck;
+use crate::connector::Endpoint;
+use crate::connector::tls::Tls;
 use crate::value;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
@@ -211,7 +212,7 @@ impl CheckSpec {
             targets.push(Target::Http(Box::new(HttpCheck::new(url, self)?)));
         }
         if let Some(address) = &self.tcp {
-            targets.push(Target::Tcp(Endpoint::parse("tcp", address)?));
+            targets.push(Target::Tcp(endpoint("tcp", address)?));
         }
         if let Some(address) = &self.grpc {
             targets.push(Target::Grpc(Box::new(GrpcCheck::new(address, self)?)));
@@ -224,6 +225,15 @@ impl CheckSpec {
             targets.push(Target::Command(words.clone()));
         }
         Ok(targets)
+    }
+
+    pub(super) fn tls(&self) -> Result<Tls, InvalidField> {
+        let name = self.tls_server_name.clone().map(TryFrom::try_from);
+        let invalid = |_| InvalidField::new("tls_server_name", "expected a host name");
+        Ok(Tls {
+            server_name: name.transpose().map_err(invalid)?,
+            skip_verify: self.tls_skip_verify,
+        })
     }
 }
 
@@ -239,6 +249,13 @@ impl From<Check> for CheckSpec {
     fn from(check: Check) -> Self {
         check.spec
     }
+}
+
+pub(super) fn endpoint(field: &'static str, text: &str) -> Result<Endpoint, InvalidField> {
+    Endpoint::parse(text).ok_or_else(|| {
+        let problem = format!("expected HOST:PORT, such as \"localhost:8080\", not {text:?}");
+        InvalidField::new(field, problem)
+    })
 }
 
 fn count(field: &'static str, value: Option<u32>) -> Result<u32, InvalidField> {

@@ -10,13 +10,15 @@ use hyper::body::Bytes;
 use hyper::client::conn::http2;
 use hyper::header::{CONTENT_TYPE, TE};
 use hyper::{HeaderMap, Request};
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use percent_encoding::percent_decode_str;
 use tokio::task::JoinSet;
 
-use super::connect::{Endpoint, Tls};
+use super::definition::endpoint;
 use super::outcome::OUTPUT_BYTES_MAX;
-use super::{CheckSpec, InvalidField, Status, describe};
+use super::{CheckSpec, InvalidField, Status};
+use crate::connector::tls::Tls;
+use crate::connector::{Encryption, Endpoint, Error};
 
 const METHOD: &str = "/grpc.health.v1.Health/Check";
 /// The key of `HealthCheckRequest.service`: field 1, length-delimited.
@@ -39,16 +41,16 @@ impl GrpcCheck {
     pub(super) fn new(target: &str, spec: &CheckSpec) -> Result<Self, InvalidField> {
         let (address, service) = target.split_once('/').unwrap_or((target, ""));
         Ok(GrpcCheck {
-            endpoint: Endpoint::parse("grpc", address)?,
+            endpoint: endpoint("grpc", address)?,
             service: service.to_owned(),
-            tls: spec.grpc_use_tls.then(|| Tls::new(spec)).transpose()?,
+            tls: spec.grpc_use_tls.then(|| spec.tls()).transpose()?,
         })
     }
 
-    pub(super) async fn run(&self) -> Result<(Status, String), String> {
-        let stream = self.endpoint.open(self.tls.as_ref(), b"h2").await?;
-        let handshake = http2::handshake(TokioExecutor::new(), stream).await;
-        let (mut sender, connection) = handshake.map_err(describe)?;
+    pub(super) async fn run(&self) -> Result<(Status, String), Error> {
+        let tls = self.tls.as_ref().map(|tls| tls as &dyn Encryption);
+        let stream = TokioIo::new(self.endpoint.open(tls, "h2").await?);
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
         // Dropping the set closes the connection.
         let mut tasks = JoinSet::new();
         tasks.spawn(connection);
@@ -57,22 +59,22 @@ impl GrpcCheck {
         let request = Request::post(format!("{scheme}://{}{METHOD}", self.endpoint))
             .header(CONTENT_TYPE, "application/grpc")
             .header(TE, "trailers")
-            .body(Full::new(encode_request(&self.service)))
-            .map_err(describe)?;
-        let response = sender.send_request(request).await.map_err(describe)?;
-        let (head, body) = response.into_parts();
+            .body(Full::new(encode_request(&self.service)))?;
+        let (head, body) = sender.send_request(request).await?.into_parts();
         if !head.status.is_success() {
-            return Err(format!("HTTP {}", head.status));
+            return Ok((Status::Critical, format!("HTTP {}", head.status)));
         }
         let body = Limited::new(body, OUTPUT_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| error.to_string())?;
+        let body = body.map_err(Error::Protocol)?;
         // A call that fails before any message has its status in the headers.
-        call_status(body.trailers().unwrap_or(&head.headers))?;
-        match body.to_bytes().get(PREFIX_BYTES..) {
-            Some([STATUS_KEY, 1, ..]) => Ok((Status::Passing, "SERVING".into())),
-            Some([STATUS_KEY, 2, ..]) => Err("NOT_SERVING".into()),
-            _ => Err("UNKNOWN".into()),
+        if let Some(failure) = call_failure(body.trailers().unwrap_or(&head.headers)) {
+            return Ok((Status::Critical, failure));
         }
+        Ok(match body.to_bytes().get(PREFIX_BYTES..) {
+            Some([STATUS_KEY, 1, ..]) => (Status::Passing, "SERVING".into()),
+            Some([STATUS_KEY, 2, ..]) => (Status::Critical, "NOT_SERVING".into()),
+            _ => (Status::Critical, "UNKNOWN".into()),
+        })
     }
 }
 
@@ -96,14 +98,14 @@ fn encode_request(service: &str) -> Bytes {
     [&[0][..], &length[..], &message[..]].concat().into()
 }
 
-fn call_status(trailers: &HeaderMap) -> Result<(), String> {
+fn call_failure(trailers: &HeaderMap) -> Option<String> {
     let text = |name: &str| trailers.get(name)?.to_str().ok();
     match text("grpc-status") {
-        Some("0") => Ok(()),
+        Some("0") => None,
         Some(code) => {
             let message = percent_decode_str(text("grpc-message").unwrap_or("no message"));
-            Err(format!("status {code} ({})", message.decode_utf8_lossy()))
+            Some(format!("status {code} ({})", message.decode_utf8_lossy()))
         }
-        None => Err("the response has no grpc-status".into()),
+        None => Some("the response has no grpc-status".into()),
     }
 }

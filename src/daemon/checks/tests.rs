@@ -18,8 +18,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::Status::{Critical, Passing, Warning};
-use super::connect::Stream;
 use super::*;
+use crate::connector::Stream;
 
 fn spec(definition: Value) -> CheckSpec {
     serde_json::from_value(definition).expect("a definition")
@@ -111,6 +111,40 @@ async fn http_status_decides_the_state_after_redirects() {
     let url = format!("http://{address}/301?/200");
     let outcome = run(json!({"http": url, "disable_redirects": true})).await;
     assert_outcome(outcome, Critical, "301 Moved");
+}
+
+#[tokio::test]
+async fn relative_and_non_ascii_redirects_are_followed() {
+    let address = listen(|stream| async {
+        let service = service_fn(|request: Request<Incoming>| async move {
+            let (status, location) = match request.uri().path() {
+                "/a/b/up" => (302, "../ok"),
+                "/a/raw" => (302, "/grüß"),
+                "/a/ok" | "/gr%C3%BC%C3%9F" => (200, ""),
+                _ => (404, ""),
+            };
+            Response::builder()
+                .status(status)
+                .header("location", location.as_bytes())
+                .body(String::new())
+        });
+        let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+        let _ = connection.await;
+    })
+    .await;
+    for path in ["a/b/up", "a/raw"] {
+        let outcome = run(json!({"http": format!("http://{address}/{path}")})).await;
+        assert_outcome(outcome, Passing, "200 OK");
+    }
+}
+
+#[tokio::test]
+async fn empty_post_has_a_content_length() {
+    let url = format!("http://{}/200", listen(serve_http).await);
+    let outcome = run(json!({"http": url, "method": "POST"})).await;
+    assert_outcome(outcome, Passing, r#""content-length": "0""#);
+    let outcome = run(json!({"http": url})).await;
+    assert!(!outcome.output.contains("content-length"), "{outcome:?}");
 }
 
 #[tokio::test]

@@ -1,19 +1,19 @@
 //! Posts an event to a webhook.
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use ureq::http::header::{AUTHORIZATION, DATE, LOCATION, RETRY_AFTER};
-use ureq::http::uri::Scheme;
-use ureq::http::{HeaderMap, Response, StatusCode, Uri};
-use ureq::{Agent, Body};
+use hyper::header::{DATE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
+use hyper::{HeaderMap, Method, StatusCode};
 
 use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
 use super::{Call, SIGNATURE_HEADERS, SigningKeys, payload};
-use crate::daemon::checks;
-use crate::daemon::credentials::tls;
+use crate::connector::request::{self, Response};
+use crate::connector::tls::Tls;
+use crate::connector::url::Url;
+use crate::connector::within;
 
+const USER_AGENT: &str = concat!("rumord/", env!("CARGO_PKG_VERSION"));
 /// Upper bound for `Retry-After`, so that one wrong response cannot stop a webhook for days.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
@@ -28,80 +28,66 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) async fn send(self) -> Result<(), Failure> {
-        let sent = tokio::task::spawn_blocking(move || self.send_blocking()).await;
-        sent.map_err(Failure::retryable)?
-    }
-
-    fn send_blocking(&self) -> Result<(), Failure> {
-        let uri = self.url.parse::<Uri>().map_err(Failure::retryable)?;
         let id = payload::idempotency_key(&self.call);
-        let mut request = client(&uri, self.timeout)?
-            .post(&uri)
-            .header("Content-Type", "application/json")
-            .header("Idempotency-Key", &id);
-        for (name, value) in &self.headers {
-            request = request.header(name, value);
-        }
-        let has_authorization = self
-            .headers
-            .keys()
-            .any(|name| AUTHORIZATION == name.as_str());
-        if let Some(value) = basic_auth(&uri).filter(|_| !has_authorization) {
-            request = request.header(AUTHORIZATION, value);
-        }
-        if let Some(keys) = &self.keys {
-            let values = keys
-                .sign(&id, SystemTime::now(), &self.call.body)
-                .map_err(Failure::retryable)?;
-            for (name, value) in SIGNATURE_HEADERS.into_iter().zip(values) {
-                request = request.header(name, value);
-            }
-        }
-        let response = request
-            .send(self.call.body.as_bytes())
-            .map_err(Failure::retryable)?;
-        if response.status().is_success() {
+        let url = Url::parse(&self.url).ok_or_else(|| Failure::retryable("invalid URL"))?;
+        let request = request::Request {
+            method: Method::POST,
+            url,
+            headers: self.header_map(&id).await?,
+            body: self.call.body.into(),
+            tls: Tls::default(),
+        };
+        let defaults = [
+            ("accept", "*/*"),
+            ("content-type", "application/json"),
+            ("idempotency-key", &id),
+            ("user-agent", USER_AGENT),
+        ];
+        let started = Instant::now();
+        let response = within(self.timeout, request.send(&defaults)).await;
+        let response = response.map_err(Failure::retryable)?;
+        if response.status.is_success() {
             return Ok(());
         }
         Err(Failure {
-            retry: retry_policy(response.status(), response.headers()),
-            error: describe(response),
+            retry: retry_policy(response.status, &response.headers),
+            error: describe(response, self.timeout.saturating_sub(started.elapsed())).await,
         })
     }
-}
 
-fn client(uri: &Uri, timeout: Duration) -> Result<Agent, Failure> {
-    let mut config = Agent::config_builder();
-    if uri.scheme() == Some(&Scheme::HTTPS) {
-        // Loaded for each request, because CA certificates change while the agent runs.
-        let tls = tls::client(tls::ClientFiles::default());
-        config = config.tls_config(tls.map_err(Failure::retryable)?);
+    /// The configured headers, and those of the signature if there are keys.
+    async fn header_map(&self, id: &str) -> Result<HeaderMap, Failure> {
+        let mut headers = self.headers.clone();
+        if let Some(keys) = self.keys.clone() {
+            let (id, body) = (id.to_owned(), self.call.body.clone());
+            // Signing may read a file.
+            let sign = move || keys.sign(&id, SystemTime::now(), &body);
+            let signed = tokio::task::spawn_blocking(sign).await;
+            let values = signed
+                .map_err(Failure::retryable)?
+                .map_err(Failure::retryable)?;
+            headers.extend(SIGNATURE_HEADERS.map(str::to_owned).into_iter().zip(values));
+        }
+        let parse = |(name, value)| {
+            let name = HeaderName::try_from(name).map_err(Failure::retryable)?;
+            Ok((
+                name,
+                HeaderValue::try_from(value).map_err(Failure::retryable)?,
+            ))
+        };
+        headers.into_iter().map(parse).collect()
     }
-    let config = config
-        .http_status_as_error(false)
-        .max_redirects(0)
-        // Connect to the configured URL directly, ignoring proxy variables.
-        .proxy(None)
-        .timeout_global(Some(timeout))
-        .user_agent(concat!("rumord/", env!("CARGO_PKG_VERSION")));
-    Ok(config.build().into())
 }
 
-/// Builds the `Authorization` value for credentials in the URL. ureq would not percent-decode them.
-fn basic_auth(uri: &Uri) -> Option<String> {
-    let (userinfo, _) = uri.authority()?.as_str().rsplit_once('@')?;
-    Some(checks::basic_auth(userinfo))
-}
-
-/// Summarises an unsuccessful response in one line.
-fn describe(response: Response<Body>) -> String {
-    let status = response.status();
+/// Summarises an unsuccessful response in one line, with as much of the body as arrives in time.
+async fn describe(response: Response, timeout: Duration) -> String {
+    let status = response.status;
     let summary = match status.canonical_reason() {
         Some(_) => format!("HTTP {status}"),
         None => format!("HTTP {}", status.as_u16()),
     };
     if let Some(location) = response
-        .headers()
+        .headers
         .get(LOCATION)
         .filter(|_| status.is_redirection())
     {
@@ -116,11 +102,8 @@ fn describe(response: Response<Body>) -> String {
         return format!("{summary} (redirects are not followed; update the webhook's url)");
     }
     let mut body = Vec::new();
-    let mut reader = response
-        .into_body()
-        .into_reader()
-        .take(EXCERPT_BYTES_MAX as u64 + 1);
-    if reader.read_to_end(&mut body).is_err() || body.len() > EXCERPT_BYTES_MAX {
+    let read = within(timeout, response.read(&mut body, EXCERPT_BYTES_MAX + 1)).await;
+    if read.is_err() || body.len() > EXCERPT_BYTES_MAX {
         body.truncate(EXCERPT_BYTES_MAX);
         body.extend(b"...");
     }
@@ -157,7 +140,7 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
+    use std::io::{Read, Write};
     use std::net::TcpListener;
     use std::thread;
 
@@ -168,6 +151,15 @@ mod tests {
 
     /// Posts to a server that sends `response`. Returns the result and the request it received.
     fn post(
+        userinfo: &str,
+        headers: &[(&str, &str)],
+        response: &str,
+    ) -> (Result<(), Failure>, String) {
+        post_within(Duration::from_secs(30), userinfo, headers, response)
+    }
+
+    fn post_within(
+        timeout: Duration,
         userinfo: &str,
         headers: &[(&str, &str)],
         response: &str,
@@ -189,9 +181,13 @@ mod tests {
                 body: r#"{"id":17}"#.into(),
                 attempts: 0,
             },
-            timeout: Duration::from_secs(30),
+            timeout,
         };
-        let client = thread::spawn(move || request.send_blocking());
+        let client = thread::spawn(move || {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build().expect("a runtime");
+            runtime.block_on(request.send())
+        });
         let (mut stream, _) = listener.accept().expect("accept");
         let (mut received, mut buffer) = (Vec::new(), [0; 4096]);
         while !received.ends_with(b"}") {
@@ -223,6 +219,8 @@ mod tests {
         for part in [
             "POST /hook HTTP/1.1",
             "content-type: application/json\r\n",
+            "content-length: 9\r\n",
+            "user-agent: rumord/",
             "authorization: Bearer t\r\n",
             "\r\n\r\n{\"id\":17}",
         ] {
@@ -283,6 +281,15 @@ mod tests {
         let error = failure("599 X", &format!("bad\x1b {}", "é".repeat(3000))).error;
         assert!(error.starts_with("HTTP 599: bad  éé"), "{error}");
         assert!(error.ends_with("...") && error.len() < 1100, "{error}");
+    }
+
+    #[test]
+    fn timeout_while_reading_the_body_keeps_the_status() {
+        let response = "HTTP/1.1 404 X\r\nContent-Length: 99\r\n\r\nno such";
+        let (result, _) = post_within(Duration::from_secs(3), "", &[], response);
+        let failure = result.expect_err("not found");
+        assert_eq!(failure.error, "HTTP 404 Not Found: no such...");
+        assert_eq!(failure.retry, Retry::Never);
     }
 
     #[test]

@@ -7,8 +7,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{Place, SettingsError};
-use super::values::{Text, has_possible_port, invalid};
+use super::values::{Text, invalid};
 use super::{parse_member_name, split_tag, suggest};
+use crate::connector::url::Url;
 use crate::daemon::handlers::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SIGNATURE_HEADERS, SerfFilter,
     Signing, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
@@ -405,11 +406,8 @@ fn program(value: &DeValue<'_>) -> Result<Vec<String>, String> {
 }
 
 fn http_url(text: &str) -> Result<String, String> {
-    let uri = text.parse::<http::Uri>().ok();
-    let authority = uri.as_ref().and_then(|uri| uri.authority());
-    let fits = authority.is_some_and(|it| !it.host().is_empty() && has_possible_port(it));
-    match uri.as_ref().and_then(|uri| uri.scheme_str()) {
-        Some("http" | "https") if fits => Ok(text.to_owned()),
+    match Url::parse(text) {
+        Some(url) if url.has_host() => Ok(text.to_owned()),
         _ => Err(
             "invalid URL; expected https://HOST:PORT/PATH, with special characters percent-encoded"
                 .into(),
@@ -541,6 +539,7 @@ mod tests {
             (webhook.replace("http://", "ftp://"), "invalid URL"),
             (webhook.replace("http://h/", "h"), "invalid URL"),
             (webhook.replace("//h/", "//h:99999/"), "invalid URL"),
+            (webhook.replace("//h/", "//:80/"), "invalid URL"),
             (
                 format!("{webhook}headers = {{ Host = \"x\" }}"),
                 "set by the agent itself",

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
-use ureq::http::uri::Authority;
 
 use crate::daemon::dns::Zone;
 use crate::member::NodeName;
@@ -127,17 +126,6 @@ pub(super) fn log_directives(text: &str) -> Result<String, String> {
     Ok(filter)
 }
 
-/// Whether a URL has a valid port or none. The URL parser silently replaces an invalid port with
-/// the scheme's default.
-pub(crate) fn has_possible_port(authority: &Authority) -> bool {
-    let text = authority.as_str();
-    let host_port = text
-        .rsplit_once('@')
-        .map_or(text, |(_, host_port)| host_port);
-    let has_port = host_port.len() > authority.host().len();
-    !has_port || authority.port_u16().is_some_and(|port| port != 0)
-}
-
 /// Formats a number. Floats keep their decimal point, as in `4.0`.
 pub(super) fn write_number(number: &impl Debug) -> String {
     format!("{number:?}")
@@ -189,17 +177,6 @@ mod tests {
         for bad in ["", "loud", "info,", "rumord=loud", "3", "info,rumord"] {
             let message = log_directives(bad).expect_err(bad);
             assert!(message.contains("trace or off"), "{message}");
-        }
-    }
-
-    #[test]
-    fn url_ports_must_be_in_range() {
-        let possible = |text: &str| text.parse().is_ok_and(|it| has_possible_port(&it));
-        for good in ["h", "h:80", "[::1]", "[::1]:65535", "u:p@h", "u:p@h:1"] {
-            assert!(possible(good), "{good}");
-        }
-        for bad in ["h:", "h:0", "h:65536", "[::1]:99999", "u:80@h:0"] {
-            assert!(!possible(bad), "{bad}");
         }
     }
 }

@@ -1,0 +1,75 @@
+//! A single HTTP request to a URL, on a connection of its own.
+
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
+use hyper::{HeaderMap, Method, StatusCode};
+
+use super::tls::Tls;
+use super::url::Url;
+use super::{Connection, Encryption, Error};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Request {
+    pub(crate) method: Method,
+    pub(crate) url: Url,
+    /// These replace the headers that are derived from the URL and the body.
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+    /// Applies if the URL's scheme is `https`.
+    pub(crate) tls: Tls,
+}
+
+/// A response whose body has not been read.
+pub(crate) struct Response {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    body: Incoming,
+    _connection: Connection,
+}
+
+impl Request {
+    /// Sends the request with those of `defaults` that it does not set. A redirect is returned like
+    /// any other response.
+    pub(crate) async fn send(&self, defaults: &[(&str, &str)]) -> Result<Response, Error> {
+        let mut request = hyper::Request::builder()
+            .method(&self.method)
+            .uri(self.url.target())
+            .header(HOST, self.url.host_header());
+        for &(name, value) in defaults {
+            request = request.header(name, value);
+        }
+        if let Some(credentials) = self.url.basic_auth() {
+            request = request.header(AUTHORIZATION, credentials);
+        }
+        // hyper omits a length of zero, and some servers then respond with 411.
+        if matches!(self.method, Method::POST | Method::PUT | Method::PATCH) {
+            request = request.header(CONTENT_LENGTH, self.body.len());
+        }
+        let mut request = request.body(Full::new(self.body.clone()))?;
+        request.headers_mut().extend(self.headers.clone());
+
+        let tls = self.url.is_https().then_some(&self.tls as &dyn Encryption);
+        let mut connection = Connection::open(self.url.endpoint(), tls).await?;
+        let (head, body) = connection.send(request).await?.into_parts();
+        Ok(Response {
+            status: head.status,
+            headers: head.headers,
+            body,
+            _connection: connection,
+        })
+    }
+}
+
+impl Response {
+    /// Appends the body to `start` until it ends or `start` has at least `length` bytes. After an
+    /// error or a cancellation, `start` has what arrived.
+    pub(crate) async fn read(mut self, start: &mut Vec<u8>, length: usize) -> Result<(), Error> {
+        while start.len() < length
+            && let Some(frame) = self.body.frame().await
+        {
+            start.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+        Ok(())
+    }
+}

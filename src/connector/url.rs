@@ -1,0 +1,137 @@
+//! `http` and `https` URLs.
+//!
+//! [`Uri`] parses them. Like servers, it accepts characters that RFC 3986 does not, such as the
+//! brackets in `?id[]=1`, and they are sent as written. `fluent_uri` resolves relative references.
+
+use std::fmt;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use fluent_uri::UriRef;
+use hyper::Uri;
+use hyper::http::uri::Authority;
+use percent_encoding::{
+    AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, percent_encode, utf8_percent_encode,
+};
+
+use super::Endpoint;
+
+/// Bytes of a `Location` that are percent-encoded for the request, besides those above ASCII.
+const UNSENDABLE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+/// Characters that have no part in resolving a reference.
+const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'.')
+    .remove(b'?')
+    .remove(b'#');
+
+/// An absolute URL. It displays without its credentials and query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Url {
+    uri: Uri,
+    endpoint: Endpoint,
+    /// `USER[:PASSWORD]`. [`Uri`] ignores its case in comparisons.
+    userinfo: Option<String>,
+}
+
+impl Url {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let uri: Uri = text.parse().ok()?;
+        let authority = uri.authority()?;
+        let userinfo = authority.as_str().rsplit_once('@');
+        Some(Url {
+            endpoint: Endpoint::of(authority, Some(default_port(&uri)?))?,
+            userinfo: userinfo.map(|(userinfo, _)| userinfo.to_owned()),
+            uri,
+        })
+    }
+
+    /// Resolves the value of a `Location` header against this URL.
+    pub(crate) fn join(&self, location: &[u8]) -> Option<Self> {
+        // The resolver is strict, so it gets escaped text, and its result is unescaped. Only the
+        // colon that may end a scheme keeps its meaning.
+        let escape = |text: &str| {
+            let colons = usize::from(!text.starts_with('/'));
+            let escaped = utf8_percent_encode(text, OPAQUE).to_string();
+            escaped.replacen("%3A", ":", colons)
+        };
+        let base = fluent_uri::Uri::parse(escape(&self.uri.to_string())).ok()?;
+        let reference = escape(&percent_encode(location, UNSENDABLE).to_string());
+        let resolved = UriRef::parse(reference).ok()?.resolve_against(&base).ok()?;
+        Self::parse(&percent_decode_str(resolved.as_str()).decode_utf8().ok()?)
+    }
+
+    /// Whether the URL names its host. If not, it refers to `localhost`.
+    pub(crate) fn has_host(&self) -> bool {
+        self.uri.host() != Some("")
+    }
+
+    pub(crate) fn has_same_host(&self, other: &Url) -> bool {
+        self.endpoint.host == other.endpoint.host
+    }
+
+    pub(super) fn is_https(&self) -> bool {
+        self.uri.scheme_str() == Some("https")
+    }
+
+    pub(super) fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// The host, and the port unless it is the default.
+    pub(super) fn host_header(&self) -> String {
+        if default_port(&self.uri) == Some(self.endpoint.port) {
+            return self.endpoint.host.clone();
+        }
+        self.endpoint.to_string()
+    }
+
+    /// The path and the query.
+    pub(super) fn target(&self) -> String {
+        let query = self.uri.query().map(|query| format!("?{query}"));
+        format!("{}{}", self.uri.path(), query.unwrap_or_default())
+    }
+
+    /// The `Authorization` value for the URL's credentials, which are percent-decoded.
+    pub(super) fn basic_auth(&self) -> Option<String> {
+        let userinfo = self.userinfo.as_ref()?;
+        let mut credentials: Vec<u8> = percent_decode_str(userinfo).collect();
+        if !userinfo.contains(':') {
+            credentials.push(b':');
+        }
+        Some(format!("Basic {}", BASE64_STANDARD.encode(credentials)))
+    }
+}
+
+impl fmt::Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = self.uri.scheme_str().unwrap_or_default();
+        write!(f, "{scheme}://{}{}", self.host_header(), self.uri.path())
+    }
+}
+
+fn default_port(uri: &Uri) -> Option<u16> {
+    match uri.scheme_str()? {
+        "http" => Some(80),
+        "https" => Some(443),
+        _ => None,
+    }
+}
+
+impl Endpoint {
+    /// Parses `HOST:PORT`.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        Self::of(&text.parse().ok()?, None).filter(|_| !text.contains('@'))
+    }
+
+    /// Returns `None` if the port is invalid, or is missing and has no default.
+    fn of(authority: &Authority, default_port: Option<u16>) -> Option<Self> {
+        let host = authority.host();
+        // `Authority` reports an invalid port as a missing one.
+        let port = match authority.port_u16() {
+            None if authority.as_str().ends_with(host) => default_port,
+            port => port,
+        };
+        Some(Endpoint::new(host, port.filter(|&port| port != 0)?))
+    }
+}
