@@ -9,7 +9,7 @@ use super::read_files;
 const LAYERS: &[(&str, &str)] = &[
     (
         "crate",
-        "time sorted member wire protocol node follower daemon cli",
+        "time sorted value member wire protocol node connector follower daemon cli",
     ),
     (
         "crate::protocol",
