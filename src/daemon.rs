@@ -3,9 +3,6 @@
 //! Embedding programs can use parts of it. Each of the features `serde`, `metrics`, `store`,
 //! `status` and `daemon` includes those before it.
 
-// A partial build compiles whole modules, including the items that only the full agent uses.
-#![cfg_attr(not(feature = "daemon"), allow(dead_code, unused_imports))]
-
 #[cfg(feature = "daemon")]
 mod agent;
 #[cfg(feature = "daemon")]
@@ -60,3 +57,29 @@ pub use self::{
     process::reload::Reread,
     process::signals::{Hangups, StdinRole},
 };
+
+/// The lock service of a build without locks.
+#[cfg(all(feature = "daemon", not(feature = "locks")))]
+mod locks {
+    use std::sync::Arc;
+
+    use super::settings::AgentConfig;
+    use super::telemetry::Metrics;
+    use crate::node::Node;
+
+    pub(crate) enum Gateway {}
+
+    pub(super) struct Service;
+
+    impl Service {
+        pub(super) async fn start(_: &Node, _: &AgentConfig, _: &Metrics) -> Self {
+            Service
+        }
+
+        pub(super) fn gateway(&self) -> Option<Arc<Gateway>> {
+            None
+        }
+
+        pub(super) async fn stop(self) {}
+    }
+}

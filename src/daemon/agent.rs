@@ -172,13 +172,11 @@ pub(crate) async fn run_configured(
     };
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, node.services.clone()));
-    #[cfg(feature = "locks")]
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
     let subsystems = http::Subsystems {
         registry: registry.clone(),
         views: Arc::clone(&views),
-        #[cfg(feature = "locks")]
-        locks: Some(Arc::clone(&locks.gateway)),
+        locks: locks.gateway(),
     };
     let dns = state.dns;
     let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings.dns_zone));
@@ -215,7 +213,6 @@ pub(crate) async fn run_configured(
     let mut reloads = JoinSet::new();
     reloads.spawn(reloader.serve(settings, requests.reloads()));
     let outcome = serving.until_shutdown(&node, &mut requests).await;
-    #[cfg(feature = "locks")]
     locks.stop().await;
     outcome
 }

@@ -1,13 +1,13 @@
 //! Hashes that identify requests, events and deliveries.
 
-#[cfg(feature = "status")]
+#[cfg(feature = "daemon")]
 mod request;
 
 use sha2::{Digest, Sha256};
 
 use crate::member::{Delivery, EventName, NodeId, UserEvent};
 
-#[cfg(feature = "status")]
+#[cfg(feature = "daemon")]
 pub(super) use self::request::{event_key, fingerprint};
 
 /// A SHA-256.

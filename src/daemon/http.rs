@@ -5,14 +5,20 @@
 //!
 //! A request passes through `server` (connections and TLS), `router` and `middleware` to a handler
 //! in `routes`, `compat` or `page`. Handlers parse it with `extract`, reach the node through
-//! `state` and report errors with `problem`.
+//! `state` or `agent`, and report errors with `problem`.
 
+#[cfg(feature = "daemon")]
 mod access;
+#[cfg(feature = "daemon")]
+mod agent;
 #[cfg(feature = "daemon")]
 mod compat;
 mod extract;
 #[cfg(feature = "daemon")]
 mod fuzz;
+#[cfg(feature = "locks")]
+mod locks;
+#[cfg(feature = "daemon")]
 mod middleware;
 mod openapi;
 mod page;
@@ -20,6 +26,7 @@ mod permits;
 mod problem;
 #[cfg(feature = "daemon")]
 mod response_cache;
+#[cfg(feature = "daemon")]
 mod route;
 #[cfg(feature = "daemon")]
 mod router;
@@ -35,14 +42,23 @@ mod table;
 #[cfg(test)]
 pub(in crate::daemon) mod tests;
 
-pub use self::access::Writes;
 #[cfg(feature = "daemon")]
 #[doc(hidden)]
 pub use self::fuzz::read_untrusted;
 #[cfg(feature = "daemon")]
-pub use self::serve::serve;
+pub use self::serve::{State, serve};
 #[cfg(feature = "daemon")]
 pub(crate) use self::serve::{Subsystems, follow_catalog, serve_agent};
-#[cfg(feature = "daemon")]
-pub use self::state::State;
-pub use self::state::{Membership, Pending};
+pub use self::state::{Membership, Pending, Writes};
+
+/// A build without locks has no routes or parsers for them.
+#[cfg(all(feature = "daemon", not(feature = "locks")))]
+mod locks {
+    pub(super) fn routes() -> [super::route::Route; 0] {
+        []
+    }
+
+    pub(super) fn read_untrusted(_: &[u8]) -> [Result<(), super::problem::Problem>; 0] {
+        []
+    }
+}

@@ -6,6 +6,7 @@
 //!                  scheduler: runs checks and expires TTLs
 //! ```
 
+#[cfg(feature = "daemon")]
 pub(crate) mod catalog;
 #[cfg(feature = "daemon")]
 mod commit;
@@ -26,16 +27,16 @@ mod saved;
 mod scheduler;
 #[cfg(feature = "daemon")]
 mod state;
+pub(crate) mod table;
 #[cfg(test)]
-#[cfg(feature = "daemon")]
 mod tests;
 mod views;
 
-pub(crate) use self::directory::{Directory, Scope};
 pub(crate) use self::views::{View, Views};
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     definition::{Definition, Definitions, ServiceSpec, TagsSpec},
+    directory::{Directory, Scope},
     error::RegistryError,
     registry::{Registration, Registry, Restored},
     saved::FILE_NAME,

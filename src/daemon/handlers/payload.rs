@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::Call;
 use crate::daemon::digest;
 use crate::daemon::json::EventJson;
 use crate::member::tags::unescape;
@@ -55,18 +54,5 @@ impl<'a> Payload<'a> {
             payload: self,
             idempotency_key: digest::delivery_key(self.node_id, target, &content),
         })
-    }
-}
-
-/// Returns a delivery's idempotency key. Deliveries queued by 0.1.0 have none in their body. They
-/// keep the event id that 0.1.0 sent, because the receiver may already have seen an attempt.
-pub(super) fn idempotency_key(call: &Call) -> String {
-    #[derive(Deserialize)]
-    struct Stored {
-        idempotency_key: String,
-    }
-    match serde_json::from_str::<Stored>(&call.body) {
-        Ok(stored) => stored.idempotency_key,
-        Err(_) => call.event.to_string(),
     }
 }

@@ -161,12 +161,6 @@ impl Filter {
 }
 
 impl Target {
-    /// Whether this handler follows Serf's conventions.
-    pub(crate) fn is_serf(&self) -> bool {
-        let mut kinds = self.filter.kinds.iter();
-        kinds.any(|kind| SerfFilter::from_kind(kind).is_some())
-    }
-
     /// Returns the backoff after `attempts` failures, or `None` if no attempts remain.
     #[must_use]
     pub fn pause_after(&self, attempts: u32) -> Option<Duration> {

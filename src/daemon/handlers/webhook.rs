@@ -7,7 +7,7 @@ use hyper::header::{DATE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Method, StatusCode};
 
 use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
-use super::{Call, SIGNATURE_HEADERS, SigningKeys, payload};
+use super::{Call, SIGNATURE_HEADERS, SigningKeys};
 use crate::connector::request::{self, Response};
 use crate::connector::tls::Tls;
 use crate::connector::url::Url;
@@ -28,7 +28,7 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) async fn send(self) -> Result<(), Failure> {
-        let id = payload::idempotency_key(&self.call);
+        let id = idempotency_key(&self.call);
         let url = Url::parse(&self.url).ok_or_else(|| Failure::retryable("invalid URL"))?;
         let request = request::Request {
             method: Method::POST,
@@ -136,6 +136,19 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let date = |name| httpdate::parse_http_date(text(name)?).ok();
     let now = date(DATE).unwrap_or_else(SystemTime::now);
     Some(date(RETRY_AFTER)?.duration_since(now).unwrap_or_default())
+}
+
+/// Returns a delivery's idempotency key. Deliveries queued by 0.1.0 have none in their body. They
+/// keep the event id that 0.1.0 sent, because the receiver may already have seen an attempt.
+fn idempotency_key(call: &Call) -> String {
+    #[derive(serde::Deserialize)]
+    struct Stored {
+        idempotency_key: String,
+    }
+    match serde_json::from_str::<Stored>(&call.body) {
+        Ok(stored) => stored.idempotency_key,
+        Err(_) => call.event.to_string(),
+    }
 }
 
 #[cfg(test)]

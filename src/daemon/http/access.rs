@@ -2,17 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-#[cfg(feature = "daemon")]
+use super::state::Writes;
 use crate::daemon::settings::{HttpSecurity, HttpWrites};
-
-/// Whether the API accepts write requests.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writes {
-    /// Writes are accepted.
-    On,
-    /// Writes are rejected with 403.
-    Off,
-}
 
 /// The `Host` header values that the server accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,7 +14,6 @@ pub(crate) enum Hosts {
     Any,
 }
 
-#[cfg(feature = "daemon")]
 impl Writes {
     /// Resolves `setting` for a server on `address`. `auto` enables writes on loopback or with
     /// authentication. Returns `None` if `on` would expose unauthenticated writes to the network.

@@ -42,8 +42,7 @@ pub fn read_untrusted(request: &[u8]) -> Vec<u16> {
     outcomes.extend(read_query(&request));
     outcomes.extend(read_body(body));
     outcomes.extend(read_consul_body(body));
-    #[cfg(feature = "locks")]
-    outcomes.extend(read_lock_body(body));
+    outcomes.extend(super::locks::read_untrusted(body));
     let refusals = outcomes.into_iter().filter_map(Result::err);
     refusals
         .map(|problem| problem.into_answer().status)
@@ -113,22 +112,6 @@ fn read_consul_body(body: &[u8]) -> [Result<(), Problem>; 2] {
     let service = Fields::parse(body).and_then(|it| consul_format::service(it, Source::Api));
     let check = Fields::parse(body).and_then(|it| consul_format::separate_check(it, Source::Api));
     [service.map(drop), check.map(drop)].map(|result| result.map_err(invalid))
-}
-
-#[cfg(feature = "locks")]
-fn read_lock_body(body: &[u8]) -> [Result<(), Problem>; 2] {
-    use super::routes::locks::{LockRenewal, LockRequest};
-    use crate::daemon::locks::lease;
-
-    let fields = parse::<serde_json::Value>(body).unwrap_or_default();
-    let text = |name: &str| fields[name].as_str().unwrap_or_default();
-    let values = lease::parse_holder(text("holder"))
-        .and(lease::parse_value(text("value")))
-        .and(lease::parse_ttl(text("ttl")));
-    [
-        parse::<LockRequest>(body).and(values.map(drop).map_err(invalid)),
-        parse::<LockRenewal>(body).map(drop),
-    ]
 }
 
 fn invalid(detail: String) -> Problem {

@@ -1,11 +1,15 @@
 //! Errors of the HTTP API as problem documents (RFC 9457).
 
+#[cfg(feature = "daemon")]
+mod agent;
+
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api;
-use crate::daemon::store::Answer;
-use crate::node::Stopped;
+
+#[cfg(feature = "daemon")]
+pub(crate) use self::agent::{isolated, stopped};
 
 /// The media type of a problem document.
 pub(crate) const KIND: &str = "application/problem+json";
@@ -41,40 +45,11 @@ impl Problem {
         )
     }
 
-    /// Adds the machine-readable `state` field.
-    pub(crate) fn with_state(self, state: &'static str) -> Self {
-        Problem {
-            state: Some(state),
-            ..self
-        }
-    }
-
     /// Adds a `Retry-After` header.
     pub(crate) fn with_retry_after(self, seconds: u32) -> Self {
         Problem {
             retry_after: Some(seconds),
             ..self
-        }
-    }
-
-    /// Adds a `WWW-Authenticate` header.
-    pub(crate) fn with_challenge(self, challenge: &'static str) -> Self {
-        Problem {
-            challenge: Some(challenge),
-            ..self
-        }
-    }
-
-    /// Converts to a response that can be stored under an idempotency key.
-    pub(crate) fn into_answer(self) -> Answer {
-        let kind = ("content-type".to_owned(), KIND.to_owned());
-        let retry = self
-            .retry_after
-            .map(|seconds| ("retry-after".to_owned(), seconds.to_string()));
-        Answer {
-            status: self.status.as_u16(),
-            headers: [kind].into_iter().chain(retry).collect(),
-            body: self.document(),
         }
     }
 
@@ -89,11 +64,6 @@ impl Problem {
         };
         // Strings and integers always serialize.
         serde_json::to_vec(&document).unwrap_or_default()
-    }
-
-    /// Adds the result of each join address.
-    pub(crate) fn with_results(self, results: Vec<api::JoinResult>) -> Self {
-        Problem { results, ..self }
     }
 }
 
@@ -122,18 +92,5 @@ impl IntoResponse for Problem {
 pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
     let detail =
         format!("too many blocking queries; retry later or omit the {parameter} parameter");
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-}
-
-pub(crate) fn stopped(Stopped: Stopped) -> Problem {
-    let detail = "the node has stopped; start the agent again";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-}
-
-/// A discovery response would omit instances only because this node is isolated.
-pub(crate) fn isolated() -> Problem {
-    let detail = "this node has lost contact with all other members and cannot tell which \
-                  services are healthy; check this host's network, or run `rumord forget --force \
-                  NAME` for members that are permanently gone";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

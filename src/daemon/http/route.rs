@@ -5,18 +5,17 @@ use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{self, MethodRouter};
 
+use super::agent::Agent;
 use super::extract::body::BODY_BYTES_MAX;
-#[cfg(feature = "daemon")]
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
 use super::openapi::Operation;
-use super::state::App;
 
 /// A handler and its documentation. Every method except GET counts as a write.
 pub(crate) struct Route {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
-    pub(super) handler: MethodRouter<App>,
+    handler: MethodRouter<Agent>,
     doc: fn() -> Operation,
     body_max: usize,
     /// `None` if idempotency keys are ignored.
@@ -27,17 +26,10 @@ macro_rules! constructors {
     ($($method:ident),*) => {$(
         pub(crate) fn $method<T: 'static>(
             path: &'static str,
-            handler: impl Handler<T, App>,
+            handler: impl Handler<T, Agent>,
             doc: fn() -> Operation,
         ) -> Self {
-            Route {
-                method: stringify!($method),
-                path,
-                handler: routing::$method(handler),
-                doc,
-                body_max: BODY_BYTES_MAX,
-                once: Some(KeyMode::Leased),
-            }
+            Route::new(stringify!($method), path, routing::$method(handler), doc)
         }
     )*};
 }
@@ -45,20 +37,29 @@ macro_rules! constructors {
 impl Route {
     constructors!(get, post, put, delete);
 
+    pub(super) fn new(
+        method: &'static str,
+        path: &'static str,
+        handler: MethodRouter<Agent>,
+        doc: fn() -> Operation,
+    ) -> Self {
+        Route {
+            method,
+            path,
+            handler,
+            doc,
+            body_max: BODY_BYTES_MAX,
+            once: Some(KeyMode::Leased),
+        }
+    }
+
     pub(crate) fn body_limit(self, body_max: usize) -> Self {
         Route { body_max, ..self }
     }
 
-    /// Marks a handler that stores the idempotency key in its own transaction.
-    pub(crate) fn transactional(mut self) -> Self {
-        self.once = Some(KeyMode::Transacted);
-        self
-    }
-
-    /// Marks a write that is executed every time, even with an idempotency key.
-    #[cfg(feature = "locks")]
-    pub(crate) fn never_replayed(self) -> Self {
-        Route { once: None, ..self }
+    /// Sets how idempotency keys are recorded. With `None`, the write is executed every time.
+    pub(crate) fn keys(self, once: Option<KeyMode>) -> Self {
+        Route { once, ..self }
     }
 
     fn is_write(&self) -> bool {
@@ -75,8 +76,7 @@ impl Route {
     }
 
     /// The handler, wrapped in access control and idempotency if it is a write.
-    #[cfg(feature = "daemon")]
-    pub(crate) fn into_service(self, app: &App) -> MethodRouter<App> {
+    pub(crate) fn into_service(self, app: &Agent) -> MethodRouter<Agent> {
         if !self.is_write() {
             return self.handler;
         }

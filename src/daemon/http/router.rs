@@ -9,9 +9,11 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
+use super::agent::Agent;
 use super::compat::{consul, prometheus};
 use super::extract::body::{BODY_BYTES_MAX, EVENT_BODY_BYTES_MAX, METADATA_BODY_BYTES_MAX};
 use super::middleware::guard::admit;
+use super::middleware::idempotency::KeyMode;
 use super::openapi::{Operation, document};
 use super::problem::Problem;
 use super::route::Route;
@@ -20,10 +22,7 @@ use super::routes::{
     agreement, coordinates, forget, keys, lifecycle, maintenance, metadata, outbox, paths, queries,
     registration,
 };
-#[cfg(feature = "locks")]
-use super::routes::{locks, voters};
-use super::state::App;
-use super::status;
+use super::{locks, status};
 
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
@@ -64,7 +63,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::delete("/v1/members/{name}", forget::forget, forget::forget_doc),
         Route::post("/v1/events", publish::publish, publish::publish_doc)
             .body_limit(EVENT_BODY_BYTES_MAX)
-            .transactional(),
+            .keys(Some(KeyMode::Transacted)),
         Route::post("/v1/queries", queries::send, queries::send_doc)
             .body_limit(EVENT_BODY_BYTES_MAX),
         Route::get(TAGS, metadata::tags, metadata::tags_doc),
@@ -97,15 +96,17 @@ pub(super) fn routes() -> Vec<Route> {
         ),
         Route::get("/openapi.json", openapi, openapi_doc),
     ];
-    let all = status::routes().into_iter().chain(own);
-    #[cfg(feature = "locks")]
-    let all = all.chain(locks::routes()).chain(voters::routes());
-    all.chain(service_routes())
+    let reads = status::routes().into_iter();
+    reads
+        .map(|read| Route::new("get", read.path, read.handler, read.doc))
+        .chain(own)
+        .chain(locks::routes())
+        .chain(service_routes())
         .chain(consul::routes())
         .collect()
 }
 
-pub(super) fn router(app: App) -> Router {
+pub(super) fn router(app: Agent) -> Router {
     routes()
         .into_iter()
         .fold(Router::new(), |router, route| {

@@ -1,5 +1,6 @@
 //! Starts the HTTP server and drains it at shutdown.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,23 +9,43 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::access::Hosts;
+use super::agent::{Agent, Locks};
 use super::permits::Permits;
 use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{Listener, connections_max};
-use super::state::{App, Membership, State, empty_registry};
-use crate::daemon::services::{Registry, Views};
+use super::state::{App, Membership, Writes};
+use crate::daemon::credentials::Credentials;
+use crate::daemon::services::{Registry, Restored, Views};
+use crate::daemon::store::SqliteStore;
+use crate::daemon::telemetry::Metrics;
 
 /// How long in-flight requests may take to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The dependencies of the HTTP server.
+#[derive(Clone)]
+pub struct State {
+    /// The node.
+    pub node: Arc<dyn Membership>,
+    /// The store for events and idempotency keys.
+    pub store: Arc<SqliteStore>,
+    /// The metrics served at `/metrics`.
+    pub metrics: Arc<Metrics>,
+    /// Whether write requests are accepted.
+    pub writes: Writes,
+    /// Tokens and TLS configuration.
+    pub credentials: Arc<Credentials>,
+    /// The DNS server's address, if it is enabled.
+    pub dns: Option<SocketAddr>,
+}
 
 /// The parts of an agent that [`State`] has no field for.
 pub(crate) struct Subsystems {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
-    #[cfg(feature = "locks")]
-    pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
+    pub(crate) locks: Locks,
 }
 
 /// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
@@ -70,14 +91,17 @@ pub(super) async fn serve_on(
     views: Arc<Views>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
-    let registry = empty_registry(Arc::clone(&state.node));
+    // No agent manages the node, so its registry saves nothing.
+    let node = Arc::clone(&state.node);
+    let registry = Registry::new(Restored::default(), move |changes, expected| {
+        node.change_services(changes, expected)
+    });
     let mut tasks = JoinSet::new();
     tasks.spawn(follow_catalog(Arc::clone(&views), Arc::clone(&state.node)));
     tasks.spawn(registry.clone().run_checks());
     let subsystems = Subsystems {
         registry,
         views,
-        #[cfg(feature = "locks")]
         locks: None,
     };
     run(listener, state, subsystems, shutdown).await;
@@ -99,31 +123,33 @@ async fn run(
         node: state.node,
         store: state.store,
         metrics: state.metrics,
+        dns: state.dns,
+        views: subsystems.views,
+        tables: Arc::default(),
+        permits: Arc::new(permits),
+        stop,
+    };
+    let drain_deadline = drain_deadline(app.clone());
+    let agent = Agent {
+        app,
         writes: state.writes,
         credentials: state.credentials,
-        dns: state.dns,
         hosts: listener
             .socket
             .local_addr()
             .map_or(Hosts::Loopback, Hosts::of),
         registry: subsystems.registry,
-        views: subsystems.views,
-        #[cfg(feature = "locks")]
         locks: subsystems.locks,
-        tables: Arc::default(),
         responses: Arc::default(),
-        permits: Arc::new(permits),
         working: Arc::default(),
-        stop,
     };
-    let working = Arc::clone(&app.working);
-    let drain_deadline = drain_deadline(app.clone());
+    let working = Arc::clone(&agent.working);
     let shutdown = async move {
         shutdown.await;
         drop(stopper);
     };
     tokio::select! {
-        () = server::run(listener, app.clone(), router(app), shutdown) => {}
+        () = server::run(listener, agent.clone(), router(agent), shutdown) => {}
         () = drain_deadline => tracing::warn!("closing HTTP connections that did not finish within the \
                                          shutdown timeout"),
     }

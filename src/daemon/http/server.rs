@@ -24,7 +24,7 @@ use tokio_rustls::TlsAcceptor;
 use self::connection::{Connection, Listener};
 use self::parse_errors::WithErrorBodies;
 use self::slots::{Admission, ConnectionState, Slot, Slots};
-use super::state::App;
+use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
 use crate::daemon::telemetry::counters::Refusal;
 use crate::node::Refusals;
@@ -36,7 +36,7 @@ const HEAD_BYTES_MAX: usize = 32 * 1024;
 
 /// State shared by the connection tasks.
 struct Server {
-    app: App,
+    app: Agent,
     router: TowerToHyperService<Router>,
     protocol: http1::Builder,
     idle_timeout: Duration,
@@ -45,7 +45,7 @@ struct Server {
 /// Serves `router` until `shutdown` completes, then closes idle connections and waits for the rest.
 pub(crate) async fn run(
     listener: Listener,
-    app: App,
+    app: Agent,
     router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
@@ -80,7 +80,7 @@ pub(crate) async fn run(
 }
 
 impl Server {
-    fn new(app: App, router: Router, idle_timeout: Duration) -> Self {
+    fn new(app: Agent, router: Router, idle_timeout: Duration) -> Self {
         let mut protocol = http1::Builder::new();
         protocol
             .timer(TokioTimer::new())

@@ -5,17 +5,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{RwLock, watch};
+use tokio::sync::watch;
 
-use super::access::{Hosts, Writes};
 use super::permits::Permits;
-#[cfg(feature = "daemon")]
-use super::response_cache::ResponseCache;
 use super::table::cache::TableCache;
-#[cfg(feature = "daemon")]
-use crate::daemon::credentials::Credentials;
-#[cfg(feature = "daemon")]
-use crate::daemon::services::{Registry, Restored};
 use crate::daemon::services::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -224,46 +217,25 @@ impl Membership for Node {
     }
 }
 
-/// The dependencies of the HTTP server.
-#[cfg(feature = "daemon")]
-#[derive(Clone)]
-pub struct State {
-    /// The node.
-    pub node: Arc<dyn Membership>,
-    /// The store for events and idempotency keys.
-    pub store: Arc<SqliteStore>,
-    /// The metrics served at `/metrics`.
-    pub metrics: Arc<Metrics>,
-    /// Whether write requests are accepted.
-    pub writes: Writes,
-    /// Tokens and TLS configuration.
-    pub credentials: Arc<Credentials>,
-    /// The DNS server's address, if it is enabled.
-    pub dns: Option<SocketAddr>,
+/// Whether the API accepts write requests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Writes {
+    /// Writes are accepted.
+    On,
+    /// Writes are rejected with 403.
+    Off,
 }
 
-/// The state passed to every handler.
+/// The state of the read-only routes, which embedded nodes serve too.
 #[derive(Clone)]
 pub(crate) struct App {
     pub(crate) node: Arc<dyn Membership>,
     pub(crate) store: Arc<SqliteStore>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) writes: Writes,
-    #[cfg(feature = "daemon")]
-    pub(crate) credentials: Arc<Credentials>,
     pub(crate) dns: Option<SocketAddr>,
-    pub(crate) hosts: Hosts,
-    #[cfg(feature = "daemon")]
-    pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
-    #[cfg(feature = "locks")]
-    pub(crate) locks: Option<Arc<crate::daemon::locks::Gateway>>,
     pub(crate) tables: Arc<TableCache>,
-    #[cfg(feature = "daemon")]
-    pub(crate) responses: Arc<ResponseCache>,
     pub(crate) permits: Arc<Permits>,
-    /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
-    pub(crate) working: Arc<RwLock<()>>,
     /// Closed when the server stops.
     pub(crate) stop: watch::Receiver<()>,
 }
@@ -286,12 +258,4 @@ impl App {
         let mut stop = self.stop.clone();
         while stop.changed().await.is_ok() {}
     }
-}
-
-/// A registry for a node that no agent manages. It saves nothing.
-#[cfg(feature = "daemon")]
-pub(super) fn empty_registry(node: Arc<dyn Membership>) -> Registry {
-    Registry::new(Restored::default(), move |changes, expected| {
-        node.change_services(changes, expected)
-    })
 }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use axum::extract::FromRef;
+use axum::handler::Handler;
 use axum::response::Redirect;
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
 use tokio::sync::watch;
 
-use super::access::{Hosts, Writes};
-use super::openapi::document;
+use super::openapi::{Operation, document};
 use super::page;
 use super::permits::Permits;
 use super::problem::Problem;
-use super::route::Route;
 use super::routes::events::stream::STREAMS_MAX;
 use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
@@ -26,31 +26,51 @@ use crate::node::Node;
 /// Maximum number of concurrent blocking queries.
 const BLOCKED_READS_MAX: usize = 4096;
 
+/// A GET handler with its documentation, for a server with the state `S`.
+pub(super) struct ReadRoute<S> {
+    pub(super) path: &'static str,
+    pub(super) handler: MethodRouter<S>,
+    pub(super) doc: fn() -> Operation,
+}
+
+fn read<T: 'static, S: Clone + Send + Sync + 'static>(
+    path: &'static str,
+    handler: impl Handler<T, S>,
+    doc: fn() -> Operation,
+) -> ReadRoute<S> {
+    let handler = get(handler);
+    ReadRoute { path, handler, doc }
+}
+
 /// The routes that only read local state. The agent serves them too.
-pub(super) fn routes() -> Vec<Route> {
+pub(super) fn routes<S>() -> Vec<ReadRoute<S>>
+where
+    S: Clone + Send + Sync + 'static,
+    App: FromRef<S>,
+{
     vec![
-        Route::get("/v1/services", services::list, services::list_doc),
-        Route::get("/v1/members", members::list, members::list_doc),
-        Route::get("/v1/members/{name}", members::one, members::one_doc),
-        Route::get(
+        read("/v1/services", services::list, services::list_doc),
+        read("/v1/members", members::list, members::list_doc),
+        read("/v1/members/{name}", members::one, members::one_doc),
+        read(
             "/v1/members/{name}/explain",
             explain::show,
             explain::show_doc,
         ),
-        Route::get("/v1/events", events::list, events::list_doc),
-        Route::get("/v1/events/{id}", events::one, events::one_doc),
-        Route::get("/v1/self", local::show, local::show_doc),
-        Route::get(
+        read("/v1/events", events::list, events::list_doc),
+        read("/v1/events/{id}", events::one, events::one_doc),
+        read("/v1/self", local::show, local::show_doc),
+        read(
             "/v1/reachability",
             reachability::show,
             reachability::show_doc,
         ),
-        Route::get("/v1/ring/{*key}", ring::show, ring::show_doc),
-        Route::get("/livez", health::live, health::live_doc),
-        Route::get("/readyz", health::ready, health::ready_doc),
-        Route::get("/metrics", scrape::metrics, scrape::metrics_doc),
-        Route::get("/", page::index, page::index_doc),
-        Route::get("/page/{file}", page::file, page::file_doc),
+        read("/v1/ring/{*key}", ring::show, ring::show_doc),
+        read("/livez", health::live, health::live_doc),
+        read("/readyz", health::ready, health::ready_doc),
+        read("/metrics", scrape::metrics, scrape::metrics_doc),
+        read("/", page::index, page::index_doc),
+        read("/page/{file}", page::file, page::file_doc),
     ]
 }
 
@@ -63,7 +83,7 @@ pub(in crate::daemon) fn router<S>(
 ) -> Router<S> {
     let prefix = prefix.trim_end_matches('/');
     let mut router = Router::new().route(&format!("{prefix}/openapi.json"), get(openapi));
-    for route in routes() {
+    for route in routes::<App>() {
         router = router.route(&format!("{prefix}{}", route.path), route.handler);
     }
     // The page's relative links need the trailing slash. A relative redirect works behind a proxy.
@@ -72,24 +92,13 @@ pub(in crate::daemon) fn router<S>(
     }
     let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
     router.with_state(App {
-        #[cfg(feature = "locks")]
-        locks: None,
         node: Arc::new(node.clone()),
         store: Arc::clone(store),
         metrics: Arc::clone(metrics),
-        writes: Writes::Off,
-        #[cfg(feature = "daemon")]
-        credentials: Arc::default(),
         dns: None,
-        hosts: Hosts::Any,
-        #[cfg(feature = "daemon")]
-        registry: super::state::empty_registry(Arc::new(node.clone())),
         views: Arc::new(Views::new(false, node.services.clone())),
         tables: Arc::default(),
-        #[cfg(feature = "daemon")]
-        responses: Arc::default(),
         permits: Arc::new(permits),
-        working: Arc::default(),
         stop: closed_when_stopped(node),
     })
 }
@@ -106,7 +115,7 @@ fn closed_when_stopped(node: &Node) -> watch::Receiver<()> {
 }
 
 async fn openapi() -> Result<Json<serde_json::Value>, Problem> {
-    let describe = |route: Route| (route.method, route.path, route.operation());
+    let describe = |route: ReadRoute<App>| ("get", route.path, (route.doc)());
     let mut document = document(routes().into_iter().map(describe))?;
     document["servers"] = serde_json::json!([{"url": "."}]);
     Ok(Json(document))

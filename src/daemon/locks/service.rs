@@ -25,7 +25,7 @@ const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An agent's part in the lock service.
 pub(crate) struct Service {
-    pub(crate) gateway: Arc<Gateway>,
+    gateway: Arc<Gateway>,
     voter: Option<Arc<Voter>>,
     tasks: JoinSet<()>,
 }
@@ -63,6 +63,10 @@ impl Service {
             }
         }
         service
+    }
+
+    pub(crate) fn gateway(&self) -> Option<Arc<Gateway>> {
+        Some(Arc::clone(&self.gateway))
     }
 
     pub(crate) async fn stop(mut self) {

@@ -6,14 +6,13 @@ mod row;
 mod scope;
 #[cfg(test)]
 mod tests;
-mod versions;
+pub(super) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 pub(super) use self::row::Row;
 pub(crate) use self::scope::Scope;
-pub(crate) use self::versions::Versions;
 use crate::member::Status;
 use crate::node::{MemberView, ServiceCache};
 
@@ -42,12 +41,6 @@ impl Directory {
             cache,
             ..Self::default()
         }
-    }
-
-    pub(crate) fn new(members: &[MemberView]) -> Self {
-        let mut directory = Self::default();
-        directory.update(members, 0);
-        directory
     }
 
     /// Catches up with `members`, whose table has `index`. Returns the scopes that changed.

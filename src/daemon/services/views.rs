@@ -12,7 +12,7 @@ use super::directory::{Directory, Scope};
 use crate::member::{PackedServices, Tags};
 use crate::node::{MemberView, Readiness, ServiceCache, Snapshot};
 
-/// A snapshot with its directory. Read it through a [`Catalog`](super::catalog::Catalog).
+/// A snapshot with its directory. Read it through a [`ServiceTable`](super::table::ServiceTable).
 ///
 /// Drop it before a long wait: while a view exists, an update has to copy the directory.
 #[derive(Clone)]
@@ -80,6 +80,11 @@ impl Views {
 }
 
 impl View {
+    /// Whether the node can be expected to know the whole cluster.
+    pub(crate) fn is_complete(&self) -> bool {
+        is_complete(&self.snapshot)
+    }
+
     /// Every member with its tags and services.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&MemberView, &Tags, &PackedServices)> {
         let members = self.snapshot.members.iter().zip(&self.directory.rows);
@@ -87,7 +92,6 @@ impl View {
     }
 }
 
-/// Whether the node can be expected to know the whole cluster.
-pub(super) fn is_complete(snapshot: &Snapshot) -> bool {
+fn is_complete(snapshot: &Snapshot) -> bool {
     snapshot.node.readiness == Readiness::Ready && !snapshot.node.returning
 }

@@ -100,6 +100,14 @@ impl Parameters {
     }
 }
 
+/// Splits `KEY=VALUE`, `KEY:VALUE` or a bare `KEY` at the first separator.
+pub(crate) fn split_tag(tag: &str) -> (&str, Option<&str>) {
+    match tag.split_once(['=', ':']) {
+        Some((key, value)) => (key, Some(value)),
+        None => (tag, None),
+    }
+}
+
 /// Parses the value of the boolean parameter `name`.
 pub(crate) fn parse_flag(name: &str, value: Option<&str>) -> Result<bool, Problem> {
     match value {

@@ -6,15 +6,8 @@ use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use super::query::split_tag;
 use crate::member::Tags;
-
-/// Splits `KEY=VALUE`, `KEY:VALUE` or a bare `KEY` at the first separator.
-pub(crate) fn split_tag(tag: &str) -> (&str, Option<&str>) {
-    match tag.split_once(['=', ':']) {
-        Some((key, value)) => (key, Some(value)),
-        None => (tag, None),
-    }
-}
 
 /// The contents of a string, or the source text of any other value. Using the source keeps `1.10`,
 /// large integers and the order of keys exactly as the client wrote them.

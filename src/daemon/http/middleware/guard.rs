@@ -17,11 +17,12 @@ use axum::response::{IntoResponse, Response};
 use http_body::{Frame, SizeHint};
 
 use super::auth::authenticate;
-use crate::daemon::http::access::{Hosts, Writes, is_loopback};
+use crate::daemon::http::access::{Hosts, is_loopback};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::{ConnectionState, Unread};
-use crate::daemon::http::state::App;
+use crate::daemon::http::state::Writes;
 use crate::daemon::telemetry::counters::Refusal;
 
 /// The size from which a request head counts as large.
@@ -55,7 +56,7 @@ impl HttpBody for Watched {
 
 /// Checks `Host`, and marks the connection as busy while the request runs.
 pub(crate) async fn admit(
-    State(app): State<App>,
+    State(app): State<Agent>,
     Extension(state): Extension<Arc<ConnectionState>>,
     request: Request,
     next: Next,
@@ -104,7 +105,7 @@ fn head_bytes(request: &Request) -> usize {
 
 /// Authorises and authenticates a write.
 pub(crate) async fn admit_write(
-    State(app): State<App>,
+    State(app): State<Agent>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -142,7 +143,7 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
     Err(Problem::new(StatusCode::FORBIDDEN, detail))
 }
 
-fn check_write(app: &App, headers: &HeaderMap) -> Result<(), (Refusal, Problem)> {
+fn check_write(app: &Agent, headers: &HeaderMap) -> Result<(), (Refusal, Problem)> {
     let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
     if app.writes == Writes::Off {
         let detail = "write requests are disabled on this address; see --http-writes";

@@ -13,6 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use crate::daemon::digest::fingerprint;
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::collect;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
@@ -52,7 +53,7 @@ pub(crate) enum KeyMode {
 /// The middleware's per-route state.
 #[derive(Clone)]
 pub(crate) struct Idempotency {
-    pub(crate) app: App,
+    pub(crate) app: Agent,
     pub(crate) once: KeyMode,
     /// The route's body limit, in bytes.
     pub(crate) body_max: usize,
@@ -92,7 +93,7 @@ pub(crate) async fn once(
     // The task outlives a disconnected client, and shutdown waits for this lock.
     let working = rule.app.working.clone().read_owned().await;
     let work = async move {
-        let response = lease(rule.app, keyed, request, next).await;
+        let response = lease(App::clone(&rule.app), keyed, request, next).await;
         drop(working);
         response
     };

@@ -1,6 +1,12 @@
 //! Descriptions of response headers.
 
+#[cfg(feature = "daemon")]
+mod agent;
+
 use serde_json::{Value, json};
+
+#[cfg(feature = "daemon")]
+pub(crate) use self::agent::{CHALLENGE, CONSUL_INDEX, LOCATION, REPLAYED};
 
 pub(crate) struct Header {
     pub(super) name: &'static str,
@@ -12,13 +18,6 @@ pub(crate) const INDEX: Header = Header {
     name: "X-Rumord-Index",
     description: "The table's index.",
     schema: || json!({"type": "integer", "minimum": 0}),
-};
-
-pub(crate) const CONSUL_INDEX: Header = Header {
-    name: "X-Consul-Index",
-    description: "The index of the result's last change, which never decreases on one node. \
-                  X-Consul-KnownLeader is always true and X-Consul-LastContact is always 0.",
-    schema: || json!({"type": "integer", "minimum": 1}),
 };
 
 pub(crate) const TABLE_ETAG: Header = Header {
@@ -39,26 +38,8 @@ pub(crate) const METADATA_ETAG: Header = Header {
     schema: || json!({"type": "string"}),
 };
 
-pub(crate) const LOCATION: Header = Header {
-    name: "Location",
-    description: "The path of the created resource.",
-    schema: || json!({"type": "string"}),
-};
-
-pub(crate) const REPLAYED: Header = Header {
-    name: "Idempotency-Replayed",
-    description: "Present if this is a stored response to an earlier request with the same key.",
-    schema: || json!({"const": "true"}),
-};
-
 pub(crate) const RETRY_AFTER: Header = Header {
     name: "Retry-After",
     description: "Seconds to wait before retrying.",
     schema: || json!({"type": "integer"}),
-};
-
-pub(crate) const CHALLENGE: Header = Header {
-    name: "WWW-Authenticate",
-    description: "A Bearer challenge (RFC 6750).",
-    schema: || json!({"type": "string"}),
 };

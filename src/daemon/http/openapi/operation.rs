@@ -1,12 +1,15 @@
 //! A builder for the description of one route.
 
+#[cfg(feature = "daemon")]
+mod agent;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::components::Components;
-use super::headers::{self, Header};
+use super::headers::Header;
 use crate::api;
 use crate::daemon::http::problem;
 
@@ -82,19 +85,6 @@ impl Operation {
         self
     }
 
-    /// Adds a required JSON request body.
-    pub(crate) fn body<T: ToSchema>(self) -> Self {
-        let mut operation = self.optional_body::<T>();
-        operation.fields["requestBody"]["required"] = true.into();
-        operation.error(415, "The Content-Type is not application/json.")
-    }
-
-    pub(crate) fn optional_body<T: ToSchema>(mut self) -> Self {
-        self.fields["requestBody"]["content"][JSON]["schema"] = self.components.add::<T>();
-        self.error(408, "The body did not arrive in time.")
-            .error(413, "The body is too large.")
-    }
-
     /// Adds a response. Descriptions given for the same status are joined.
     pub(crate) fn response(mut self, status: u16, text: &str) -> Self {
         let description = &mut self.responses.entry(status).or_default()["description"];
@@ -116,16 +106,6 @@ impl Operation {
         self.response(status, text).content(status, JSON, schema)
     }
 
-    pub(crate) fn json_list<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
-        let schema = array(self.components.add::<T>());
-        self.response(status, text).content(status, JSON, schema)
-    }
-
-    pub(crate) fn json_or_null<T: ToSchema>(mut self, status: u16, text: &str) -> Self {
-        let schema = json!({"oneOf": [self.components.add::<T>(), {"type": "null"}]});
-        self.response(status, text).content(status, JSON, schema)
-    }
-
     /// Adds a response with a problem document.
     pub(crate) fn error(self, status: u16, text: &str) -> Self {
         let schema = self.problem.clone();
@@ -140,35 +120,6 @@ impl Operation {
                 json!({"description": header.description, "schema": (header.schema)()});
         }
         self
-    }
-
-    /// Adds authentication, which applies to every write.
-    pub(crate) fn write(mut self) -> Self {
-        self.fields["security"] = json!([{}, {"token": []}, {"certificate": []}]);
-        self.error(401, "The token is missing or invalid.")
-            .error(
-                403,
-                "The write is disabled, cross-origin or lacks a client certificate.",
-            )
-            .header(&[401], headers::CHALLENGE)
-    }
-
-    /// Adds the header and the responses of idempotency keys.
-    pub(crate) fn idempotent(mut self) -> Self {
-        self.parameters
-            .push(json!({"$ref": "#/components/parameters/IdempotencyKey"}));
-        let successes: Vec<_> = self
-            .responses
-            .range(..300)
-            .map(|(&status, _)| status)
-            .collect();
-        self.error(409, "A request with this idempotency key is in progress.")
-            .error(410, "The original response was too large to replay.")
-            .error(422, "The idempotency key was used for another request.")
-            .error(429, "The idempotency key store is full.")
-            .error(503, "The node has stopped or cannot write to its store.")
-            .header(&successes, headers::REPLAYED)
-            .header(&[409, 429], headers::RETRY_AFTER)
     }
 
     /// Returns the operation object and moves its schemas to `components`.

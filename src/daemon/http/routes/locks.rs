@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::LockList;
+use crate::daemon::http::agent::Locks;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
@@ -35,9 +36,9 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/v1/locks", list, list_doc),
         Route::get(LOCK, read, read_doc),
         // A replayed response would extend a lease at the client but not at the voters.
-        Route::post(LOCK, acquire, acquire_doc).never_replayed(),
-        Route::put(LOCK, renew, renew_doc).never_replayed(),
-        Route::delete(LOCK, release, release_doc).never_replayed(),
+        Route::post(LOCK, acquire, acquire_doc).keys(None),
+        Route::put(LOCK, renew, renew_doc).keys(None),
+        Route::delete(LOCK, release, release_doc).keys(None),
     ]
 }
 
@@ -72,8 +73,8 @@ impl From<LockError> for Problem {
     }
 }
 
-pub(super) fn gateway(app: &App) -> Result<&Gateway, LockError> {
-    app.locks.as_deref().ok_or(LockError::NoGroup)
+pub(super) fn gateway(locks: &Locks) -> Result<&Gateway, LockError> {
+    locks.as_deref().ok_or(LockError::NoGroup)
 }
 
 pub(super) fn invalid(detail: impl Into<String>) -> Problem {
@@ -94,9 +95,9 @@ fn operation(id: &'static str, summary: &str) -> Operation {
         .error(503, UNAVAILABLE)
 }
 
-async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+async fn list(State(locks): State<Locks>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let locks = gateway(&app)?.list().await?;
+    let locks = gateway(&locks)?.list().await?;
     Ok(uncached(LockList { locks }))
 }
 
@@ -106,7 +107,12 @@ fn list_doc() -> Operation {
         .error(503, UNAVAILABLE)
 }
 
-async fn read(State(app): State<App>, path: Name, query: Parameters) -> Result<Response, Problem> {
+async fn read(
+    State(app): State<App>,
+    State(locks): State<Locks>,
+    path: Name,
+    query: Parameters,
+) -> Result<Response, Problem> {
     query.allow(&["token", "wait"])?;
     let name = lock_name(path)?;
     let (token, wait, _permit) = match (query.integer("token")?, query.duration("wait")?) {
@@ -126,7 +132,7 @@ async fn read(State(app): State<App>, path: Name, query: Parameters) -> Result<R
         }
     };
     tokio::select! {
-        lock = gateway(&app)?.read(&name, token, wait) => Ok(uncached(lock?)),
+        lock = gateway(&locks)?.read(&name, token, wait) => Ok(uncached(lock?)),
         () = app.stopping() => Err(stopped(Stopped)),
     }
 }
@@ -148,6 +154,7 @@ fn read_doc() -> Operation {
 
 async fn acquire(
     State(app): State<App>,
+    State(locks): State<Locks>,
     path: Name,
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRequest>,
@@ -165,7 +172,7 @@ async fn acquire(
         value: lease::parse_value(&body.value).map_err(invalid)?,
         member: app.node.snapshot().local.to_string(),
     };
-    write(&app, Command::Acquire(claim)).await
+    write(&locks, Command::Acquire(claim)).await
 }
 
 fn acquire_doc() -> Operation {
@@ -181,7 +188,7 @@ fn acquire_doc() -> Operation {
 }
 
 async fn renew(
-    State(app): State<App>,
+    State(locks): State<Locks>,
     path: Name,
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRenewal>,
@@ -192,7 +199,7 @@ async fn renew(
         holder: lease::parse_holder(&body.holder).map_err(invalid)?,
         token: body.token,
     };
-    write(&app, command).await
+    write(&locks, command).await
 }
 
 fn renew_doc() -> Operation {
@@ -203,7 +210,7 @@ fn renew_doc() -> Operation {
 }
 
 async fn release(
-    State(app): State<App>,
+    State(locks): State<Locks>,
     path: Name,
     query: Parameters,
 ) -> Result<Response, Problem> {
@@ -214,7 +221,7 @@ async fn release(
         holder: lease::parse_holder(query.one("holder")?.unwrap_or_default()).map_err(invalid)?,
         token: query.integer("token")?.ok_or_else(missing)?,
     };
-    write(&app, command).await
+    write(&locks, command).await
 }
 
 fn release_doc() -> Operation {
@@ -225,8 +232,8 @@ fn release_doc() -> Operation {
         .error(409, LOST)
 }
 
-async fn write(app: &App, command: Command) -> Result<Response, Problem> {
-    match gateway(app)?.write(command).await? {
+async fn write(locks: &Locks, command: Command) -> Result<Response, Problem> {
+    match gateway(locks)?.write(command).await? {
         Outcome::Granted(lock) => Ok(uncached(lock)),
         Outcome::Done => Ok(StatusCode::NO_CONTENT.into_response()),
         Outcome::Held(Lock {

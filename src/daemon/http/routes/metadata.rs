@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::local::{entity_tag, etag_header, tag_text};
 use crate::api::{UserTags, schema};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
@@ -43,7 +44,7 @@ pub(crate) fn tags_doc() -> Operation {
 
 /// Replaces all tags of this node.
 pub(crate) async fn put_tags(
-    State(app): State<App>,
+    State(app): State<Agent>,
     query: Parameters,
     headers: HeaderMap,
     RequiredBody(TagsBody(tags)): RequiredBody<TagsBody>,
@@ -71,7 +72,7 @@ pub(crate) fn put_tags_doc() -> Operation {
 }
 
 /// Reads `?persist`, which needs a data directory.
-pub(super) async fn persists(app: &App, query: &Parameters) -> Result<bool, Problem> {
+pub(super) async fn persists(app: &Agent, query: &Parameters) -> Result<bool, Problem> {
     let persist = query.flag("persist")?;
     if persist && !app.registry.is_persistent().await {
         return Err(Problem::parameter(

@@ -15,12 +15,12 @@ use super::local::{entity_tag, etag_header, tag_text};
 use super::metadata::{conditional_doc, expected, persist_doc, persists, refusal};
 use crate::api::{self, schema};
 use crate::daemon::checks::{CheckSpec, Outcome};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
-use crate::daemon::http::state::App;
 use crate::daemon::services::{Origin, Registration, RegistryError, ServiceSpec, TagsSpec};
 use crate::member::tags::is_tag_key;
 use crate::member::{Health, MetadataError, NodeName, ServiceError, ServiceInstance, Tags};
@@ -70,7 +70,7 @@ pub(crate) struct CheckReport {
 
 /// Returns one instance and the metadata's ETag.
 pub(crate) async fn show(
-    State(app): State<App>,
+    State(app): State<Agent>,
     path: IdPath,
     query: Parameters,
 ) -> Result<Response, Problem> {
@@ -95,7 +95,7 @@ pub(crate) fn show_doc() -> Operation {
 
 /// Registers or replaces an instance.
 pub(crate) async fn put(
-    State(app): State<App>,
+    State(app): State<Agent>,
     path: IdPath,
     uri: Uri,
     query: Parameters,
@@ -153,7 +153,7 @@ pub(crate) fn put_doc() -> Operation {
 
 /// Deregisters an instance and its checks.
 pub(crate) async fn remove(
-    State(app): State<App>,
+    State(app): State<Agent>,
     path: IdPath,
     query: Parameters,
     headers: HeaderMap,
@@ -181,7 +181,7 @@ pub(crate) fn remove_doc() -> Operation {
 }
 
 pub(crate) async fn disable(
-    State(app): State<App>,
+    State(app): State<Agent>,
     path: IdPath,
     query: Parameters,
 ) -> Result<StatusCode, Problem> {
@@ -205,7 +205,7 @@ pub(crate) fn disable_doc() -> Operation {
 }
 
 pub(crate) async fn enable(
-    State(app): State<App>,
+    State(app): State<Agent>,
     path: IdPath,
     query: Parameters,
 ) -> Result<StatusCode, Problem> {
@@ -226,7 +226,10 @@ pub(crate) fn enable_doc() -> Operation {
     .error(404, UNKNOWN_HELP)
 }
 
-pub(crate) async fn checks(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+pub(crate) async fn checks(
+    State(app): State<Agent>,
+    query: Parameters,
+) -> Result<Response, Problem> {
     query.allow(&[])?;
     let local = app.registry.local().await;
     let mut checks: Vec<_> = local
@@ -253,7 +256,7 @@ pub(crate) fn checks_doc() -> Operation {
 }
 
 pub(crate) async fn report(
-    State(app): State<App>,
+    State(app): State<Agent>,
     path: IdPath,
     query: Parameters,
     RequiredBody(body): RequiredBody<CheckReport>,

@@ -15,36 +15,36 @@ use crate::daemon::http::openapi::{Operation, headers, string, strings};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
-use crate::daemon::services::catalog::{Catalog, Instance, routable};
+use crate::daemon::services::table::{Instance, ServiceTable, routable};
 use crate::member::{Check, Health};
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&["service", "name", "tag", "failing"])?;
     let (filter, failing) = (Filter::from_query(&query)?, query.flag("failing")?);
     let view = app.view();
-    let catalog = Catalog::partial(&view);
+    let table = ServiceTable::of(&view);
     let mut instances = Vec::new();
-    for name in catalog.names().filter(|name| filter.matches_service(name)) {
+    for name in table.names().filter(|name| filter.matches_service(name)) {
         let all = || {
-            catalog
+            table
                 .instances(name)
                 .filter(|one| filter.matches_member(one.host.member))
         };
         let key = |one: &Instance<'_>| std::ptr::from_ref(one.service);
-        let chosen: BTreeSet<_> = routable(catalog.instances(name)).iter().map(key).collect();
+        let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
         let shown = all().filter(|one| !failing || one.health() != Health::Passing);
         instances
             .extend(shown.map(|one| api::ServiceInstance::new(one, chosen.contains(&key(&one)))));
     }
     let head = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        (INDEX_HEADER, HeaderValue::from(catalog.index)),
+        (INDEX_HEADER, HeaderValue::from(view.snapshot.index)),
     ];
-    let complete = Catalog::of(&view).is_some() && !view.snapshot.node.isolated;
+    let complete = view.is_complete() && !view.snapshot.node.isolated;
     Ok((
         head,
         Json(api::ServiceInstances {
-            index: catalog.index,
+            index: view.snapshot.index,
             complete,
             instances,
         }),

@@ -8,12 +8,12 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::locks::{UNAVAILABLE, gateway, invalid, uncached};
+use crate::daemon::http::agent::Locks;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
-use crate::daemon::http::state::App;
 use crate::daemon::locks::{GroupId, Overview};
 use crate::member::NodeName;
 
@@ -23,8 +23,8 @@ const TOKEN_FLOOR_MAX: u64 = 8_000_000_000_000_000;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/voters", show, show_doc),
-        Route::post("/v1/voters/init", init, init_doc).never_replayed(),
-        Route::post("/v1/voters/replace", replace, replace_doc).never_replayed(),
+        Route::post("/v1/voters/init", init, init_doc).keys(None),
+        Route::post("/v1/voters/replace", replace, replace_doc).keys(None),
     ]
 }
 
@@ -54,9 +54,9 @@ fn member_name(text: &str) -> Result<String, Problem> {
     Ok(name.as_str().to_ascii_lowercase())
 }
 
-async fn show(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
+async fn show(State(locks): State<Locks>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&[])?;
-    Ok(uncached(gateway(&app)?.overview().await))
+    Ok(uncached(gateway(&locks)?.overview().await))
 }
 
 fn show_doc() -> Operation {
@@ -66,7 +66,7 @@ fn show_doc() -> Operation {
 }
 
 async fn init(
-    State(app): State<App>,
+    State(locks): State<Locks>,
     query: Parameters,
     RequiredBody(body): RequiredBody<VotersInit>,
 ) -> Result<Response, Problem> {
@@ -94,8 +94,8 @@ async fn init(
         )));
     }
     tracing::info!(voters = ?names, "lock group requested over HTTP");
-    gateway(&app)?.init(&names, replaces, floor).await?;
-    show(State(app), query).await
+    gateway(&locks)?.init(&names, replaces, floor).await?;
+    show(State(locks), query).await
 }
 
 fn init_doc() -> Operation {
@@ -108,15 +108,15 @@ fn init_doc() -> Operation {
 }
 
 async fn replace(
-    State(app): State<App>,
+    State(locks): State<Locks>,
     query: Parameters,
     RequiredBody(body): RequiredBody<VoterReplacement>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
     let (old, new) = (member_name(&body.old)?, member_name(&body.new)?);
     tracing::info!(old, new, "voter replacement requested over HTTP");
-    gateway(&app)?.replace(&old, &new).await?;
-    show(State(app), query).await
+    gateway(&locks)?.replace(&old, &new).await?;
+    show(State(locks), query).await
 }
 
 fn replace_doc() -> Operation {

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::extract::values::split_tag;
+use crate::daemon::http::extract::query::{Parameters, split_tag};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::services::View;
 use crate::member::tags::is_tag_key;

@@ -1,5 +1,7 @@
 //! The entries that a log holds in memory, and their limits.
 
+#[cfg(feature = "status")]
+mod evicted;
 #[cfg(feature = "store")]
 mod retention;
 

@@ -12,13 +12,13 @@ use super::doc::{consul_doc, filterable_doc};
 use super::json::{CheckJson, LocalServiceJson, MAINTENANCE};
 use super::lookup::{answer_now, encode};
 use super::{Answer, ConsulQuery, Named};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::response_cache::hash;
 use crate::daemon::http::route::Route;
-use crate::daemon::http::state::App;
 use crate::daemon::services::RegistryError;
 use crate::member::{Health, ServiceInstance, ServiceSet};
 use crate::node::Snapshot;
@@ -79,7 +79,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn services(State(app): State<App>, query: Parameters) -> Answer {
+async fn services(State(app): State<Agent>, query: Parameters) -> Answer {
     let set = app.registry.local().await;
     let services = set.instances().iter().map(LocalServiceJson::new);
     let services = ConsulQuery::read(&query)?.select(services)?.into_iter();
@@ -94,7 +94,7 @@ fn services_doc() -> Operation {
         .json::<ServicesJson<'_>>(200, "The instances.")
 }
 
-async fn checks(State(app): State<App>, query: Parameters) -> Answer {
+async fn checks(State(app): State<Agent>, query: Parameters) -> Answer {
     let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
     let checks = CheckJson::local(&snapshot, set.node_checks(), set.instances());
     let checks = ConsulQuery::read(&query)?.select(checks)?.into_iter();
@@ -109,7 +109,7 @@ fn checks_doc() -> Operation {
         .json::<ChecksJson<'_>>(200, "The checks, with the output of their latest run.")
 }
 
-async fn service(State(app): State<App>, id: Named) -> Answer {
+async fn service(State(app): State<Agent>, id: Named) -> Answer {
     let set = app.registry.local().await;
     let service = LocalServiceJson::new(find(&set, id)?);
     let content_hash = format!("{:016x}", hash(&encode(&service)?));
@@ -130,7 +130,7 @@ fn service_doc() -> Operation {
 }
 
 async fn health_by_id(
-    State(app): State<App>,
+    State(app): State<Agent>,
     id: Named,
     query: Parameters,
     headers: HeaderMap,
@@ -150,7 +150,7 @@ fn health_by_id_doc() -> Operation {
 }
 
 async fn health_by_name(
-    State(app): State<App>,
+    State(app): State<Agent>,
     name: Named,
     query: Parameters,
     headers: HeaderMap,

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
 use super::{Answer, ConsulQuery};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
@@ -27,7 +28,7 @@ pub(super) type Encoded = Result<Bytes, Problem>;
 
 /// One read of the catalog.
 pub(super) struct Lookup {
-    app: App,
+    app: Agent,
     pub(super) query: ConsulQuery,
     /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
     pub(super) coordinates: OnceLock<Coordinates>,
@@ -41,10 +42,10 @@ struct Current {
     body: Bytes,
 }
 
-impl FromRequestParts<App> for Lookup {
+impl FromRequestParts<Agent> for Lookup {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Problem> {
         let query = ConsulQuery::of(&Parameters::of(&parts.uri)?, &app.node.snapshot())?;
         // Watchers share a response, whatever their index.
         let parameters = parts.uri.query().unwrap_or_default().split('&');

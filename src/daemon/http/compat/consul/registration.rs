@@ -8,13 +8,13 @@ use utoipa::ToSchema;
 use super::Named;
 use crate::daemon::checks::Outcome;
 use crate::daemon::consul_format::{self, Fields, Source};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::{METADATA_BODY_BYTES_MAX, collect};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
-use crate::daemon::http::state::App;
 use crate::daemon::services::{Origin, Registration};
 use crate::member::Health;
 use crate::node::Expected;
@@ -28,7 +28,7 @@ struct ConsulBody {}
 
 pub(super) fn routes() -> Vec<Route> {
     let reporting =
-        |status: Health| move |app: State<App>, id: Named, uri: Uri| report(app, id, uri, status);
+        |status: Health| move |app: State<Agent>, id: Named, uri: Uri| report(app, id, uri, status);
     let routes = [
         Route::put("/v1/agent/service/register", register, register_doc),
         Route::put(
@@ -74,7 +74,7 @@ pub(super) fn routes() -> Vec<Route> {
         .into()
 }
 
-async fn register(State(app): State<App>, query: Parameters, body: Body) -> Written {
+async fn register(State(app): State<Agent>, query: Parameters, body: Body) -> Written {
     let definition = read(body, |fields| consul_format::service(fields, Source::Api)).await?;
     let options = Registration {
         origin: Origin::Persistent,
@@ -98,7 +98,7 @@ fn register_doc() -> Operation {
         .optional_body::<ConsulBody>()
 }
 
-async fn deregister(State(app): State<App>, id: Named) -> Written {
+async fn deregister(State(app): State<Agent>, id: Named) -> Written {
     app.registry
         .deregister(&path_text(id)?, Expected::Any)
         .await?;
@@ -113,7 +113,7 @@ fn deregister_doc() -> Operation {
     )
 }
 
-async fn add_check(State(app): State<App>, body: Body) -> Written {
+async fn add_check(State(app): State<Agent>, body: Body) -> Written {
     let definition = read(body, |fields| {
         consul_format::separate_check(fields, Source::Api)
     });
@@ -134,7 +134,7 @@ fn add_check_doc() -> Operation {
         .error(404, "ServiceID is unknown.")
 }
 
-async fn remove_check(State(app): State<App>, id: Named) -> Written {
+async fn remove_check(State(app): State<Agent>, id: Named) -> Written {
     Ok(app.registry.remove_check(&path_text(id)?).await?)
 }
 
@@ -146,7 +146,7 @@ fn remove_check_doc() -> Operation {
     )
 }
 
-async fn report(State(app): State<App>, id: Named, uri: Uri, status: Health) -> Written {
+async fn report(State(app): State<Agent>, id: Named, uri: Uri, status: Health) -> Written {
     // `Parameters` would refuse a long note, such as a stack trace, and the report with it.
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(&uri).unwrap_or_default();
     let note = pairs.iter().find(|(name, _)| name == "note");
@@ -158,7 +158,7 @@ fn report_doc(id: &'static str, status: Health) -> Operation {
     ttl_doc(id, &format!("set a TTL check to {status}")).query("note", string(), "The output.")
 }
 
-async fn update(State(app): State<App>, id: Named, body: Body) -> Written {
+async fn update(State(app): State<Agent>, id: Named, body: Body) -> Written {
     let outcome = read(body, |mut fields| {
         let output: Option<String> = fields.take("Output")?;
         Ok(Outcome::new(
@@ -175,7 +175,7 @@ fn update_doc() -> Operation {
         .optional_body::<ConsulBody>()
 }
 
-async fn service_maintenance(State(app): State<App>, id: Named, query: Parameters) -> Written {
+async fn service_maintenance(State(app): State<Agent>, id: Named, query: Parameters) -> Written {
     let (id, reason) = (path_text(id)?, maintenance_reason(&query)?);
     Ok(app.registry.set_maintenance(Some(id), reason).await?)
 }
@@ -189,7 +189,7 @@ fn service_maintenance_doc() -> Operation {
     .error(404, "There is no such instance.")
 }
 
-async fn node_maintenance(State(app): State<App>, query: Parameters) -> Written {
+async fn node_maintenance(State(app): State<Agent>, query: Parameters) -> Written {
     Ok(app
         .registry
         .set_maintenance(None, maintenance_reason(&query)?)

@@ -1,0 +1,51 @@
+//! The state of the agent's own server.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use axum::extract::FromRef;
+use tokio::sync::RwLock;
+
+use super::access::Hosts;
+use super::response_cache::ResponseCache;
+use super::state::{App, Writes};
+use crate::daemon::credentials::Credentials;
+use crate::daemon::locks::Gateway;
+use crate::daemon::services::Registry;
+
+/// The way to the lock group, if this server has one.
+pub(crate) type Locks = Option<Arc<Gateway>>;
+
+/// An [`App`] with the parts that an embedded node lacks. A handler extracts either.
+#[derive(Clone)]
+pub(crate) struct Agent {
+    pub(crate) app: App,
+    pub(crate) writes: Writes,
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) hosts: Hosts,
+    pub(crate) registry: Registry,
+    pub(crate) locks: Locks,
+    pub(crate) responses: Arc<ResponseCache>,
+    /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
+    pub(crate) working: Arc<RwLock<()>>,
+}
+
+impl Deref for Agent {
+    type Target = App;
+
+    fn deref(&self) -> &App {
+        &self.app
+    }
+}
+
+impl FromRef<Agent> for App {
+    fn from_ref(agent: &Agent) -> Self {
+        agent.app.clone()
+    }
+}
+
+impl FromRef<Agent> for Locks {
+    fn from_ref(agent: &Agent) -> Self {
+        agent.locks.clone()
+    }
+}

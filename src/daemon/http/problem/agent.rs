@@ -1,0 +1,57 @@
+//! Problems of the agent's own server, which embedded nodes never report.
+
+use axum::http::StatusCode;
+
+use super::{KIND, Problem};
+use crate::api;
+use crate::daemon::store::Answer;
+use crate::node::Stopped;
+
+impl Problem {
+    /// Adds the machine-readable `state` field.
+    pub(crate) fn with_state(self, state: &'static str) -> Self {
+        Problem {
+            state: Some(state),
+            ..self
+        }
+    }
+
+    /// Adds a `WWW-Authenticate` header.
+    pub(crate) fn with_challenge(self, challenge: &'static str) -> Self {
+        Problem {
+            challenge: Some(challenge),
+            ..self
+        }
+    }
+
+    /// Converts to a response that can be stored under an idempotency key.
+    pub(crate) fn into_answer(self) -> Answer {
+        let kind = ("content-type".to_owned(), KIND.to_owned());
+        let retry = self
+            .retry_after
+            .map(|seconds| ("retry-after".to_owned(), seconds.to_string()));
+        Answer {
+            status: self.status.as_u16(),
+            headers: [kind].into_iter().chain(retry).collect(),
+            body: self.document(),
+        }
+    }
+
+    /// Adds the result of each join address.
+    pub(crate) fn with_results(self, results: Vec<api::JoinResult>) -> Self {
+        Problem { results, ..self }
+    }
+}
+
+pub(crate) fn stopped(Stopped: Stopped) -> Problem {
+    let detail = "the node has stopped; start the agent again";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}
+
+/// A discovery response would omit instances only because this node is isolated.
+pub(crate) fn isolated() -> Problem {
+    let detail = "this node has lost contact with all other members and cannot tell which \
+                  services are healthy; check this host's network, or run `rumord forget --force \
+                  NAME` for members that are permanently gone";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+}

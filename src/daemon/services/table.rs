@@ -1,0 +1,156 @@
+//! The service instances in a snapshot, and their health.
+//!
+//! The native routes, Prometheus discovery, the Consul routes and DNS all read them here, so they
+//! agree.
+
+use std::net::IpAddr;
+
+use super::View;
+use super::directory::{Directory, Row};
+use crate::member::{Availability, Check, Health, PackedInstance, ServiceInstance, Status};
+use crate::node::MemberView;
+
+/// The instances on the members that have not left, by service.
+#[derive(Clone, Copy)]
+pub(crate) struct ServiceTable<'a> {
+    pub(super) members: &'a [MemberView],
+    /// Built from `members`.
+    pub(super) directory: &'a Directory,
+}
+
+/// A member that has not left, and whose address is known.
+#[derive(Clone, Copy)]
+pub(crate) struct Host<'a> {
+    pub(crate) member: &'a MemberView,
+    pub(crate) ip: IpAddr,
+    /// The status for discovery: alive instead of suspect if suspects are kept.
+    pub(crate) status: Status,
+    pub(super) row: &'a Row,
+}
+
+/// One service instance on one member.
+#[derive(Clone, Copy)]
+pub(crate) struct Instance<'a> {
+    pub(crate) host: Host<'a>,
+    pub(crate) service: &'a ServiceInstance,
+    pub(super) packed: PackedInstance<'a>,
+}
+
+impl<'a> ServiceTable<'a> {
+    pub(crate) fn of(view: &'a View) -> Self {
+        ServiceTable {
+            members: &view.snapshot.members,
+            directory: &view.directory,
+        }
+    }
+
+    pub(super) fn host_at(self, position: usize) -> Option<Host<'a>> {
+        let (member, row) = (&self.members[position], &self.directory.rows[position]);
+        Some(Host {
+            member,
+            ip: member.address?.ip().to_canonical(),
+            status: Some(row.status).filter(|&status| status != Status::Left)?,
+            row,
+        })
+    }
+
+    /// The instances of the service `name`, ignoring case, in table order.
+    pub(crate) fn instances(self, name: &str) -> impl Iterator<Item = Instance<'a>> + use<'a> {
+        let (name, positions) = self.directory.providers(name);
+        let hosts = positions
+            .iter()
+            .filter_map(move |&position| self.host_at(position));
+        hosts.flat_map(move |host| {
+            host.row
+                .services
+                .named(name)
+                .map(move |packed| host.instance(packed))
+        })
+    }
+
+    /// The lower-case names of all services, sorted.
+    pub(crate) fn names(self) -> impl Iterator<Item = &'a str> {
+        self.directory.names()
+    }
+}
+
+/// The instances that receive traffic, out of the `candidates` of one service. Apply all other
+/// filters first, so that suspicion never empties the result.
+pub(crate) fn routable<'a>(
+    candidates: impl IntoIterator<Item = Instance<'a>>,
+) -> Vec<Instance<'a>> {
+    Availability::select(candidates.into_iter().map(|one| (one.availability(), one)))
+}
+
+impl<'a> Host<'a> {
+    /// The health of the member itself, without its checks.
+    pub(crate) fn health(self) -> Health {
+        match Availability::of(self.status, self.is_in_maintenance(), Health::Passing) {
+            Availability::Available => Health::Passing,
+            Availability::Fallback => Health::Warning,
+            Availability::Unavailable => Health::Critical,
+        }
+    }
+
+    /// Whether the member is in a maintenance window.
+    pub(crate) fn is_in_maintenance(self) -> bool {
+        self.member.maintenance_until.is_some()
+    }
+
+    /// The node checks, which apply to all of its instances.
+    pub(crate) fn checks(self) -> &'a [Check] {
+        self.row.services.node_checks()
+    }
+
+    pub(super) fn instance(self, packed: PackedInstance<'a>) -> Instance<'a> {
+        Instance {
+            host: self,
+            service: packed.get(),
+            packed,
+        }
+    }
+}
+
+impl Instance<'_> {
+    /// The worst state of the instance's checks and its node's checks.
+    pub(crate) fn check_health(&self) -> Health {
+        self.packed.health()
+    }
+
+    /// The worst of [`check_health`](Self::check_health) and the member's health.
+    pub(crate) fn health(&self) -> Health {
+        self.check_health().max(self.host.health())
+    }
+
+    /// The cause of a state other than passing.
+    pub(crate) fn reason(&self) -> String {
+        match self.host.row.services.worst_check(self.service) {
+            Some(check) if check.status > self.host.health() => check.reason(),
+            _ if self.host.is_in_maintenance() => "the member is in maintenance".into(),
+            _ if self.host.status == Status::Alive => String::new(),
+            _ => format!("the member is {}", self.host.status.as_str()),
+        }
+    }
+
+    fn availability(&self) -> Availability {
+        Availability::of(
+            self.host.status,
+            self.host.is_in_maintenance(),
+            self.check_health(),
+        )
+    }
+
+    /// The load-balancing weight for the state of its checks.
+    pub(crate) fn weight(&self) -> u16 {
+        match self.check_health() {
+            Health::Passing => self.service.weight,
+            Health::Warning | Health::Critical => self.service.warning_weight,
+        }
+    }
+
+    /// The instance's own address or host name, or else its member's IP address.
+    pub(crate) fn address(&self) -> String {
+        let own = self.packed.address().map(str::to_owned);
+        own.unwrap_or_else(|| self.host.ip.to_string())
+    }
+}
