@@ -1,32 +1,40 @@
 //! Imports run one way. Test code is exempt.
 
+use std::collections::BTreeMap;
+
 use syn::visit::{self, Visit};
 use syn::{ItemMod, ItemUse, UseTree};
 
-use super::read_files;
+use super::{Files, read_files};
 
-/// Modules and the order of their children. A child must not import a later one.
+/// Modules and the order of all their children. A child must not import a later one.
 const LAYERS: &[(&str, &str)] = &[
     (
         "crate",
-        "time sorted value member wire protocol node connector follower daemon cli",
+        "time sorted value member wire protocol api node connector follower daemon cli",
     ),
     (
         "crate::protocol",
-        "accrual table common context coordinates queries keyring events gossip metadata probe \
-         watch membership sync lifecycle dispatch view",
+        "limits config stats accrual table common outbox input command context coordinates queries \
+         keyring events gossip metadata probe watch membership sync lifecycle dispatch view",
     ),
     (
         "crate::node",
         "error net crypto discovery snapshot events queries options driver api",
     ),
     (
+        "crate::daemon",
+        "choice digest files subprocess json credentials telemetry keyring checks handlers store \
+         services consul_format dns settings locks http process embedded agent",
+    ),
+    (
         "crate::daemon::locks",
-        "lease table group error pin format message transport store voter gateway tcp service",
+        "lease table group error pin format message fuzz transport store voter gateway tcp service",
     ),
     (
         "crate::daemon::http",
-        "state routes status compat router server",
+        "permits problem response_cache extract openapi table page state access agent server \
+         middleware route routes status compat locks fuzz router serve",
     ),
 ];
 
@@ -37,54 +45,123 @@ const CONFINED: &[(&str, &str)] = &[
     ("openraft", "crate::daemon::locks"),
 ];
 
-/// Collects the paths that a module names, with `self` and `super` resolved.
+/// The modules of a crate, with the paths that they name. All paths start at `crate` or at a name
+/// in the module's scope: `self` and `super` are resolved.
+#[derive(Default)]
 struct Imports {
-    module: Vec<String>,
-    paths: Vec<String>,
+    /// The module being visited.
+    current: Vec<String>,
+    paths: BTreeMap<String, Vec<String>>,
+    /// The target of each name that a `use` binds, such as `crate::a::B` for `crate::B`.
+    aliases: BTreeMap<String, String>,
 }
 
 impl Imports {
-    fn add(&mut self, path: &[String]) {
+    fn of(sources: &Files) -> Self {
+        let mut imports = Imports::default();
+        for (file, text) in sources {
+            let module = file.replacen("src", "crate", 1).replace(".rs", "");
+            let names = module.split('/').filter(|name| *name != "lib");
+            imports.current = names.map(str::to_owned).collect();
+            imports.paths.entry(imports.current.join("::")).or_default();
+            imports.visit_file(&syn::parse_file(text).expect("valid Rust"));
+        }
+        imports
+    }
+
+    fn add(&mut self, path: &[String]) -> String {
         let parents = path.iter().take_while(|name| *name == "super").count();
-        let absolute = match (path[0].as_str(), parents) {
-            ("self", _) => [&self.module, &path[1..]].concat(),
-            (_, 0) => path.to_vec(),
-            _ => [
-                &self.module[..self.module.len() - parents],
-                &path[parents..],
-            ]
-            .concat(),
+        let module = &self.current[..self.current.len() - parents];
+        let mut names = match (path[0].as_str(), parents) {
+            ("self", _) | (_, 1..) => [module, &path[parents..]].concat(),
+            _ => path.to_vec(),
         };
-        self.paths.push(absolute.join("::"));
+        names.retain(|name| name != "self");
+        let paths = self.paths.entry(self.current.join("::")).or_default();
+        paths.push(names.join("::"));
+        names.join("::")
     }
 
     fn add_tree(&mut self, prefix: &[String], tree: &UseTree) {
         let with = |name: &syn::Ident| [prefix, &[name.to_string()]].concat();
-        match tree {
-            UseTree::Path(path) => self.add_tree(&with(&path.ident), &path.tree),
-            UseTree::Group(group) => group
-                .items
-                .iter()
-                .for_each(|item| self.add_tree(prefix, item)),
-            UseTree::Name(name) => self.add(&with(&name.ident)),
-            UseTree::Rename(rename) => self.add(&with(&rename.ident)),
-            UseTree::Glob(_) => self.add(prefix),
+        let (target, name) = match tree {
+            UseTree::Path(path) => return self.add_tree(&with(&path.ident), &path.tree),
+            UseTree::Group(group) => {
+                let items = group.items.iter();
+                return items.for_each(|item| self.add_tree(prefix, item));
+            }
+            UseTree::Glob(_) => return drop(self.add(&[prefix, &["*".into()]].concat())),
+            UseTree::Name(name) => (self.add(&with(&name.ident)), None),
+            UseTree::Rename(it) => (self.add(&with(&it.ident)), Some(it.rename.to_string())),
+        };
+        let name = name.as_deref().or(target.rsplit("::").next());
+        let alias = format!("{}::{}", self.current.join("::"), name.unwrap_or_default());
+        self.aliases.insert(alias, target);
+    }
+
+    /// Follows imports and re-exports from `path`, as written in `module`, to its definition.
+    /// Returns every step, because each is a dependency.
+    fn resolve(&self, module: &str, path: &str) -> Vec<String> {
+        let first = format!("{module}::{}", path.split("::").next().unwrap_or_default());
+        let is_local = self.paths.contains_key(&first) || self.aliases.contains_key(&first);
+        let mut steps = vec![match is_local {
+            true => format!("{module}::{path}"),
+            false => path.to_owned(),
+        }];
+        while let Some(next) = steps.last().and_then(|last| self.follow(last)) {
+            if steps.contains(&next) {
+                break;
+            }
+            steps.push(next);
         }
+        steps
+    }
+
+    /// Replaces the first alias in `path` by its target.
+    fn follow(&self, path: &str) -> Option<String> {
+        let ends = path.match_indices("::").map(|(end, _)| end);
+        let mut prefixes = ends.chain([path.len()]).map(|end| &path[..end]);
+        let alias = prefixes.find(|it| !self.paths.contains_key(*it))?;
+        let (target, (module, _)) = (self.aliases.get(alias)?, alias.rsplit_once("::")?);
+        let rest = &path[alias.len()..];
+        let child = format!("{module}::{}", target.split("::").next()?);
+        Some(match self.paths.contains_key(&child) {
+            true => format!("{module}::{target}{rest}"),
+            false => format!("{target}{rest}"),
+        })
+    }
+
+    /// Returns each forbidden import as `MODULE -> PATH`.
+    fn forbidden(&self) -> Vec<String> {
+        let of_module = |(module, paths): (&String, &Vec<String>)| {
+            let check = |path: &String| {
+                let mut steps = self.resolve(module, path).into_iter();
+                steps.find(|step| is_forbidden(module, step))
+            };
+            let found = paths.iter().filter_map(check);
+            found
+                .map(|it| format!("{module} -> {it}"))
+                .collect::<Vec<_>>()
+        };
+        self.paths.iter().flat_map(of_module).collect()
     }
 }
 
 impl Visit<'_> for Imports {
     fn visit_item_mod(&mut self, item: &ItemMod) {
         if item.ident != "tests" {
-            self.module.push(item.ident.to_string());
+            self.current.push(item.ident.to_string());
             visit::visit_item_mod(self, item);
-            self.module.pop();
+            self.current.pop();
         }
     }
 
     fn visit_item_use(&mut self, item: &ItemUse) {
         self.add_tree(&[], &item.tree);
     }
+
+    /// `pub(in PATH)` is not an import.
+    fn visit_visibility(&mut self, _: &syn::Visibility) {}
 
     fn visit_path(&mut self, path: &syn::Path) {
         let names: Vec<_> = path
@@ -111,7 +188,8 @@ fn is_forbidden(module: &str, import: &str) -> bool {
                 .split_whitespace()
                 .position(|child| is_within(path, &format!("{parent}::{child}")))
         };
-        rank(module).is_some_and(|own| rank(import) > Some(own))
+        // A glob of the parent would bring in its re-exports unseen.
+        rank(module).is_some_and(|own| rank(import) > Some(own) || import == format!("{parent}::*"))
     });
     upward
         || CONFINED
@@ -119,39 +197,38 @@ fn is_forbidden(module: &str, import: &str) -> bool {
             .any(|(library, owner)| is_within(import, library) && !is_within(module, owner))
 }
 
-fn forbidden_imports(file: &str, text: &str) -> Vec<String> {
-    let module = file
-        .replacen("src", "crate", 1)
-        .replace(".rs", "")
-        .replace('/', "::");
-    let mut imports = Imports {
-        module: module.split("::").map(str::to_owned).collect(),
-        paths: Vec::new(),
-    };
-    imports.visit_file(&syn::parse_file(text).expect("valid Rust"));
-    imports.paths.retain(|import| is_forbidden(&module, import));
-    imports.paths
+fn production_sources() -> Files {
+    let mut sources = read_files("src/", ".rs");
+    sources.retain(|file, _| !file.contains("/tests") && !file.ends_with("/testing.rs"));
+    sources.remove("src/main.rs");
+    sources
 }
 
 #[test]
 fn imports_follow_the_layers() {
-    let mut sources = read_files("src/", ".rs");
-    sources.retain(|file, _| !file.contains("/tests") && !file.ends_with("/testing.rs"));
-    for (parent, children) in LAYERS {
-        let dir = parent.replace("crate", "src").replace("::", "/");
-        for child in children.split_whitespace() {
-            assert!(
-                sources.contains_key(&format!("{dir}/{child}.rs")),
-                "no module {parent}::{child}"
-            );
-        }
-    }
-    let violations: Vec<_> = sources
-        .iter()
-        .map(|(file, text)| (file, forbidden_imports(file, text)))
-        .filter(|(_, imports)| !imports.is_empty())
-        .collect();
+    let violations = Imports::of(&production_sources()).forbidden();
     assert!(violations.is_empty(), "forbidden imports: {violations:#?}");
+}
+
+/// A module that its row omits would be unchecked.
+#[test]
+fn layers_list_every_child_module() {
+    let modules = Imports::of(&production_sources()).paths;
+    for (parent, children) in LAYERS {
+        let mut listed: Vec<_> = children.split_whitespace().collect();
+        listed.sort_unstable();
+        let found: Vec<_> = modules
+            .keys()
+            .filter_map(|module| module.rsplit_once("::"))
+            .filter_map(|(owner, child)| (owner == *parent).then_some(child))
+            .collect();
+        assert_eq!(listed, found, "update the row of {parent} in LAYERS");
+    }
+}
+
+fn forbidden_in(files: &[(&str, &str)]) -> Vec<String> {
+    let owned = |&(file, text): &(&str, &str)| (file.to_owned(), text.to_owned());
+    Imports::of(&files.iter().map(owned).collect()).forbidden()
 }
 
 #[test]
@@ -164,13 +241,36 @@ fn forbidden_imports_are_found() {
         mod tests { use crate::daemon; }
     ";
     assert_eq!(
-        forbidden_imports("src/protocol/probe/ping.rs", text),
+        forbidden_in(&[("src/protocol/probe/ping.rs", text)]),
         [
-            "crate::node::Options",
-            "crate::protocol::membership",
-            "bincode::encode",
-            "metrics::counter",
-            "crate::protocol::sync"
+            "crate::protocol::probe::ping -> crate::node::Options",
+            "crate::protocol::probe::ping -> crate::protocol::membership::*",
+            "crate::protocol::probe::ping -> bincode::encode",
+            "crate::protocol::probe::ping -> metrics::counter",
+            "crate::protocol::probe::ping::inner -> crate::protocol::sync"
+        ]
+    );
+}
+
+#[test]
+fn re_exports_do_not_hide_upward_imports() {
+    let parent = "pub use self::{agent::run as start, json::Event}; pub use http::State;";
+    let store = "
+        use super::{Event, start, *};
+        use crate::daemon::{self};
+        fn f() { daemon::State::new(); }
+    ";
+    assert_eq!(
+        forbidden_in(&[
+            ("src/lib.rs", ""),
+            ("src/daemon.rs", parent),
+            ("src/daemon/http.rs", ""),
+            ("src/daemon/store.rs", store),
+        ]),
+        [
+            "crate::daemon::store -> crate::daemon::agent::run",
+            "crate::daemon::store -> crate::daemon::*",
+            "crate::daemon::store -> crate::daemon::http::State::new"
         ]
     );
 }
