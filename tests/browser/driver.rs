@@ -4,9 +4,12 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
-use support::cpu::{self, Slot};
+use support::cpu::{Slot, Slots};
 use support::http::Client;
 use support::{Dir, Process, tools};
+
+/// Browsers run one at a time, because each has several busy processes.
+static BROWSERS: Slots = Slots::new(1);
 
 /// A running chromedriver, and the browser of its one session.
 pub struct Driver {
@@ -23,8 +26,7 @@ impl Driver {
     pub fn start() -> Option<Self> {
         tools::find("chromium", "chromium")?;
         let mut command = Command::new(tools::find("chromedriver", "chromium-driver")?);
-        // A browser has several busy processes.
-        let turn = cpu::heavy();
+        let turn = BROWSERS.acquire();
         command
             .arg("--port=0")
             .stdin(Stdio::null())

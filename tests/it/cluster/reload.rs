@@ -214,10 +214,15 @@ fn handlers_are_added_changed_and_removed() {
             (log.matches("reloaded the configuration").count() == times).then_some(())
         });
     };
+    let calls = || node.agent.json("/v1/outbox")["calls"].clone();
+    // A delivery whose result is not yet stored would be repeated by a changed handler, or stay in
+    // the outbox of a removed one.
+    let settle = || poll("an empty outbox", || (calls() == json("[]")).then_some(()));
     node.reload(&handler(&first));
     reloads(1);
     assert!(node.agent.command(&["event", "one"]).status.success());
     poll("the handler", || (said(&first) == "one\n").then_some(()));
+    settle();
     node.reload(&handler(&second));
     reloads(2);
     assert!(node.agent.command(&["event", "two"]).status.success());
@@ -231,9 +236,7 @@ fn handlers_are_added_changed_and_removed() {
         (said(&second) == "two\nthree\n").then_some(())
     });
     assert_eq!(said(&first), "one\n");
-    let calls = || json(&node.agent.get("/v1/outbox").unwrap().body)["calls"].clone();
-    // Removing a handler before its result is stored would leave the delivery in the outbox.
-    poll("an empty outbox", || (calls() == json("[]")).then_some(()));
+    settle();
     node.reload("# No handler any more.\n");
     reloads(4);
     assert!(node.agent.command(&["event", "four"]).status.success());

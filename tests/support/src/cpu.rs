@@ -44,10 +44,10 @@ impl Drop for Slot<'_> {
     }
 }
 
-/// Waits until no other heavy test of this process is running. For tests that put agents under
-/// load or open thousands of sockets.
+/// Waits until at most one other heavy test is running. For tests that put agents under load
+/// or open thousands of sockets.
 pub fn heavy() -> Slot<'static> {
-    static HEAVY: Slots = Slots::new(1);
+    static HEAVY: Slots = Slots::new(2);
     HEAVY.acquire()
 }
 
