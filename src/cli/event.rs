@@ -15,6 +15,7 @@ use super::output::{Format, escape};
 use super::{EXIT_FAILED, EXIT_UNREACHABLE, Failure, print};
 use crate::api::Published;
 use crate::member::EVENT_PAYLOAD_BYTES_MAX;
+use crate::time::doubled;
 
 const PATH: &str = "/v1/events";
 /// Request timeout.
@@ -124,15 +125,13 @@ fn random_key() -> Result<String, Failure> {
 
 /// Retries after connection failures and retryable statuses.
 fn send(client: &Client, body: &Value, key: &str) -> Result<Answer, Failure> {
-    let mut pause = PAUSE;
-    for _ in 1..TRIES_MAX {
+    for retries in 0..TRIES_MAX - 1 {
         match client.post_once(PATH, body, key, WAIT) {
             Ok(answer) if !matches!(answer.status, 409 | 429) => return Ok(answer),
             Err(failure) if failure.code != EXIT_UNREACHABLE => return Err(failure),
             _ => {}
         }
-        thread::sleep(pause);
-        pause *= 2;
+        thread::sleep(doubled(PAUSE, retries, WAIT));
     }
     client.post_once(PATH, body, key, WAIT)
 }
