@@ -20,6 +20,7 @@ use crate::daemon::http::state::App;
 use crate::member::Lease;
 use crate::node::Expected;
 use crate::protocol::MetadataChange;
+use crate::value;
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -77,7 +78,7 @@ pub(crate) fn end_doc() -> Operation {
 }
 
 pub(crate) fn length(text: &str) -> Result<Duration, Problem> {
-    humantime::parse_duration(text).map_err(|_| {
+    value::duration(text).map_err(|_| {
         let detail = format!(
             "invalid \"for\" value {text:?}: expected a duration with a unit, such as 60s, 5m or \
              2h"

@@ -29,6 +29,7 @@ use crate::daemon::http::state::App;
 use crate::daemon::json::thousandths;
 use crate::member::Tags;
 use crate::node::{Query, QueryError, QueryOutcome, QueryReplies, QueryReply, Selection};
+use crate::value;
 
 /// Limits on tag filters: their number, and the size of each as text and when compiled.
 const PATTERNS_MAX: usize = 16;
@@ -189,7 +190,7 @@ impl QueryBody {
 }
 
 fn parse_timeout(text: &str, is_keyed: bool) -> Result<Duration, Problem> {
-    match humantime::parse_duration(text) {
+    match value::duration(text) {
         Ok(timeout) if is_keyed && timeout > KEYED_TIMEOUT_MAX => Err(invalid(format!(
             "with an idempotency key, the timeout may be at most {KEYED_TIMEOUT_MAX:?}"
         ))),
