@@ -1,6 +1,6 @@
 //! Adds a problem document to the empty error responses that hyper sends for malformed requests.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -38,11 +38,28 @@ impl<S: AsyncRead + Unpin> AsyncRead for WithErrorBodies<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for WithErrorBodies<S> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         let WithErrorBodies { stream, answer } = &mut *self;
+        // A response without a body is the only slice.
+        let bytes = match slices {
+            [head] => &head[..],
+            _ => &[],
+        };
         if answer.is_none() {
             *answer = with_body(bytes).map(|answer| (answer, 0));
         }
@@ -56,7 +73,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WithErrorBodies<S> {
                 written => *sent += written,
             }
         }
-        Pin::new(stream).poll_write(context, bytes)
+        Pin::new(stream).poll_write_vectored(context, slices)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -184,6 +184,32 @@ fn thousands_of_queries_block_cheaply_while_other_clients_are_served() {
 }
 
 #[test]
+fn open_connections_keep_no_copy_of_their_last_response() {
+    const CONNECTIONS: u64 = 300;
+    const TAG_BYTES: usize = 100_000;
+    let agent = Agent::start("n1", &[]);
+    let tags = Vec::from_iter((0..TAG_BYTES / 1000).map(|number| format!("{number:01000}")));
+    put(
+        &agent,
+        "service/register",
+        &json!({"Name": "web", "Tags": tags}),
+    );
+    await_passing(&agent, "web", 1);
+    let before = agent.resident_kib();
+    let read = |_| {
+        let mut stream = TcpStream::connect(&agent.http).unwrap();
+        stream.set_read_timeout(Some(BOUND)).unwrap();
+        let request = "GET /v1/health/service/web HTTP/1.1\r\nHost: localhost\r\n\r\n";
+        stream.write_all(request.as_bytes()).unwrap();
+        stream.read_exact(&mut vec![0; TAG_BYTES]).unwrap();
+        stream
+    };
+    let _open = Vec::from_iter((0..CONNECTIONS).map(read));
+    let each = agent.resident_kib().saturating_sub(before) / CONNECTIONS;
+    assert!(each < 48, "{each} KiB");
+}
+
+#[test]
 fn queries_with_large_heads_have_a_lower_limit() {
     let agent = Agent::start("n1", &[]);
     let name = "w".repeat(5000);
