@@ -199,8 +199,8 @@ impl Metadata {
 
     /// Stores `set`. After an error the metadata must be discarded.
     ///
-    /// The summary and the check outputs use only the space that is left, so a change of health
-    /// alone is never refused.
+    /// The check outputs, and then the summary, use only the space that is left, so a change of
+    /// health alone is never refused.
     pub(crate) fn set_services(&mut self, set: &ServiceSet) -> Result<(), ServiceError> {
         set.validate()?;
         let (definitions, states) = (Attribute::Services.key(), Attribute::Health.key());
@@ -211,9 +211,11 @@ impl Metadata {
         } else {
             self.tags
                 .insert(definitions.into(), encoding::definitions(set)?);
-            self.summarise(set);
+            self.services.clear();
+            self.tags.insert(states.into(), encoding::states(set, 0));
             self.tags
                 .insert(states.into(), encoding::states(set, self.spare_bytes()));
+            self.summarise(set);
         }
         self.services.sort();
         Ok(self.check()?)
@@ -235,18 +237,14 @@ impl Metadata {
     /// Derives [`services`](Self::services) from the attributes. `None` if they are malformed.
     pub(crate) fn with_summary(mut self) -> Option<Self> {
         let set = ServiceSet::from_attributes(&self.tags)?;
-        let (key, states) = self.tags.remove_entry(Attribute::Health.key())?;
         self.summarise(&set);
-        self.tags.insert(key, states);
         self.services.sort();
         Some(self)
     }
 
-    /// Stores the summary, and the check states without their outputs. The receivers of a patch may
-    /// repeat this, so another result would make them fetch.
+    /// Stores the summary. The receivers of a patch may repeat this, so another result would make
+    /// them fetch.
     fn summarise(&mut self, set: &ServiceSet) {
-        self.tags
-            .insert(Attribute::Health.key().into(), encoding::states(set, 0));
         self.services.clear();
         let ip = self.address.ip();
         let usable = set.instances.iter().filter(|instance| {

@@ -50,12 +50,12 @@ pub(crate) fn expand(attribute: &str) -> Option<Vec<u8>> {
     inflate::decompress_to_vec_with_limit(&compressed, EXPANDED_BYTES_MAX).ok()
 }
 
-/// One item per check, ended by `|`. The checks that are not passing share `output_bytes`.
+/// One item per check, ended by `|`. Every check has an equal share of `output_bytes`, even while it
+/// is passing, so that the failure of one never shortens the output of another.
 pub(super) fn states(set: &ServiceSet, output_bytes: usize) -> String {
-    let failing = set.checks().filter(|check| check.status != Health::Passing);
-    let share = match output_bytes / failing.count().max(1) {
+    let share = match output_bytes / set.checks().count().max(1) {
         OUTPUT_BYTES_MAX.. => OUTPUT_BYTES_MAX,
-        // The share is rounded so that one change rarely alters the other outputs.
+        // The share is rounded so that a registration rarely alters the other outputs.
         share => share.checked_ilog2().map_or(0, |exponent| 1 << exponent),
     };
     let mut text = String::new();

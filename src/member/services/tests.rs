@@ -92,6 +92,30 @@ fn five_hundred_container_instances_fit_even_if_all_fail() {
 }
 
 #[test]
+fn the_output_of_a_check_does_not_depend_on_the_health_of_others() {
+    let output_with_failures = |failures: u16| {
+        let instances = (1..=300).map(|port| {
+            let health = match port <= failures {
+                true => Health::Critical,
+                false => Health::Passing,
+            };
+            // These tags make the summary fill all the space that it may.
+            ServiceInstance::new(format!("shop{port}"), port)
+                .with_id(format!("{port:03}-{}", noise(port, 2)))
+                .with_tag(format!("rule={}", "x".repeat(300)))
+                .with_health(health, "connection refused ".repeat(20))
+        });
+        let set = encode(instances).unwrap().service_set();
+        set.instances()[0].checks[0].output.clone()
+    };
+    let alone = output_with_failures(1);
+    assert_eq!(alone.len(), 128);
+    for failures in [2, 30, 150, 300] {
+        assert_eq!(output_with_failures(failures), alone, "{failures}");
+    }
+}
+
+#[test]
 fn limits_are_stated_in_the_error() {
     assert!(encode((1..=1024).map(web)).is_ok());
     for (result, limit) in [
