@@ -17,10 +17,13 @@ use crate::wire::Patch;
 /// The versions released per second, and their burst.
 const RELEASE_RATE: u32 = 10;
 const RELEASE_BURST: u32 = 3;
-/// The pause that ends a burst of registrations.
-const LULL: Duration = Duration::from_millis(200);
-/// The maximum delay of a registration during a burst.
-const DELAY_MAX: Duration = Duration::from_secs(2);
+/// The pause that ends a burst of registrations, per member, and its range. Larger clusters wait
+/// longer, because a release costs them more.
+const LULL_PER_MEMBER: Duration = Duration::from_millis(5);
+const LULL_MIN: Duration = Duration::from_millis(200);
+const LULL_MAX: Duration = Duration::from_millis(500);
+/// The maximum delay of a registration during a burst, as a multiple of that pause.
+const DELAY_MAX_LULLS: u32 = 10;
 /// A patch includes the previous one if it follows within this time, since it may overtake it.
 const CHAIN_WINDOW: Duration = Duration::from_millis(500);
 
@@ -62,10 +65,12 @@ impl Coalescer {
         Some(due.max(cx.now + self.budget.wait(cx.now)))
     }
 
-    fn withhold(&mut self, now: Instant, pace: Pace) {
+    fn withhold(&mut self, now: Instant, pace: Pace, members: usize) {
+        let members = u32::try_from(members).unwrap_or(u32::MAX);
+        let lull = (LULL_PER_MEMBER * members).clamp(LULL_MIN, LULL_MAX);
         let mut deadline = now;
-        if pace == Pace::Batched && std::mem::replace(&mut self.lull_at, now + LULL) > now {
-            deadline = now + DELAY_MAX;
+        if pace == Pace::Batched && std::mem::replace(&mut self.lull_at, now + lull) > now {
+            deadline = now + DELAY_MAX_LULLS * lull;
         }
         self.deadline = Some(self.deadline.map_or(deadline, |it| it.min(deadline)));
     }
@@ -98,7 +103,8 @@ impl Disseminator {
             return self.push_local(cx);
         }
         cx.released.get_or_insert(previous);
-        self.coalescer.withhold(cx.now, pace);
+        self.coalescer
+            .withhold(cx.now, pace, cx.table.active().len());
     }
 
     /// Pushes any withheld changes at once.

@@ -143,7 +143,7 @@ fn a_late_joiner_sees_what_is_left() {
     let late = world.start(rumord_sim::Start::named("late").joining([address]));
     world.run_for(seconds(1.0));
     for observer in [nodes[0], nodes[2], late] {
-        let left = left(&world, observer, nodes[1]).expect("run the simulator");
+        let left = left(&world, observer, nodes[1]).expect("the window is open");
         let error = left.abs_diff(seconds(39.0));
         assert!(error < seconds(0.1), "{observer}: {left:?}");
     }
@@ -152,7 +152,7 @@ fn a_late_joiner_sees_what_is_left() {
     world.describe(nodes[1], &MetadataChange::Tags(tags));
     world.run_for(seconds(1.0));
     for &observer in &nodes {
-        let left = left(&world, observer, nodes[1]).expect("run the simulator");
+        let left = left(&world, observer, nodes[1]).expect("the window is open");
         assert!(left.abs_diff(seconds(38.0)) < seconds(0.1), "{left:?}");
     }
 }

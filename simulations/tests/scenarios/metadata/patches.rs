@@ -167,6 +167,17 @@ fn a_burst_of_registrations_is_sent_as_its_first_and_the_rest() {
 }
 
 #[test]
+fn a_large_cluster_also_combines_slower_registrations() {
+    let mut fleet = Fleet::new(3, 101, 10);
+    for number in 10..20 {
+        fleet.change(register(number));
+        fleet.world.run_for(seconds(0.4));
+    }
+    fleet.assert_known_within(0.2);
+    assert_eq!(fleet.transfers().iter().sum::<usize>(), 2 * 100);
+}
+
+#[test]
 fn endless_registrations_are_released_periodically() {
     let mut fleet = Fleet::new(4, 5, 10);
     let name = fleet.world.process(fleet.owner).name.clone();
