@@ -3,7 +3,6 @@
 //! Flags, the agent's configuration, a member list and scenario files all produce a [`Spec`], which
 //! is validated into an [`Environment`].
 
-pub mod input;
 pub mod members;
 pub mod memory;
 pub mod settings;

@@ -37,9 +37,10 @@ mod two_clusters;
 
 pub use stage::Stage;
 
+use rumord_scenario::Input;
+
 use self::file::{Overrides, Script};
 use crate::engine::digest::Digest;
-use crate::environment::input::Input;
 
 /// A named scenario.
 #[derive(Clone, Copy, Debug)]

@@ -4,11 +4,12 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rumord_scenario::Input;
 use support::netns::{Host, Lab, v4};
 
 use crate::chaos::network::Network;
 use crate::chaos::relay::{GOSSIP, Relay, Running};
-use crate::chaos::scenario::Kind;
+use crate::chaos::scenario::Scenario;
 
 /// Datagrams per case. They fit the receive buffer even with duplicates.
 const DATAGRAMS: u16 = 200;
@@ -67,38 +68,25 @@ pub fn each_datagram_fault_has_its_effect() {
         let arriving = host.inside(|| Relay::bind(v4(1)));
         scope.spawn(move || host.inside(|| relay.run(&arriving, 1)));
         let network = Network::new(&lab.hosts, &relays);
-        let nodes = || vec!["n1".to_owned()];
-        let during = |kind: Kind| {
-            network.begin(0, &kind);
+        let during = |fault: &str| {
+            let text = format!("nodes = 2\nfaults = [{{ at = 0, nodes = 'n1', fault = {fault} }}]");
+            let name = fault.to_owned();
+            let scenario = Scenario::parse(&Input { name, text }).unwrap();
+            network.begin(0, &scenario.timeline.faults[0]);
             let arrived = pass(&lab.hosts);
             network.end(0);
             arrived
         };
-        let (ms, jitter_ms) = (50, 40);
-        let late = during(Kind::Delay {
-            ms,
-            jitter_ms,
-            nodes: nodes(),
-        });
+        let late = during("'delay', ms = 50, jitter_ms = 40");
         assert_eq!(late.len(), usize::from(DATAGRAMS));
         let least = late.iter().map(|(_, under_way)| *under_way).min();
-        assert!(least >= Some(Duration::from_millis(ms)), "{least:?}");
+        assert!(least >= Some(Duration::from_millis(50)), "{least:?}");
         assert!(!numbers(&late).is_sorted(), "jitter must reorder datagrams");
-        let percent = 30;
-        let twice = during(Kind::Twice {
-            percent,
-            nodes: nodes(),
-        });
+        let twice = during("'twice', percent = 30");
         assert!((225..300).contains(&twice.len()), "{}", twice.len());
-        let lossy = during(Kind::Loss {
-            percent,
-            nodes: nodes(),
-        });
+        let lossy = during("'loss', percent = 30");
         assert!((100..180).contains(&lossy.len()), "{}", lossy.len());
-        let flipped = during(Kind::Flip {
-            percent: 100,
-            nodes: nodes(),
-        });
+        let flipped = during("'flip', percent = 100");
         let plain = pass(&lab.hosts);
         assert_eq!(numbers(&plain), (0..DATAGRAMS).collect::<Vec<_>>());
         assert_ne!(numbers(&flipped), numbers(&plain));

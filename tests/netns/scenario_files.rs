@@ -29,13 +29,14 @@ fn of_file(path: PathBuf) -> Case {
         .map(|stem| stem.to_string_lossy().into_owned());
     Case {
         name: format!("scenario_files::{}", stem.unwrap_or_default()),
-        run: Box::new(move || must_hold(&Scenario::read(&path))),
+        run: Box::new(move || must_hold(&Scenario::read(&path).unwrap())),
     }
 }
 
 /// A seeded scenario with every kind of fault. `cargo bench --bench soak` runs longer ones.
 pub fn a_minute_of_faults_from_a_seed() {
-    must_hold(&plan::draw(RNG_SEED, 1.0, plan::NODES_MIN));
+    let input = plan::draw(RNG_SEED, 1.0, plan::NODES_MIN);
+    must_hold(&Scenario::parse(&input).unwrap());
 }
 
 fn must_hold(scenario: &Scenario) {

@@ -14,8 +14,11 @@ mod chaos;
 #[cfg(target_os = "linux")]
 fn main() {
     support::netns::prepare().expect("the soak test needs network namespaces");
-    let scenario = scenario();
-    println!("{scenario}\n");
+    let scenario = scenario().unwrap_or_else(|error| {
+        eprintln!("{error}");
+        std::process::exit(2);
+    });
+    println!("{}\n", scenario.about);
     let outcome = chaos::play::play(&scenario);
     println!("\n{outcome}");
     std::process::exit(i32::from(!outcome.passed()));
@@ -29,7 +32,7 @@ fn main() {
 
 /// The scenario selected on the command line.
 #[cfg(target_os = "linux")]
-fn scenario() -> chaos::scenario::Scenario {
+fn scenario() -> Result<chaos::scenario::Scenario, String> {
     let flags = support::flags::Flags::given();
     if let Some(file) = flags.value("--file") {
         return chaos::scenario::Scenario::read(std::path::Path::new(file));
@@ -37,5 +40,7 @@ fn scenario() -> chaos::scenario::Scenario {
     let rng_seed = flags.number("--seed", 1);
     let minutes = flags.number("--minutes", 10.0);
     let nodes = flags.number("--nodes", chaos::plan::NODES_MIN);
-    chaos::plan::draw(rng_seed, minutes, nodes)
+    let input = chaos::plan::draw(rng_seed, minutes, nodes);
+    println!("{}\n", input.text);
+    chaos::scenario::Scenario::parse(&input)
 }

@@ -4,13 +4,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use rumord_scenario::Input;
 use serde_json::json;
 
 use super::conditions::Flags;
 use super::measurement::Output;
 use super::{Trouble, files};
 use crate::environment::Environment;
-use crate::environment::input::Input;
 use crate::scenarios::file::{Overrides, Script};
 use crate::scenarios::{SCENARIOS, Scenario, Stage, source};
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use rumord_scenario::Input;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::input::Input;
 use super::spec::{LATENCY_MAX, LATENCY_MIN, Member, Source, Spec, ZONES_MAX, Zone, ZoneLatency};
 use crate::report::fit::Sample;
 

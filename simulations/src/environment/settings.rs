@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use rumord::protocol::Config;
+use rumord_scenario::Input;
 use serde_json::json;
 use toml::{Spanned, Value};
 
-use super::input::Input;
 use super::spec::Spec;
 
 /// Similarity to a protocol setting from which an unknown key counts as a misspelling.

@@ -1,10 +1,8 @@
-//! Scenario files: a topology, a timeline of faults and expectations.
+//! Plays scenario files, which [`rumord_scenario`] parses, in the simulator.
 //!
 //! | Module | Purpose |
 //! |---|---|
-//! | `format` | the TOML syntax, shared with the namespace tests |
-//! | `names` | member lists such as `n1..n5` and `zone:b` |
-//! | `timeline` | the validated faults and checks for one cluster size |
+//! | `spec` | the settings, zones and latencies of a file |
 //! | `cluster` | starting members and applying faults |
 //! | `conditions` | checks on the current member tables |
 //! | `verdicts` | checks on the history of verdicts |
@@ -12,22 +10,22 @@
 
 mod cluster;
 mod conditions;
-mod format;
-mod names;
 mod run;
-mod timeline;
+mod spec;
 mod verdicts;
 
+use rumord::member::Status;
 use rumord::protocol::MEMBERS_MAX;
+use rumord_scenario::{File, Input, Names, Runner, Timeline};
 
-use self::format::File;
-use self::timeline::Timeline;
 use super::stage::Stage;
 use crate::environment::Environment;
-use crate::environment::input::Input;
 use crate::environment::memory::Footprint;
 use crate::environment::spec::Spec;
 use crate::report::svg::short;
+
+/// Maximum number of user events times members, all of which stay in memory.
+const DELIVERIES_MAX: f64 = 1e7;
 
 /// Command line options that take precedence over a file.
 #[derive(Clone, Default)]
@@ -49,8 +47,8 @@ pub struct Script {
 impl Script {
     /// Parses and validates a file. The error names the file, the line and a remedy.
     pub fn parse(input: &Input, overrides: Overrides) -> Result<Self, String> {
-        let file: File = input.toml()?;
-        let mut spec = file.spec(input)?;
+        let file = File::read(input, Runner::Simulator)?;
+        let mut spec = spec::read(&file, input)?;
         if file.faults.is_empty() && file.checks.is_empty() && file.duration.0.is_zero() {
             return Err(input.error(0..0, "nothing to run; add faults, checks or a duration"));
         }
@@ -76,7 +74,7 @@ impl Script {
         let environment = Environment::new(spec)?;
         let mut timelines = Vec::new();
         for nodes in sizes {
-            let timeline = Timeline::new(input, &file, &environment, nodes)?;
+            let timeline = timeline(input, &file, &environment, nodes)?;
             Footprint {
                 nodes,
                 changing: timeline.affected(),
@@ -124,5 +122,48 @@ impl Script {
             true => Ok(()),
             false => Err(failures.join("; ")),
         }
+    }
+}
+
+/// Resolves `file` for a cluster of `nodes` members.
+fn timeline(
+    input: &Input,
+    file: &File,
+    environment: &Environment,
+    nodes: usize,
+) -> Result<Timeline, String> {
+    let zones = |name: &str| {
+        let (zone, zones) = (environment.spec.zone(name)?, environment.zones(nodes));
+        if !zones.contains(&zone) {
+            return Err(format!(
+                "zone {name:?} is empty at {nodes} members; give more nodes"
+            ));
+        }
+        Ok((0..nodes).filter(|&member| zones[member] == zone).collect())
+    };
+    let live = &environment.spec.members;
+    let all = match live.len() == nodes {
+        true => live.iter().map(|member| member.name.clone()).collect(),
+        false => Names::numbered(nodes).all,
+    };
+    let detection = environment.config.pause_tolerance + 10 * environment.config.probe_period;
+    let timeline = Timeline::new(input, file, Names { all, zones: &zones }, detection)?;
+    let rate_max = DELIVERIES_MAX / nodes as f64 / timeline.end.as_secs_f64().max(1.0);
+    if let Some(rate) = &file.events_per_second
+        && !(0.0..=rate_max).contains(rate.get_ref())
+    {
+        let problem =
+            format!("expected 0 to {rate_max:.1} events per second at this size and length");
+        return Err(input.error(rate.span(), problem));
+    }
+    Ok(timeline)
+}
+
+fn member_status(status: rumord_scenario::Status) -> Status {
+    match status {
+        rumord_scenario::Status::Alive => Status::Alive,
+        rumord_scenario::Status::Suspect => Status::Suspect,
+        rumord_scenario::Status::Dead => Status::Dead,
+        rumord_scenario::Status::Left => Status::Left,
     }
 }

@@ -2,31 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use rumord_scenario::{Kind, Timeline};
 use support::{keygen, write_keys};
-
-use super::scenario::{Kind, Scenario};
 
 /// The keys by their names.
 pub struct Keys(BTreeMap<String, String>);
 
 impl Keys {
     /// Generates every key that the scenario mentions.
-    pub fn made_for(scenario: &Scenario) -> Self {
-        let commands = scenario.commands.iter().flat_map(|command| &command.run);
-        let faults = scenario.faults.iter().flat_map(|fault| match &fault.kind {
-            Kind::Kill { keys, .. } => keys.as_slice(),
+    pub fn made_for(timeline: &Timeline) -> Self {
+        let commands = timeline.commands.iter().map(|command| &command.entry);
+        let commands = commands.flat_map(|entry| entry.run.iter().chain(&entry.key_files));
+        let faults = timeline.faults.iter().flat_map(|fault| match &fault.kind {
+            Kind::Kill(restart) => restart.keys.as_slice(),
             _ => &[],
         });
-        let files = scenario
-            .commands
-            .iter()
-            .flat_map(|command| &command.key_files);
-        let named = scenario
-            .keys
-            .iter()
-            .chain(commands)
-            .chain(files)
-            .chain(faults);
+        let named = timeline.keys.iter().chain(commands).chain(faults);
         let named = named.filter(|word| is_key(word));
         Keys(named.map(|name| (name.clone(), keygen())).collect())
     }

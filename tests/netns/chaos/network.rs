@@ -5,17 +5,17 @@ use std::fmt::Write as _;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use rumord_scenario::{Fault, Kind, Percent, Transport, has};
 use support::netns::{Host, v4};
 
 use super::relay::{Impairment, Relay};
-use super::scenario::{Kind, Transport, number};
 
 /// The network between hosts.
 pub struct Network<'a> {
     hosts: &'a [Host],
     relays: &'a [Relay],
     /// Active faults by id.
-    faults: Mutex<BTreeMap<usize, Kind>>,
+    faults: Mutex<BTreeMap<usize, Fault>>,
 }
 
 impl<'a> Network<'a> {
@@ -30,9 +30,9 @@ impl<'a> Network<'a> {
     }
 
     /// Begins fault `id`.
-    pub fn begin(&self, id: usize, kind: &Kind) {
+    pub fn begin(&self, id: usize, fault: &Fault) {
         self.change(|faults| {
-            faults.insert(id, kind.clone());
+            faults.insert(id, fault.clone());
         });
     }
 
@@ -44,13 +44,13 @@ impl<'a> Network<'a> {
     }
 
     /// Changes the active faults and reconfigures all hosts concurrently.
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<usize, Kind>)) {
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<usize, Fault>)) {
         let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
-        let before: Vec<_> = self.all().map(|host| setting(host, &faults)).collect();
+        let before: Vec<_> = self.all().map(|host| self.setting(host, &faults)).collect();
         change(&mut faults);
         std::thread::scope(|scope| {
             for (host, before) in self.all().zip(before) {
-                let after = setting(host, &faults);
+                let after = self.setting(host, &faults);
                 if before != after {
                     scope.spawn(move || self.set(host, &before, &after));
                 }
@@ -60,6 +60,15 @@ impl<'a> Network<'a> {
 
     fn all(&self) -> std::ops::RangeInclusive<usize> {
         1..=self.hosts.len()
+    }
+
+    /// The setting of one host under `faults`.
+    fn setting(&self, host: usize, faults: &BTreeMap<usize, Fault>) -> Setting {
+        let mut setting = Setting::default();
+        for fault in faults.values() {
+            setting.add(host - 1, self.hosts.len(), fault);
+        }
+        setting
     }
 
     /// Applies `after` to one host.
@@ -81,56 +90,45 @@ impl<'a> Network<'a> {
 }
 
 /// A host's treatment of incoming packets.
-#[derive(PartialEq, Eq)]
+#[derive(Default, PartialEq, Eq)]
 struct Setting {
     rules: String,
     way: Impairment,
 }
 
-/// The setting of host `at` under `faults`.
-fn setting(at: usize, faults: &BTreeMap<usize, Kind>) -> Setting {
-    let mut setting = Setting {
-        rules: String::new(),
-        way: Impairment::default(),
-    };
-    for fault in faults.values() {
-        setting.add(at, fault);
-    }
-    setting
-}
-
 impl Setting {
-    fn add(&mut self, at: usize, fault: &Kind) {
+    /// Applies `fault` to the member with the index `at`, in a cluster of `size` members.
+    fn add(&mut self, at: usize, size: usize, fault: &Fault) {
+        let concerned = has(&fault.nodes, at);
+        let senders = match fault.senders.len() == size {
+            true => "iifname \"eth0\"".to_owned(),
+            false => format!("ip saddr {}", addresses(&fault.senders)),
+        };
         let way = &mut self.way;
-        match fault {
-            Kind::Loss { percent, nodes } if concerns(nodes, at) => self.drop(&format!(
-                "iifname \"eth0\" meta l4proto {{ udp, tcp }} numgen random mod 100 < {percent}"
-            )),
-            Kind::Delay {
-                ms,
-                jitter_ms,
-                nodes,
-            } if concerns(nodes, at) => {
-                way.delay += Duration::from_millis(*ms);
-                way.jitter += Duration::from_millis(*jitter_ms);
-            }
-            Kind::Twice { percent, nodes } if concerns(nodes, at) => way.twice += percent,
-            Kind::Flip { percent, nodes } if concerns(nodes, at) => way.flipped += percent,
-            Kind::Block { from, to, only } if concerns(to, at) => {
-                let transport = match only {
-                    Some(Transport::Udp) => " meta l4proto udp",
-                    Some(Transport::Tcp) => " meta l4proto tcp",
-                    None => "",
-                };
-                self.drop(&match from.is_empty() {
-                    true => format!("iifname \"eth0\"{transport}"),
-                    false => format!("ip saddr {}{transport}", addresses(from)),
+        match fault.kind {
+            Kind::Partition {} => {
+                let side = addresses(&fault.nodes);
+                self.drop(&match concerned {
+                    true => format!("ip saddr != {side} iifname \"eth0\""),
+                    false => format!("ip saddr {side}"),
                 });
             }
-            Kind::Partition { side } if concerns(side, at) => {
-                self.drop(&format!("ip saddr != {} iifname \"eth0\"", addresses(side)));
+            _ if !concerned => {}
+            Kind::Loss { percent, .. } => self.drop(&format!(
+                "{senders} meta l4proto {{ udp, tcp }} numgen random mod 100 < {}",
+                whole(percent)
+            )),
+            Kind::Delay { ms, jitter_ms } => {
+                way.delay += Duration::from_millis(ms.into());
+                way.jitter += Duration::from_millis(jitter_ms.into());
             }
-            Kind::Partition { side } => self.drop(&format!("ip saddr {}", addresses(side))),
+            Kind::Twice { percent } => way.twice = way.twice.saturating_add(whole(percent)),
+            Kind::Flip { percent } => way.flipped = way.flipped.saturating_add(whole(percent)),
+            Kind::Block { only, .. } => self.drop(&match only {
+                Some(Transport::Udp) => format!("{senders} meta l4proto udp"),
+                Some(Transport::Tcp) => format!("{senders} meta l4proto tcp"),
+                None => senders,
+            }),
             _ => {}
         }
     }
@@ -141,16 +139,12 @@ impl Setting {
     }
 }
 
-/// Whether `nodes` includes node `at`. An empty list means all nodes.
-fn concerns(nodes: &[String], at: usize) -> bool {
-    nodes.is_empty() || nodes.iter().any(|name| number(name) == at)
+fn whole(percent: Percent) -> u8 {
+    (percent.share * 100.0).round() as u8
 }
 
-/// The nodes' addresses as an nftables set.
-fn addresses(nodes: &[String]) -> String {
-    let all: Vec<_> = nodes
-        .iter()
-        .map(|name| v4(number(name)).to_string())
-        .collect();
+/// The members' addresses as an nftables set.
+fn addresses(members: &[usize]) -> String {
+    let all = Vec::from_iter(members.iter().map(|member| v4(member + 1).to_string()));
     format!("{{ {} }}", all.join(", "))
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::scenario::{Fault, Kind, number};
+use rumord_scenario::{Fault, Timeline};
 
 /// The longest outage that must not cause a death: the `lan` pause tolerance minus the time to
 /// inject and lift a fault.
@@ -14,22 +14,19 @@ const VERDICT_AFTER: Duration = Duration::from_secs(3);
 const VERDICT_AFTER_RESTART: Duration = Duration::from_secs(12);
 /// Outages closer together than this are merged.
 const MERGE_GAP: Duration = Duration::from_millis(1500);
-/// The packet loss, in percent, from which eviction is allowed.
-const EVICTION_LOSS: u8 = 35;
 
 /// A fault that cuts members off, with its actual start and end.
 struct Outage {
-    kind: Kind,
+    fault: Fault,
     from: SystemTime,
     /// Far in the future while the fault lasts.
     to: SystemTime,
 }
 
 /// All outages of a run.
+#[derive(Default)]
 pub struct Outages {
     all: Vec<Outage>,
-    /// Nodes that get a new identity at each start.
-    memory: Vec<usize>,
 }
 
 /// Consecutive outages, merged.
@@ -42,18 +39,11 @@ struct Joined {
 }
 
 impl Outages {
-    pub fn new(memory: &[String]) -> Self {
-        Outages {
-            all: Vec::new(),
-            memory: memory.iter().map(|name| number(name)).collect(),
-        }
-    }
-
     /// Records the start of `fault` and returns its index.
     pub fn begin(&mut self, fault: &Fault) -> usize {
         let from = SystemTime::now();
         self.all.push(Outage {
-            kind: fault.kind.clone(),
+            fault: fault.clone(),
             from,
             to: from + Duration::from_secs(365 * 86_400),
         });
@@ -66,26 +56,39 @@ impl Outages {
     }
 
     /// Whether an outage justifies `observer` declaring `member` dead at `time`.
-    pub fn excuse(&self, observer: usize, member: usize, time: SystemTime) -> bool {
-        self.joined(observer, member).iter().any(|joined| {
-            let length = joined.to.duration_since(joined.from).unwrap_or_default();
-            let enough = joined.ends_life || length > TOLERATED;
-            enough && (joined.from..=joined.to + joined.verdict_after).contains(&time)
-        })
+    pub fn excuse(
+        &self,
+        timeline: &Timeline,
+        observer: usize,
+        member: usize,
+        time: SystemTime,
+    ) -> bool {
+        self.joined(timeline, observer, member)
+            .iter()
+            .any(|joined| {
+                let length = joined.to.duration_since(joined.from).unwrap_or_default();
+                let enough = joined.ends_life || length > TOLERATED;
+                enough && (joined.from..=joined.to + joined.verdict_after).contains(&time)
+            })
     }
 
     /// The periods in which `member` was cut off from `observer`.
-    fn joined(&self, observer: usize, member: usize) -> Vec<Joined> {
-        let outages = |silence: &&Outage| silence.kind.cuts_off(observer, member);
+    fn joined(&self, timeline: &Timeline, observer: usize, member: usize) -> Vec<Joined> {
+        let outages = |outage: &&Outage| timeline.hides(&outage.fault, observer, member);
         let mut mine: Vec<&Outage> = self.all.iter().filter(outages).collect();
-        mine.sort_by_key(|silence| silence.from);
+        mine.sort_by_key(|outage| outage.from);
         let mut joined: Vec<Joined> = Vec::new();
-        for silence in mine {
+        for outage in mine {
+            let is_fatal = outage.fault.kind.is_fatal();
             let next = Joined {
-                from: silence.from,
-                to: silence.to,
-                verdict_after: silence.kind.verdict_after(),
-                ends_life: silence.kind.ends_life() && self.memory.contains(&member),
+                from: outage.from,
+                to: outage.to,
+                verdict_after: if is_fatal {
+                    VERDICT_AFTER_RESTART
+                } else {
+                    VERDICT_AFTER
+                },
+                ends_life: is_fatal && timeline.stateless.contains(&member),
             };
             match joined.last_mut() {
                 Some(last) if next.from < last.to + MERGE_GAP => {
@@ -97,37 +100,5 @@ impl Outages {
             }
         }
         joined
-    }
-}
-
-impl Kind {
-    /// Whether this fault cuts `member` off from `observer`, including indirect paths.
-    fn cuts_off(&self, observer: usize, member: usize) -> bool {
-        let holds = |nodes: &[String], node: usize| nodes.iter().any(|name| number(name) == node);
-        match self {
-            Kind::Stop { nodes } | Kind::Kill { nodes, .. } | Kind::Leave { nodes } => {
-                holds(nodes, member)
-            }
-            Kind::Loss { percent, nodes } => *percent > EVICTION_LOSS && holds(nodes, member),
-            Kind::Partition { side } => holds(side, observer) != holds(side, member),
-            // A block in either direction keeps a node from acking any probe.
-            Kind::Block {
-                from,
-                to,
-                only: None,
-            } => from.is_empty() && holds(to, member) || to.is_empty() && holds(from, member),
-            _ => false,
-        }
-    }
-
-    fn ends_life(&self) -> bool {
-        matches!(self, Kind::Kill { .. } | Kind::Leave { .. })
-    }
-
-    fn verdict_after(&self) -> Duration {
-        match self.ends_life() {
-            true => VERDICT_AFTER_RESTART,
-            false => VERDICT_AFTER,
-        }
     }
 }

@@ -4,12 +4,18 @@ use std::fmt;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use rumord_scenario::index;
+
 use super::ledger::Ledger;
 use super::node::Node;
-use super::scenario::number;
 use super::stage::Stage;
 
 const KIB: f64 = 1024.0;
+/// The default bounds for each agent.
+const MEMORY_GROWTH_MIB: f64 = 4.0;
+const FILES_GROWTH: u64 = 8;
+const THREADS_GROWTH: u64 = 4;
+const LOG_KIB_PER_MINUTE: f64 = 64.0;
 /// Memory per logged user event, including its key and delivery state.
 const EVENT_KIB: f64 = 1.25;
 /// Capacity of the in-memory event log.
@@ -57,7 +63,7 @@ impl Outcome {
             .map(|node| node.samples().counts().suspicions);
         let suspicions = suspicions.sum::<u64>();
         if stage
-            .scenario
+            .timeline
             .bounds
             .suspicions
             .is_some_and(|most| suspicions > most)
@@ -90,7 +96,7 @@ impl Outcome {
 
     /// Records one node's violations and exceeded limits.
     fn judge(&mut self, stage: &Stage, node: &Node, account: &Account, minutes: f64) {
-        let (name, bounds, samples) = (&node.name, &stage.scenario.bounds, node.samples());
+        let (name, bounds, samples) = (&node.name, &stage.timeline.bounds, node.samples());
         let mut wrong = |what: String| self.violations.push(format!("{name}: {what}"));
         if !account.missing.is_empty() {
             let some = &account.missing[..account.missing.len().min(5)];
@@ -102,7 +108,7 @@ impl Outcome {
         account.mistakes.iter().cloned().for_each(&mut wrong);
         node.tail().violations.iter().cloned().for_each(&mut wrong);
         let per_minute = node.log_bytes() as f64 / KIB / minutes;
-        if per_minute > bounds.log_kib_per_minute {
+        if per_minute > bounds.log_kib_per_minute.unwrap_or(LOG_KIB_PER_MINUTE) {
             let end = node.log_end(10);
             wrong(format!(
                 "{per_minute:.1} KiB of log a minute, such as\n{end}"
@@ -116,15 +122,15 @@ impl Outcome {
         };
         let growth = (end.resident_kib as f64 - start.resident_kib as f64) / KIB;
         let log = EVENT_KIB * account.held.min(EVENTS_MAX) as f64 / KIB;
-        if growth > bounds.memory_growth_mib + log {
+        if growth > bounds.memory_growth_mib.unwrap_or(MEMORY_GROWTH_MIB) + log {
             wrong(format!(
                 "grew by {growth:.1} MiB, of which {log:.1} for its log"
             ));
         }
-        if end.files > start.files + bounds.files_growth {
+        if end.files > start.files + bounds.files_growth.unwrap_or(FILES_GROWTH) {
             wrong(format!("{} files instead of {}", end.files, start.files));
         }
-        if end.threads > start.threads + bounds.threads_growth {
+        if end.threads > start.threads + bounds.threads_growth.unwrap_or(THREADS_GROWTH) {
             wrong(format!(
                 "{} threads instead of {}",
                 end.threads, start.threads
@@ -139,10 +145,11 @@ impl Account {
         let outages = stage.outages.lock();
         let outages = outages.unwrap_or_else(PoisonError::into_inner);
         let tail = node.tail();
-        let unexcused = tail
-            .deaths
-            .iter()
-            .filter(|(member, time)| !outages.excuse(node.number, number(member), *time));
+        let unexcused = tail.deaths.iter().filter(|(member, time)| {
+            !index(member).is_some_and(|member| {
+                outages.excuse(stage.timeline, node.number - 1, member, *time)
+            })
+        });
         let told = unexcused.map(|(member, time)| {
             let time = humantime::format_rfc3339_millis(*time);
             format!("declared {member} dead at {time} without a long outage")

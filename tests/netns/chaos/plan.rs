@@ -1,10 +1,11 @@
 //! Generates a scenario from a seed: rounds of overlapping faults, each followed by a quiet period
 //! in which the cluster must converge.
 
+use std::collections::BTreeSet;
+
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
-
-use super::scenario::{Bounds, Check, Command, Expected, Fault, Kind, Scenario, Transport};
+use rumord_scenario::Input;
 
 /// Lengths of a round and of the quiet period. No fault outlasts its round.
 const ROUND: f64 = 25.0;
@@ -26,18 +27,22 @@ const LONG: std::ops::Range<f64> = 8.0..14.0;
 struct Draw {
     rng: Xoshiro256PlusPlus,
     nodes: usize,
-    faults: Vec<Fault>,
+    /// The start and the TOML keys of each fault.
+    faults: Vec<(f64, String)>,
+    /// The time at which the last fault ends.
+    end: f64,
     /// Nodes that already have a fault in this round.
     taken: Vec<usize>,
 }
 
-/// Generates a scenario of about `minutes`, deterministically from the seed.
-pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Scenario {
+/// Generates a scenario file of about `minutes`, deterministically from the seed.
+pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Input {
     assert!(nodes >= NODES_MIN, "at least {NODES_MIN} nodes");
     let mut draw = Draw {
         rng: Xoshiro256PlusPlus::seed_from_u64(rng_seed),
         nodes,
         faults: Vec::new(),
+        end: 0.0,
         taken: Vec::new(),
     };
     let rounds = (minutes * 60.0 / (ROUND + CALM)).round().max(1.0) as u32;
@@ -45,16 +50,10 @@ pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Scenario {
     for round in 0..rounds {
         let begin = f64::from(round) * (ROUND + CALM);
         draw.round(round, begin);
-        let ends = draw
-            .faults
-            .iter()
-            .filter_map(|fault| Some(fault.at + fault.length?));
-        checks.push(Check {
-            // Check once the round's last fault has ended.
-            at: ends.fold(begin, f64::max),
-            within: CALM,
-            what: Expected::Agreement,
-        });
+        checks.push(format!(
+            "at = {:.1}, within = {CALM}, check = 'agreement'",
+            draw.end
+        ));
         if round % ROTATED_EVERY == 1 {
             commands.extend(rotation(
                 round / ROTATED_EVERY + 1,
@@ -62,21 +61,23 @@ pub fn draw(rng_seed: u64, minutes: f64, nodes: usize) -> Scenario {
             ));
         }
     }
-    draw.faults
-        .sort_by(|one, other| one.at.total_cmp(&other.at));
-    Scenario {
-        about: format!("drawn from seed {rng_seed}"),
-        nodes,
-        flags: Vec::new(),
-        memory: vec![format!("n{nodes}")],
-        disks: DISKS.map(|number| format!("n{number}")).to_vec(),
-        events_per_second: 12.0,
-        keys: vec!["k1".to_owned()],
-        faults: draw.faults,
-        commands,
-        checks,
-        bounds: Bounds::default(),
-    }
+    draw.faults.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let name = format!("seed {rng_seed}");
+    let lines = [
+        format!("about = 'drawn from {name}'"),
+        format!("nodes = {nodes}"),
+        format!("memory = ['n{nodes}']"),
+        format!("disks = {:?}", DISKS.map(|number| format!("n{number}"))),
+        "events_per_second = 12".to_owned(),
+        format!(
+            "faults = {}",
+            tables(draw.faults.into_iter().map(|it| it.1))
+        ),
+        format!("commands = {}", tables(commands)),
+        format!("checks = {}", tables(checks)),
+    ];
+    let text = lines.join("\n");
+    Input { name, text }
 }
 
 impl Draw {
@@ -98,55 +99,45 @@ impl Draw {
     }
 
     fn background(&mut self, turn: usize, begin: f64) {
-        let nodes = Vec::new();
         let kind = match turn % 9 {
-            0 => Kind::Loss {
-                percent: self.rng.random_range(5..=20),
-                nodes,
-            },
-            1 => Kind::SlowClients {
-                nodes: vec![self.free_node()],
-                clients: self.rng.random_range(20..100),
-            },
+            0 => format!("'loss', percent = {}", self.rng.random_range(5..=20_u8)),
+            1 => format!(
+                "'slow_clients', nodes = '{}', clients = {}",
+                self.free_node(),
+                self.rng.random_range(20..100_usize)
+            ),
             2 => self.disk_full(),
-            3 => Kind::Delay {
-                ms: self.rng.random_range(5..60),
-                jitter_ms: self.rng.random_range(0..60),
-                nodes,
-            },
-            4 => Kind::NoPorts {
-                nodes: vec![self.free_node()],
-            },
-            5 => Kind::Twice { percent: 20, nodes },
-            6 => Kind::Flip { percent: 5, nodes },
-            7 => Kind::NoFiles {
-                nodes: vec![self.free_node()],
-            },
-            _ => Kind::Block {
-                from: vec![self.free_node()],
-                to: vec![self.free_node()],
-                only: [None, Some(Transport::Udp), Some(Transport::Tcp)]
-                    [self.rng.random_range(0..3)],
-            },
+            3 => format!(
+                "'delay', ms = {}, jitter_ms = {}",
+                self.rng.random_range(5..60_u64),
+                self.rng.random_range(0..60_u64)
+            ),
+            4 => format!("'no_ports', nodes = '{}'", self.free_node()),
+            5 => "'twice', percent = 20".to_owned(),
+            6 => "'flip', percent = 5".to_owned(),
+            7 => format!("'no_files', nodes = '{}'", self.free_node()),
+            _ => format!(
+                "'block', from = '{}', to = '{}'{}",
+                self.free_node(),
+                self.free_node(),
+                ["", ", only = 'udp'", ", only = 'tcp'"][self.rng.random_range(0..3)]
+            ),
         };
         let at = begin + self.rng.random_range(0.0..4.0);
         let length = self.rng.random_range(12.0..18.0);
-        self.add(at, length, kind);
+        self.add(at, length, &kind);
     }
 
     /// Fills the disk of a node that does not restart in this round.
-    fn disk_full(&mut self) -> Kind {
+    fn disk_full(&mut self) -> String {
         let free = DISKS
             .into_iter()
             .find(|number| !self.taken.contains(number));
         let Some(number) = free else {
-            let nodes = Vec::new();
-            return Kind::Loss { percent: 10, nodes };
+            return "'loss', percent = 10".to_owned();
         };
         self.taken.push(number);
-        Kind::DiskFull {
-            nodes: vec![format!("n{number}")],
-        }
+        format!("'disk_full', nodes = 'n{number}'")
     }
 
     /// One node leaves and one is killed, each for longer than the pause tolerance.
@@ -154,32 +145,33 @@ impl Draw {
         let at = begin + self.rng.random_range(1.0..4.0);
         let (leaves, dies) = (self.free_node(), self.free_node());
         let length = self.long();
-        self.add(
-            at,
-            length,
-            Kind::Leave {
-                nodes: vec![leaves],
-            },
-        );
+        self.add(at, length, &format!("'leave', nodes = '{leaves}'"));
         let length = self.long();
-        let uptime_ahead = self.rng.random_bool(0.5).then_some(864_000);
-        let nodes = vec![dies];
-        self.add(at + 2.0, length, killed(nodes, uptime_ahead));
+        let clock = match self.rng.random_bool(0.5) {
+            true => ", uptime_ahead = 864000",
+            false => "",
+        };
+        self.add(
+            at + 2.0,
+            length,
+            &format!("'kill', nodes = '{dies}'{clock}"),
+        );
     }
 
     /// A long partition of a few nodes.
     fn partition(&mut self, begin: f64) {
         let at = begin + self.rng.random_range(1.0..4.0);
         let size = self.rng.random_range(1..=self.nodes / 2);
-        let mut side: Vec<String> = Vec::new();
+        let mut side = BTreeSet::new();
         while side.len() < size {
-            let name = format!("n{}", self.rng.random_range(1..=self.nodes));
-            if !side.contains(&name) {
-                side.push(name);
-            }
+            side.insert(format!("n{}", self.rng.random_range(1..=self.nodes)));
         }
         let length = self.long();
-        self.add(at, length, Kind::Partition { side });
+        self.add(
+            at,
+            length,
+            &format!("'partition', side = {:?}", Vec::from_iter(side)),
+        );
     }
 
     /// Pauses several nodes in turn.
@@ -187,8 +179,8 @@ impl Draw {
         for pause in 0..3 {
             let at = begin + 1.0 + 6.0 * f64::from(pause) + self.rng.random_range(0.0..1.0);
             let length = self.rng.random_range(SHORT);
-            let nodes = vec![self.free_node()];
-            self.add(at, length, Kind::Stop { nodes });
+            let stop = format!("'stop', nodes = '{}'", self.free_node());
+            self.add(at, length, &stop);
         }
     }
 
@@ -196,32 +188,20 @@ impl Draw {
     fn blocks(&mut self, begin: f64) {
         let at = begin + self.rng.random_range(1.0..4.0);
         let length = self.rng.random_range(SHORT);
-        let deaf = Kind::Block {
-            from: Vec::new(),
-            to: vec![self.free_node()],
-            only: None,
-        };
-        self.add(at, length, deaf);
+        let inbound = format!("'block', to = '{}'", self.free_node());
+        self.add(at, length, &inbound);
         let length = self.long();
-        let unheard = Kind::Block {
-            from: vec![self.free_node()],
-            to: Vec::new(),
-            only: Some(Transport::Udp),
-        };
-        self.add(at + 6.0, length, unheard);
+        let outbound = format!("'block', from = '{}', only = 'udp'", self.free_node());
+        self.add(at + 6.0, length, &outbound);
     }
 
     /// Kills a node `times` times, restarting it at once.
     fn quick_restarts(&mut self, begin: f64, times: u32) {
         let at = begin + self.rng.random_range(18.0..20.0);
         let length = self.rng.random_range(0.0..0.5);
-        let nodes = vec![self.free_node()];
+        let kill = format!("'kill', nodes = '{}'", self.free_node());
         for earlier in 0..times {
-            self.add(
-                at - 2.5 * f64::from(earlier),
-                length,
-                killed(nodes.clone(), None),
-            );
+            self.add(at - 2.5 * f64::from(earlier), length, &kill);
         }
     }
 
@@ -241,42 +221,34 @@ impl Draw {
     }
 
     /// Adds a fault, with times rounded to 0.1 s.
-    fn add(&mut self, at: f64, length: f64, kind: Kind) {
-        let tenths = |seconds: f64| (seconds * 10.0).round() / 10.0;
-        self.faults.push(Fault {
-            at: tenths(at),
-            length: Some(tenths(length)),
-            kind,
-        });
+    fn add(&mut self, at: f64, length: f64, kind: &str) {
+        let [at, length] = [at, length].map(|seconds| (seconds * 10.0).round() / 10.0);
+        self.faults
+            .push((at, format!("at = {at}, for = {length}, fault = {kind}")));
+        self.end = self.end.max(at + length);
     }
 }
 
 /// The commands of one key rotation, run on three nodes. It also updates the key files.
-fn rotation(turn: u32, at: f64) -> [Command; 3] {
+fn rotation(turn: u32, at: f64) -> [String; 3] {
     let (old, new) = (format!("k{turn}"), format!("k{}", turn + 1));
-    let step = |number: u8, op: &str, key: &str| Command {
-        at: at + 0.7 * f64::from(number),
-        within: CALM,
-        on: format!("n{}", number + 1),
-        run: ["keys", op, key].map(str::to_owned).to_vec(),
-        exit: 0,
-        says: None,
-        key_files: Vec::new(),
+    let step = |number: u8, operation: &str, key: &str| {
+        let (at, on) = (at + 0.7 * f64::from(number), number + 1);
+        format!(
+            "at = {at:.1}, within = {CALM}, on = 'n{on}', run = ['keys', '{operation}', '{key}']"
+        )
     };
-    let mut steps = [
+    [
         step(0, "install", &new),
-        step(1, "use", &new),
+        format!("{}, key_files = ['{new}']", step(1, "use", &new)),
         step(2, "remove", &old),
-    ];
-    steps[1].key_files = vec![new];
-    steps
+    ]
 }
 
-fn killed(nodes: Vec<String>, uptime_ahead: Option<u64>) -> Kind {
-    Kind::Kill {
-        nodes,
-        uptime_ahead,
-        keys: Vec::new(),
-        outcast: false,
-    }
+/// A TOML array with one inline table on each line.
+fn tables(entries: impl IntoIterator<Item = String>) -> String {
+    let lines = entries
+        .into_iter()
+        .map(|entry| format!("    {{ {entry} }},\n"));
+    format!("[\n{}]", Vec::from_iter(lines).concat())
 }

@@ -21,22 +21,23 @@ const SEEDS: usize = 3;
 /// Delay before the resource baseline is taken.
 const WARM_UP: Duration = Duration::from_secs(5);
 /// Timeout for the initial convergence.
-const FORMED_WITHIN: f64 = 30.0;
+const FORMED_WITHIN: Duration = Duration::from_secs(30);
 /// Timeout for delivering all events after the last fault.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Runs `scenario` and prints its progress.
 pub fn play(scenario: &Scenario) -> Outcome {
-    let (lab, dir) = (Lab::new(scenario.nodes), Dir::new());
+    let timeline = &scenario.timeline;
+    let (lab, dir) = (Lab::new(timeline.nodes()), Dir::new());
     let relays: Vec<Relay> = lab.hosts.iter().map(|_| Relay::new()).collect();
-    let keys = Keys::made_for(scenario);
-    let node = |(host, number)| {
+    let keys = Keys::made_for(timeline);
+    let node = |(host, number): (_, usize)| {
         let node = Node::new(host, number, &dir, arguments(scenario));
-        if !scenario.keys.is_empty() {
-            keys.write(&scenario.keys, &node.key_file);
+        if timeline.is_encrypted() {
+            keys.write(&timeline.keys, &node.key_file);
         }
-        let (data, own_disk) = (dir.path(&node.name), scenario.disks.contains(&node.name));
-        match scenario.memory.contains(&node.name) {
+        let (data, own_disk) = (dir.path(&node.name), timeline.disks.contains(&(number - 1)));
+        match timeline.stateless.contains(&(number - 1)) {
             true => node,
             false => node.with_data(&data, own_disk),
         }
@@ -50,7 +51,7 @@ pub fn play(scenario: &Scenario) -> Outcome {
         }
         nodes.iter().for_each(|node| node.start(None));
         let network = Network::new(&lab.hosts, &relays);
-        let stage = Stage::new((scenario, &keys), &nodes, network);
+        let stage = Stage::new((timeline, &keys), &nodes, network);
         let outcome = perform(&stage);
         drop(running);
         outcome
@@ -59,18 +60,18 @@ pub fn play(scenario: &Scenario) -> Outcome {
 
 /// The flags common to all agents.
 fn arguments(scenario: &Scenario) -> Vec<String> {
-    let through = (1..=SEEDS.min(scenario.nodes)).map(v4);
+    let through = (1..=SEEDS.min(scenario.timeline.nodes())).map(v4);
     let joins = through.flat_map(|address| ["--join".to_owned(), address.to_string()]);
     joins.chain(scenario.flags.iter().cloned()).collect()
 }
 
 /// Runs the scenario on started nodes.
 fn perform(stage: &Stage) -> Outcome {
-    let scenario = stage.scenario;
+    let timeline = stage.timeline;
     stage.agree(FORMED_WITHIN);
     let (ledger, phase) = (Ledger::default(), Phase::new());
     let senders = stage.nodes.iter().filter(|node| !node.memory);
-    let rate = scenario.events_per_second / senders.clone().count().max(1) as f64;
+    let rate = timeline.events_per_second / senders.clone().count().max(1) as f64;
     thread::scope(|scope| {
         let ending = Ending(stage);
         let stopping = Stopping(&phase);
@@ -88,18 +89,18 @@ fn perform(stage: &Stage) -> Outcome {
             .for_each(|node| node.samples().begin_run());
         stage.begin();
         thread::scope(|scope| {
-            for (fault, id) in scenario.faults.iter().zip(0..) {
+            for (fault, id) in timeline.faults.iter().zip(0..) {
                 scope.spawn(move || stage.run_fault(id, fault));
             }
-            for command in &scenario.commands {
+            for command in &timeline.commands {
                 scope.spawn(move || stage.order(command));
             }
-            for check in &scenario.checks {
+            for check in &timeline.checks {
                 scope.spawn(move || stage.look(check));
             }
-            stage.wait_until(scenario.end());
+            stage.wait_until(timeline.end);
         });
-        stage.agree(scenario.bounds.agreement_seconds);
+        stage.agree(timeline.agreement_within);
         if !phase.settle(&ledger) {
             stage.report_violation("some events were never accepted".to_owned());
         }

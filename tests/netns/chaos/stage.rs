@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rumord_scenario::{Check, Command, Expected, Fault, Kind, Timeline};
 use rustix::process::Signal;
 use support::netns;
 
@@ -14,7 +15,6 @@ use super::keys::Keys;
 use super::network::Network;
 use super::node::Node;
 use super::outages::Outages;
-use super::scenario::{Check, Command, Expected, Fault, Kind, Scenario, number};
 
 /// Timer resolution.
 const TICK: Duration = Duration::from_millis(10);
@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A running scenario.
 pub struct Stage<'a> {
-    pub scenario: &'a Scenario,
+    pub timeline: &'a Timeline,
     pub keys: &'a Keys,
     /// Its nodes, n1 first.
     pub nodes: &'a [Node<'a>],
@@ -52,17 +52,17 @@ impl Drop for Ending<'_> {
 
 impl<'a> Stage<'a> {
     pub fn new(
-        (scenario, keys): (&'a Scenario, &'a Keys),
+        (timeline, keys): (&'a Timeline, &'a Keys),
         nodes: &'a [Node<'a>],
         network: Network<'a>,
     ) -> Self {
         Stage {
-            scenario,
+            timeline,
             keys,
             nodes,
             network,
             begun: Mutex::new(Instant::now()),
-            outages: Mutex::new(Outages::new(&scenario.memory)),
+            outages: Mutex::default(),
             violations: Mutex::new(Vec::new()),
             agreements: Mutex::new(Vec::new()),
             over: AtomicBool::new(false),
@@ -92,12 +92,16 @@ impl<'a> Stage<'a> {
 
     /// Seconds since the beginning.
     pub fn seconds(&self) -> f64 {
-        lock(&self.begun).elapsed().as_secs_f64()
+        self.elapsed().as_secs_f64()
+    }
+
+    fn elapsed(&self) -> Duration {
+        lock(&self.begun).elapsed()
     }
 
     /// Sleeps until scenario time `at`, or the end of the run.
-    pub fn wait_until(&self, at: f64) {
-        while self.seconds() < at && !self.is_over() {
+    pub fn wait_until(&self, at: Duration) {
+        while self.elapsed() < at && !self.is_over() {
             thread::sleep(TICK);
         }
     }
@@ -108,36 +112,37 @@ impl<'a> Stage<'a> {
         if self.is_over() {
             return;
         }
-        println!("{:>6.1} s  {fault}", self.seconds());
+        println!("{:>6.1} s  {}", self.seconds(), fault.text);
         let place = lock(&self.outages).begin(fault);
         self.inject(id, fault);
-        if fault.length.is_some() {
+        if fault.until.is_some() {
             lock(&self.outages).end(place);
         }
     }
 
     /// Injects a fault and lifts it when its time is over.
     fn inject(&self, id: usize, fault: &Fault) {
-        match &fault.kind {
-            Kind::Stop { nodes } => self.on_each(nodes, |node| self.stop(node, fault)),
-            Kind::Kill { nodes, .. } => self.on_each(nodes, |node| {
+        let nodes = &*fault.nodes;
+        match fault.kind {
+            Kind::Stop {} => self.on_each(nodes, |node| self.stop(node, fault)),
+            Kind::Kill(_) => self.on_each(nodes, |node| {
                 let _restart = node.begin_restart();
                 node.kill();
                 self.start_again(node, fault);
             }),
-            Kind::Leave { nodes } => self.on_each(nodes, |node| {
+            Kind::Leave {} => self.on_each(nodes, |node| {
                 let _restart = node.begin_restart();
                 if !node.leave() {
                     self.report_violation(format!("{} did not leave", node.name));
                 }
                 self.start_again(node, fault);
             }),
-            Kind::DiskFull { nodes } => self.on_each(nodes, |node| {
+            Kind::DiskFull {} => self.on_each(nodes, |node| {
                 node.disk().fill();
                 self.wait_for_end_of(fault);
                 node.disk().free();
             }),
-            Kind::NoPorts { nodes } => self.on_each(nodes, |node| {
+            Kind::NoPorts {} => self.on_each(nodes, |node| {
                 node.while_mute(|| {
                     node.inside(|| {
                         let ports = NoPorts::take();
@@ -146,7 +151,7 @@ impl<'a> Stage<'a> {
                     });
                 });
             }),
-            Kind::NoFiles { nodes } => self.on_each(nodes, |node| {
+            Kind::NoFiles {} => self.on_each(nodes, |node| {
                 node.while_mute(|| {
                     let Some(before) = node.limit_files() else {
                         return self
@@ -156,14 +161,14 @@ impl<'a> Stage<'a> {
                     node.allow_files(before);
                 });
             }),
-            Kind::SlowClients { nodes, clients } => self.on_each(nodes, |node| {
-                let is_over = || self.is_over() || self.seconds() >= end_of(fault);
-                node.inside(|| slow_clients(*clients, is_over));
+            Kind::SlowClients { clients } => self.on_each(nodes, |node| {
+                let is_over = || self.is_over() || fault.until <= Some(self.elapsed());
+                node.inside(|| slow_clients(clients, is_over));
             }),
-            network => {
-                self.network.begin(id, network);
+            _ => {
+                self.network.begin(id, fault);
                 self.wait_for_end_of(fault);
-                if fault.length.is_some() {
+                if fault.until.is_some() {
                     self.network.end(id);
                 }
             }
@@ -171,11 +176,11 @@ impl<'a> Stage<'a> {
     }
 
     /// Runs `work` on these nodes at the same time.
-    fn on_each(&self, names: &[String], work: impl Fn(&Node) + Sync) {
+    fn on_each(&self, members: &[usize], work: impl Fn(&Node) + Sync) {
         let work = &work;
         thread::scope(|scope| {
-            for name in names {
-                let node = &self.nodes[number(name) - 1];
+            for &member in members {
+                let node = &self.nodes[member];
                 scope.spawn(move || work(node));
             }
         });
@@ -192,41 +197,35 @@ impl<'a> Stage<'a> {
     /// Starts a node again at the end of `fault`, if that ends.
     fn start_again(&self, node: &Node, fault: &Fault) {
         self.wait_for_end_of(fault);
-        if fault.length.is_none() || self.is_over() {
+        if fault.until.is_none() || self.is_over() {
             return;
         }
-        let Kind::Kill {
-            uptime_ahead,
-            keys,
-            outcast,
-            ..
-        } = &fault.kind
-        else {
+        let Kind::Kill(restart) = &fault.kind else {
             return node.start(None);
         };
-        if !keys.is_empty() {
-            self.keys.write(keys, &node.key_file);
+        if !restart.keys.is_empty() {
+            self.keys.write(&restart.keys, &node.key_file);
         }
-        node.start(*uptime_ahead);
-        if *outcast {
+        node.start(restart.uptime_ahead);
+        if restart.outcast {
             node.expect_rejection();
         }
     }
 
     /// Retries a command until it gives the expected result.
-    pub fn order(&self, command: &Command) {
-        self.wait_until(command.at);
-        let words = command.run.iter().map(|word| self.keys.text(word));
-        let words: Vec<&str> = words.collect();
+    pub fn order(&self, Command { member, entry }: &Command) {
+        self.wait_until(entry.at.0);
+        let words = Vec::from_iter(entry.run.iter().map(|word| self.keys.text(word)));
+        let node = &self.nodes[*member];
+        let label = format!("`{}` on {}", entry.run.join(" "), node.name);
         while !self.is_over() {
-            let (exit, output) = self.nodes[number(&command.on) - 1].run(&words);
-            let wanted = command.says.as_deref().unwrap_or_default();
-            if exit == Some(command.exit) && output.contains(wanted) {
-                println!("{:>6.1} s  done: {command}\n{output}", self.seconds());
-                return self.write_keys(&command.key_files);
+            let (exit, output) = node.run(&words);
+            if exit == Some(entry.exit) && output.contains(&entry.says) {
+                println!("{:>6.1} s  done: {label}\n{output}", self.seconds());
+                return self.write_keys(&entry.key_files);
             }
-            if self.seconds() > command.at + command.within {
-                return self.report_violation(format!("{command} ended with {exit:?}: {output}"));
+            if self.elapsed() > entry.at.0 + entry.within.0 {
+                return self.report_violation(format!("{label} ended with {exit:?}: {output}"));
             }
             thread::sleep(RETRY_INTERVAL);
         }
@@ -242,70 +241,73 @@ impl<'a> Stage<'a> {
 
     fn wait_for_end_of(&self, fault: &Fault) {
         // Do not wait for a fault that lasts to the end of the run.
-        if let Some(length) = fault.length {
-            self.wait_until(fault.at + length);
+        if let Some(until) = fault.until {
+            self.wait_until(until);
         }
     }
 
     /// Polls a check until it holds or times out.
     pub fn look(&self, check: &Check) {
         self.wait_until(check.at);
-        if matches!(check.what, Expected::Agreement) {
-            return self.agree(check.within);
+        let (label, deadline) = (&check.label, check.deadline.unwrap_or(check.at));
+        if matches!(check.expected, Expected::Agreement {}) {
+            return self.agree(deadline - check.at);
         }
         while !self.is_over() {
-            let Err(shown) = self.holds(&check.what) else {
-                return println!("{:>6.1} s  holds: {check}", self.seconds());
+            let result = self.holds(check);
+            let waited = self.elapsed().saturating_sub(check.at);
+            let Err(shown) = result else {
+                return println!("{:>6.1} s  {label} {waited:.1?}", self.seconds());
             };
-            if self.seconds() > check.at + check.within {
-                return self.report_violation(format!("{check} never held: {shown}"));
+            if self.elapsed() > deadline {
+                return self.report_violation(format!("{}{label}: {shown}", check.location));
             }
             thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Evaluates a condition. The error describes the actual state.
-    fn holds(&self, what: &Expected) -> Result<(), String> {
-        match what {
-            Expected::Agreement => self.all_agree(),
-            Expected::Status { on, member, status } => {
-                let asked = self.nodes.iter().filter(|node| match on {
-                    Some(name) => node.name == *name,
-                    None => node.is_member(),
-                });
-                for node in asked {
+    /// Evaluates a `status` or `shows` check. The error describes the actual state.
+    fn holds(&self, check: &Check) -> Result<(), String> {
+        let mut observers = check.observers.iter().map(|&member| &self.nodes[member]);
+        match &check.expected {
+            Expected::Status { status } => {
+                let running = Vec::from_iter(observers.filter(|node| node.is_member()));
+                if running.is_empty() {
+                    return Err("no observer is running".to_owned());
+                }
+                for node in running {
                     let table = node.json("/v1/members").ok_or("no answer")?;
-                    let shown = netns::status(&table, member);
-                    if shown != *status {
-                        return Err(format!("{} shows {member} {shown}", node.name));
+                    let members = check.members.iter().map(|&member| &self.nodes[member]);
+                    for member in members.filter(|it| it.is_member() || !check.running_only) {
+                        let shown = netns::status(&table, &member.name);
+                        if shown != status.as_str() {
+                            return Err(format!("{} shows {} {shown}", node.name, member.name));
+                        }
                     }
                 }
                 Ok(())
             }
-            Expected::Shows { on, path, text } => {
-                let node = &self.nodes[number(on) - 1];
-                let body = node
-                    .inside(|| api::client().get(path))
-                    .ok_or("no answer")?
-                    .body;
-                match body.contains(text.as_str()) {
+            Expected::Shows { path, text } => observers.try_for_each(|node| {
+                let answer = node.inside(|| api::client().get(path)).ok_or("no answer")?;
+                match answer.body.contains(text.as_str()) {
                     true => Ok(()),
-                    false => Err(body),
+                    false => Err(answer.body),
                 }
-            }
+            }),
+            _ => unreachable!("only the simulator accepts the other checks"),
         }
     }
 
-    /// Waits for convergence, and records a violation after `within` seconds.
-    pub fn agree(&self, within: f64) {
+    /// Waits for convergence, and records a violation if that takes longer than `within`.
+    pub fn agree(&self, within: Duration) {
         let begun = Instant::now();
         loop {
             let wrong = match self.all_agree() {
                 Ok(()) => break,
                 Err(wrong) => wrong,
             };
-            if begun.elapsed().as_secs_f64() > within {
-                return self.report_violation(format!("no agreement within {within} s: {wrong}"));
+            if begun.elapsed() > within {
+                return self.report_violation(format!("no agreement within {within:?}: {wrong}"));
             }
             if self.is_over() {
                 return;
@@ -352,12 +354,6 @@ impl<'a> Stage<'a> {
         }
         Ok(())
     }
-}
-
-fn end_of(fault: &Fault) -> f64 {
-    fault
-        .length
-        .map_or(f64::INFINITY, |length| fault.at + length)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rumord::member::{Delivery, EventRef};
+use rumord_scenario::{Fault, Kind, Timeline, Transport};
 
-use super::format::{Kind, Transport};
-use super::timeline::{Fault, Timeline};
 use crate::engine::process::{Lateness, ProcessId};
 use crate::engine::world::{GenerationChoice, NodeIdChoice, Restart, Start, World};
 use crate::net::rules::{Carried, Effect, Hosts, Rule, RuleId};
@@ -64,7 +63,7 @@ impl<'a> Cluster<'a> {
             self.running[member] &= !fault.kind.is_fatal();
             match fault.kind {
                 Kind::Stop {} => world.pause(id, length),
-                Kind::Kill { .. } => world.exit(id),
+                Kind::Kill(_) => world.exit(id),
                 Kind::Leave {} => world.leave(id, LEAVE_TIME / 2),
                 Kind::Crash {} => world.crash(id),
                 Kind::BlockIo {} => world.block_io(id, length),

@@ -1,10 +1,10 @@
 //! Checks on the current member tables.
 
 use rumord::member::Status;
+use rumord_scenario::{Check, Expected};
 
 use super::cluster::Cluster;
-use super::format::Expected;
-use super::timeline::Check;
+use super::member_status;
 use crate::engine::world::World;
 
 /// A `status` or `agreement` check that has not held yet.
@@ -82,7 +82,7 @@ impl<'a> Condition<'a> {
         let (shown, running) = (table.status_of(&process.name), cluster.running[member]);
         let expected = match self.check.expected {
             Expected::Status { .. } if self.check.running_only && !running => return true,
-            Expected::Status { status } => status.0,
+            Expected::Status { status } => member_status(status),
             _ if running => Status::Alive,
             _ => return shown.is_none_or(|status| !status.is_active()),
         };

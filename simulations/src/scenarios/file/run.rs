@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use rumord::protocol::SuspicionOutcome;
 use rumord::wire::SealingMode;
+use rumord_scenario::{Check, Expected, Kind, Timeline};
 
 use super::cluster::{CHECKED_MAX, Cluster, LEAVE_TIME};
 use super::conditions::Condition;
-use super::format::{Expected, Kind};
-use super::timeline::{Check, Timeline};
+use super::member_status;
 use super::verdicts::Verdicts;
 use crate::engine::world::{Checking, OnViolation, Options, World};
 use crate::environment::Environment;
@@ -62,7 +62,9 @@ pub fn play(
     let seconds = |time: Duration| format!("{:.3} s", time.as_secs_f64());
     for (index, check) in checks.iter().enumerate() {
         let result = match check.expected {
-            Expected::Reported { status } => verdicts.first_reports(check, status.0).map(seconds),
+            Expected::Reported { status } => verdicts
+                .first_reports(check, member_status(status))
+                .map(seconds),
             Expected::Deaths { at_most } => verdicts
                 .count_deaths(check, at_most)
                 .map(|it| it.to_string()),
@@ -84,7 +86,7 @@ pub fn play(
             .map(|death| format!("false death: {death}")),
     );
     stage.record("suspicions raised", raised);
-    if let Some(limit) = timeline.suspicions_max.filter(|&limit| raised > limit) {
+    if let Some(limit) = timeline.bounds.suspicions.filter(|&limit| raised > limit) {
         failures.push(format!("{raised} suspicions exceed the bound of {limit}"));
     }
     if events > 0 {
@@ -97,7 +99,7 @@ pub fn play(
         failures.push(format!("{undelivered} events did not reach all members"));
     }
     if member_seconds > 0.0 {
-        let (bytes, mode) = match timeline.encrypted {
+        let (bytes, mode) = match timeline.is_encrypted() {
             true if uses_cipher(timeline) => (traffic.bytes, "encrypted"),
             true => (traffic.encrypted_bytes(), "encrypted"),
             false => (traffic.bytes, "unencrypted"),
@@ -113,7 +115,7 @@ pub fn play(
 /// Encryption is slow, so it runs only where it must reject corrupt packets. Otherwise its overhead
 /// is just added to the traffic.
 fn uses_cipher(timeline: &Timeline) -> bool {
-    timeline.encrypted
+    timeline.is_encrypted()
         && timeline
             .faults
             .iter()
@@ -140,7 +142,7 @@ fn new_world(environment: &Environment, timeline: &Timeline, loss: f64, seed: u6
     let kills = timeline
         .faults
         .iter()
-        .any(|fault| matches!(fault.kind, Kind::Kill { .. }));
+        .any(|fault| matches!(fault.kind, Kind::Kill(_)));
     if kills && environment.exit_detection() {
         world.enable_watches();
     }

@@ -6,9 +6,8 @@ use std::time::Duration;
 use rumord::member::Status;
 use rumord::protocol::{Config, EventKind};
 use rumord::time::Instant;
+use rumord_scenario::{Check, Timeline, has, index};
 
-use super::names::index;
-use super::timeline::{Check, Timeline, has};
 use crate::engine::world::World;
 
 /// Probe periods after an outage in which a running suspicion may still end in a verdict.

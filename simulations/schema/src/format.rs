@@ -1,18 +1,45 @@
-//! The syntax of scenario files. It extends that of `tests/netns/scenarios`.
+//! The syntax of scenario files.
 
+use std::collections::BTreeMap;
 use std::num::{NonZeroU8, NonZeroU16, NonZeroUsize};
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use toml::{Spanned, Table, Value};
 
-use crate::environment::input::Input;
-use crate::environment::spec::{Spec, latency};
-use crate::environment::{Environment, settings};
+use crate::input::Input;
 
 /// The latest time in a scenario.
 pub const TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// What plays a scenario.
+#[derive(Clone, Copy)]
+pub enum Runner {
+    Simulator,
+    Agents,
+}
+
+impl Runner {
+    /// Refuses the keys, faults and checks that only the other runner can play.
+    fn supports(self, word: &str) -> Result<(), String> {
+        let (words, problem) = match self {
+            Runner::Simulator => (
+                "commands disk_full no_ports no_files slow_clients shows keys outcast",
+                "needs real agents; remove it to simulate the rest",
+            ),
+            Runner::Agents => (
+                "zones zone_latency latency jitter fanout loss_percent crash block_io starve \
+                 late_timers clock_step reported deaths",
+                "needs the simulator; remove it to run the rest on real agents",
+            ),
+        };
+        match words.split(' ').any(|it| it == word) {
+            true => Err(format!("`{word}` {problem}")),
+            false => Ok(()),
+        }
+    }
+}
 
 /// Faults and checks stay unparsed here, so that errors in them can name the entry's line.
 #[derive(Default, Deserialize)]
@@ -21,16 +48,16 @@ pub struct File {
     pub about: String,
     pub nodes: Option<Spanned<List<usize>>>,
     pub loss_percent: List<Percent>,
-    zones: Vec<Spanned<String>>,
-    zone_latency: Vec<Spanned<String>>,
-    latency: Option<Spanned<String>>,
-    jitter: Option<Spanned<String>>,
-    fanout: Option<NonZeroU8>,
+    pub zones: Vec<Spanned<String>>,
+    pub zone_latency: Vec<Spanned<String>>,
+    pub latency: Option<Spanned<String>>,
+    pub jitter: Option<Spanned<String>>,
+    pub fanout: Option<NonZeroU8>,
     /// Flags of every agent.
-    flags: Vec<Spanned<String>>,
+    pub flags: Vec<Spanned<String>>,
     /// Members without a data directory.
     pub memory: Vec<Spanned<String>>,
-    /// Gossip is encrypted unless this is an empty list.
+    /// The initial key file, primary key first. Gossip is encrypted unless the list is empty.
     pub keys: Option<Vec<String>>,
     pub events_per_second: Option<Spanned<f64>>,
     /// The minimum length of the run.
@@ -38,19 +65,43 @@ pub struct File {
     pub faults: Vec<Spanned<Table>>,
     pub checks: Vec<Spanned<Table>>,
     pub bounds: Bounds,
-    disks: Option<Value>,
-    commands: Vec<Spanned<Table>>,
+    /// Members whose data directory is a small disk of its own, which can be filled.
+    pub disks: Option<Vec<Spanned<String>>>,
+    pub commands: Vec<Spanned<Command>>,
 }
 
-#[derive(Default, Deserialize)]
+/// Limits on the whole run. Each runner has its own defaults.
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Bounds {
+    /// The time from the end of the timeline until all members agree.
     pub agreement_seconds: Option<Time>,
+    /// The suspicions of all members together.
     pub suspicions: Option<u64>,
-    memory_growth_mib: Option<Value>,
-    files_growth: Option<Value>,
-    threads_growth: Option<Value>,
-    log_kib_per_minute: Option<Value>,
+    /// The growth of each agent's resident memory, excluding the event log.
+    pub memory_growth_mib: Option<f64>,
+    pub files_growth: Option<u64>,
+    pub threads_growth: Option<u64>,
+    pub log_kib_per_minute: Option<f64>,
+}
+
+/// A `rumord` command that is retried until it gives the expected result.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Command {
+    pub at: Time,
+    pub within: Time,
+    pub on: String,
+    /// The arguments, in which k1, k2 and so on expand to keys.
+    pub run: Vec<String>,
+    #[serde(default)]
+    pub exit: i32,
+    /// Text expected on stdout or stderr.
+    #[serde(default)]
+    pub says: String,
+    /// Keys to write to all key files afterwards, if not empty.
+    #[serde(default)]
+    pub key_files: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -96,11 +147,7 @@ pub enum Kind {
     },
     Partition {},
     Stop {},
-    Kill {
-        /// Has no effect, because every simulated start draws a new boot clock.
-        #[serde(rename = "uptime_ahead")]
-        _uptime_ahead: Option<u64>,
-    },
+    Kill(Restart),
     Leave {},
     Crash {},
     BlockIo {},
@@ -111,17 +158,46 @@ pub enum Kind {
     ClockStep {
         seconds: i32,
     },
+    DiskFull {},
+    /// Exhausts the ephemeral ports.
+    NoPorts {},
+    /// The process may open no further file or socket.
+    NoFiles {},
+    /// HTTP clients that each send an endless request at one byte a second.
+    SlowClients {
+        clients: usize,
+    },
+}
+
+/// How a killed process starts again.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Restart {
+    /// Seconds added to the boot clock. Every simulated start draws a new boot clock anyway.
+    pub uptime_ahead: Option<u64>,
+    /// The new key file, if not empty.
+    pub keys: Vec<String>,
+    /// Whether the cluster must reject the member.
+    pub outcast: bool,
 }
 
 impl Kind {
     /// Whether the fault ends the process.
     pub fn is_fatal(&self) -> bool {
-        matches!(self, Kind::Kill { .. } | Kind::Leave {} | Kind::Crash {})
+        matches!(self, Kind::Kill(_) | Kind::Leave {} | Kind::Crash {})
     }
 
     /// Whether the fault suspends the process.
     pub fn is_stall(&self) -> bool {
         matches!(self, Kind::Stop {} | Kind::BlockIo {} | Kind::Starve {})
+    }
+
+    /// Whether the fault uses up a resource of the host.
+    pub fn is_exhaustion(&self) -> bool {
+        matches!(
+            self,
+            Kind::DiskFull {} | Kind::NoPorts {} | Kind::NoFiles {} | Kind::SlowClients { .. }
+        )
     }
 }
 
@@ -151,7 +227,7 @@ pub struct Check {
     pub expected: Expected,
 }
 
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(tag = "check", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Expected {
     /// The observers have equal tables, in which exactly the running members are alive.
@@ -162,21 +238,37 @@ pub enum Expected {
     Reported { status: Status },
     /// No observer declares the same member dead more often than this.
     Deaths { at_most: usize },
+    /// Every observer's response to `GET path` contains this text.
+    Shows { path: String, text: String },
 }
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Status(pub rumord::member::Status);
+pub enum Status {
+    Alive,
+    Suspect,
+    Dead,
+    Left,
+}
+
+impl Status {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Status::Alive => "alive",
+            Status::Suspect => "suspect",
+            Status::Dead => "dead",
+            Status::Left => "left",
+        }
+    }
+}
 
 impl TryFrom<String> for Status {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        use rumord::member::Status::{Alive, Dead, Left, Suspect};
-        [Alive, Suspect, Dead, Left]
+        [Status::Alive, Status::Suspect, Status::Dead, Status::Left]
             .into_iter()
             .find(|status| status.as_str() == text)
-            .map(Status)
             .ok_or_else(|| {
                 format!("invalid status {text:?}: expected alive, suspect, dead or left")
             })
@@ -247,29 +339,8 @@ impl<T: DeserializeOwned> TryFrom<Value> for List<T> {
     }
 }
 
-fn unsupported(word: &str) -> String {
-    format!("`{word}` needs real agents; remove it to simulate the rest")
-}
-
 /// Parses a fault or a check.
 pub fn entry<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
-    let real_only = [
-        "disk_full",
-        "no_ports",
-        "no_files",
-        "slow_clients",
-        "shows",
-        "keys",
-        "outcast",
-    ];
-    let kind = table
-        .get("fault")
-        .or(table.get("check"))
-        .and_then(Value::as_str);
-    let mut words = table.keys().map(String::as_str).chain(kind);
-    if let Some(word) = words.find(|word| real_only.contains(word)) {
-        return Err(unsupported(word));
-    }
     T::deserialize(table.clone()).map_err(|error| {
         let common = match table.contains_key("fault") {
             true => "every fault takes at, for, nodes, every, times and batch",
@@ -284,65 +355,26 @@ pub fn entry<T: DeserializeOwned>(table: &Table) -> Result<T, String> {
 }
 
 impl File {
-    /// The environment that the file describes.
-    pub fn spec(&self, input: &Input) -> Result<Spec, String> {
-        type Setter = fn(&mut Spec, &str) -> Result<(), String>;
-        if let Some(command) = self.commands.first() {
-            return Err(input.error(command.span(), unsupported("commands")));
+    /// Parses `input`. The error names the file, the line and a remedy.
+    pub fn read(input: &Input, runner: Runner) -> Result<Self, String> {
+        let file: File = input.toml()?;
+        let keys: BTreeMap<Spanned<String>, IgnoredAny> = input.toml()?;
+        let commands = file.commands.first().map(|it| ("commands", it.span()));
+        let keys = keys.keys().map(|key| (key.get_ref().as_str(), key.span()));
+        let top_level = keys.filter(|(key, _)| !["keys", "commands"].contains(key));
+        let entries = file.faults.iter().chain(&file.checks).flat_map(|entry| {
+            let table = entry.get_ref();
+            let kind = table.get("fault").or(table.get("check"));
+            let words = table.keys().map(String::as_str);
+            words
+                .chain(kind.and_then(Value::as_str))
+                .map(|word| (word, entry.span()))
+        });
+        for (word, span) in top_level.chain(commands).chain(entries) {
+            runner
+                .supports(word)
+                .map_err(|problem| input.error(span, problem))?;
         }
-        let mut spec = self.settings(input)?;
-        spec.fanout = self.fanout;
-        let fields: [(&[Spanned<String>], Setter); 4] = [
-            (&self.zones, |spec, text| {
-                text.parse().map(|it| spec.zones.push(it))
-            }),
-            (self.latency.as_slice(), |spec, text| {
-                latency(text).map(|it| spec.latency = Some(it))
-            }),
-            (&self.zone_latency, |spec, text| {
-                text.parse().map(|it| spec.zone_latency.push(it))
-            }),
-            (self.jitter.as_slice(), |spec, text| {
-                text.parse().map(|it| spec.jitter = Some(it))
-            }),
-        ];
-        for (values, set) in fields {
-            for value in values {
-                set(&mut spec, value.get_ref())
-                    .and_then(|()| Environment::new(spec.clone()))
-                    .map_err(|problem| input.error(value.span(), problem))?;
-            }
-        }
-        for (key, value) in [
-            ("disks", &self.disks),
-            ("memory_growth_mib", &self.bounds.memory_growth_mib),
-            ("files_growth", &self.bounds.files_growth),
-            ("threads_growth", &self.bounds.threads_growth),
-            ("log_kib_per_minute", &self.bounds.log_kib_per_minute),
-        ] {
-            spec.ignored.extend(value.as_ref().map(|_| key.to_owned()));
-        }
-        Ok(spec)
-    }
-
-    /// Reads `--key value` and `--key=value` pairs from `flags`.
-    fn settings(&self, input: &Input) -> Result<Spec, String> {
-        let mut spec = Spec::default();
-        let mut words = self.flags.iter();
-        while let Some(word) = words.next() {
-            let text = word.get_ref();
-            let pair = text.strip_prefix("--").and_then(|flag| {
-                flag.split_once('=')
-                    .or_else(|| Some((flag, words.next()?.get_ref().as_str())))
-            });
-            pair.filter(|(key, _)| !key.contains(' '))
-                .ok_or_else(|| format!("invalid flag {text:?}; write it like \"--profile=wan\""))
-                .and_then(|(key, value)| settings::set(&mut spec, key, value))
-                .map_err(|problem| input.error(word.span(), problem))?;
-        }
-        settings::resolve(spec.profile(), &spec.settings).map_err(|problem| {
-            input.error(self.flags.first().map_or(0..0, Spanned::span), problem)
-        })?;
-        Ok(spec)
+        Ok(file)
     }
 }

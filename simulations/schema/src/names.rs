@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::environment::Environment;
+/// Finds the sorted indices of a zone's members.
+type Zones<'a> = &'a dyn Fn(&str) -> Result<Vec<usize>, String>;
 
 /// The names of a cluster's members. A member's index starts at 0 for `n1`.
 pub struct Names<'a> {
-    environment: &'a Environment,
     /// The real names if the cluster mirrors a live one, and `n1`, `n2` and so on otherwise.
     pub all: Vec<String>,
+    pub zones: Zones<'a>,
 }
 
-/// The index of a simulated member's name.
+/// The index of a name such as `n3`.
 pub fn index(name: &str) -> Option<usize> {
     name.trim()
         .strip_prefix('n')?
@@ -20,14 +21,13 @@ pub fn index(name: &str) -> Option<usize> {
         .checked_sub(1)
 }
 
-impl<'a> Names<'a> {
-    pub fn new(environment: &'a Environment, nodes: usize) -> Self {
-        let live = &environment.spec.members;
-        let all = match live.len() == nodes {
-            true => live.iter().map(|member| member.name.clone()).collect(),
-            false => (1..=nodes).map(|number| format!("n{number}")).collect(),
-        };
-        Names { environment, all }
+impl Names<'_> {
+    /// The members `n1`, `n2` and so on, without zones.
+    pub fn numbered(nodes: usize) -> Self {
+        Names {
+            all: (1..=nodes).map(|number| format!("n{number}")).collect(),
+            zones: &|name| Err(format!("unknown zone {name:?}; name the members instead")),
+        }
     }
 
     /// The sorted indices of a list. An empty list means all members.
@@ -46,16 +46,7 @@ impl<'a> Names<'a> {
     pub fn resolve(&self, item: &str) -> Result<Vec<usize>, String> {
         let nodes = self.all.len();
         if let Some(name) = item.strip_prefix("zone:") {
-            let (zone, zones) = (
-                self.environment.spec.zone(name.trim())?,
-                self.environment.zones(nodes),
-            );
-            if !zones.contains(&zone) {
-                return Err(format!(
-                    "zone {name:?} is empty at {nodes} members; give more nodes"
-                ));
-            }
-            return Ok((0..nodes).filter(|&member| zones[member] == zone).collect());
+            return (self.zones)(name.trim());
         }
         if let Some(member) = self.all.iter().position(|name| name == item) {
             return Ok(vec![member]);

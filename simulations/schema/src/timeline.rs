@@ -1,19 +1,17 @@
 //! The faults and checks of a file, resolved for one cluster size.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::format::{self, Expected, File, Kind, TIME_MAX};
-use super::names::Names;
-use crate::environment::Environment;
-use crate::environment::input::Input;
-use crate::report::svg::short;
+use toml::{Spanned, Value};
+
+use crate::format::{self, Bounds, Expected, File, Kind, TIME_MAX};
+use crate::input::Input;
+use crate::names::Names;
 
 /// Maximum number of faults, counting repetitions and batches.
 const FAULTS_MAX: usize = 10_000;
-/// Maximum number of user events times members, all of which stay in memory.
-const DELIVERIES_MAX: f64 = 1e7;
 /// The packet loss above which a member may be evicted.
 const EVICTION_LOSS: f64 = 0.35;
 
@@ -23,23 +21,30 @@ pub struct Timeline {
     /// Ordered by start.
     pub faults: Vec<Fault>,
     pub checks: Vec<Check>,
+    pub commands: Vec<Command>,
     /// Members without a data directory.
     pub stateless: BTreeSet<usize>,
-    pub encrypted: bool,
+    /// Members with a disk of their own.
+    pub disks: BTreeSet<usize>,
+    /// The names of the initial keys, primary key first.
+    pub keys: Vec<String>,
     pub events_per_second: f64,
     /// The time from which the cluster must converge.
     pub end: Duration,
     pub agreement_within: Duration,
-    pub suspicions_max: Option<u64>,
+    pub bounds: Bounds,
 }
 
+#[derive(Clone)]
 pub struct Fault {
+    /// The entry in the file, for messages.
+    pub text: Arc<str>,
     pub at: Duration,
     pub until: Option<Duration>,
     pub kind: Kind,
     /// The affected members. For network faults these are the receivers.
-    pub nodes: Rc<[usize]>,
-    pub senders: Rc<[usize]>,
+    pub nodes: Arc<[usize]>,
+    pub senders: Arc<[usize]>,
 }
 
 pub struct Check {
@@ -56,23 +61,31 @@ pub struct Check {
     pub running_only: bool,
 }
 
+pub struct Command {
+    /// The member that runs it.
+    pub member: usize,
+    pub entry: format::Command,
+}
+
 /// Whether a sorted list contains `member`.
 pub fn has(list: &[usize], member: usize) -> bool {
     list.binary_search(&member).is_ok()
 }
 
 impl Timeline {
+    /// Resolves `file` for the members in `names`. They must agree `agreement_within` the end of
+    /// the timeline, unless the file sets another bound.
     pub fn new(
         input: &Input,
         file: &File,
-        environment: &Environment,
-        nodes: usize,
+        names: Names,
+        agreement_within: Duration,
     ) -> Result<Self, String> {
-        let names = Names::new(environment, nodes);
-        let (mut faults, mut checks, mut stateless) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut faults, mut checks, mut commands) = (Vec::new(), Vec::new(), Vec::new());
         for entry in &file.faults {
+            let text = Value::Table(entry.get_ref().clone()).to_string().into();
             format::entry(entry.get_ref())
-                .and_then(|fault| expand(&fault, &names, &mut faults))
+                .and_then(|fault| expand(&fault, &text, &names, &mut faults))
                 .map_err(|problem| input.error(entry.span(), problem))?;
         }
         faults.sort_by_key(|fault| fault.at);
@@ -81,32 +94,36 @@ impl Timeline {
                 .and_then(|check| Check::new(check, &names, input.error(entry.span(), "")));
             checks.push(check.map_err(|problem| input.error(entry.span(), problem))?);
         }
-        for item in &file.memory {
-            stateless.extend(
-                names
-                    .resolve(item.get_ref())
-                    .map_err(|problem| input.error(item.span(), problem))?,
-            );
+        for entry in &file.commands {
+            let members = names.resolve(&entry.get_ref().on);
+            for member in members.map_err(|problem| input.error(entry.span(), problem))? {
+                let entry = entry.get_ref().clone();
+                commands.push(Command { member, entry });
+            }
         }
+        let members = |items: &[Spanned<String>]| {
+            let mut members = BTreeSet::new();
+            for item in items {
+                let resolved = names.resolve(item.get_ref());
+                members.extend(resolved.map_err(|problem| input.error(item.span(), problem))?);
+            }
+            Ok::<_, String>(members)
+        };
+        let stateless = members(&file.memory)?;
+        let disks = members(file.disks.as_deref().unwrap_or_default())?;
         let fault_ends = faults.iter().map(|fault| fault.until.unwrap_or(fault.at));
         let end = fault_ends
             .chain(checks.iter().map(|check| check.at))
+            .chain(commands.iter().map(|command| command.entry.at.0))
             .fold(file.duration.0, Duration::max);
-        let rate_max = DELIVERIES_MAX / nodes as f64 / end.as_secs_f64().max(1.0);
-        if let Some(rate) = &file.events_per_second
-            && !(0.0..=rate_max).contains(rate.get_ref())
-        {
-            let problem =
-                format!("expected 0 to {rate_max:.1} events per second at this size and length");
-            return Err(input.error(rate.span(), problem));
-        }
-        let detection = environment.config.pause_tolerance + 10 * environment.config.probe_period;
         Ok(Timeline {
             names: names.all,
             faults,
             checks,
+            commands,
             stateless,
-            encrypted: file.keys.as_ref().is_none_or(|keys| !keys.is_empty()),
+            disks,
+            keys: file.keys.clone().unwrap_or_else(|| vec!["k1".to_owned()]),
             events_per_second: file
                 .events_per_second
                 .as_ref()
@@ -115,13 +132,17 @@ impl Timeline {
             agreement_within: file
                 .bounds
                 .agreement_seconds
-                .map_or(detection, |time| time.0),
-            suspicions_max: file.bounds.suspicions,
+                .map_or(agreement_within, |time| time.0),
+            bounds: file.bounds.clone(),
         })
     }
 
     pub fn nodes(&self) -> usize {
         self.names.len()
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        !self.keys.is_empty()
     }
 
     /// An estimate of the number of members whose status changes.
@@ -190,7 +211,12 @@ impl Fault {
 }
 
 /// Adds every repetition and batch of `entry` to `faults`.
-fn expand(entry: &format::Fault, names: &Names, faults: &mut Vec<Fault>) -> Result<(), String> {
+fn expand(
+    entry: &format::Fault,
+    text: &Arc<str>,
+    names: &Names,
+    faults: &mut Vec<Fault>,
+) -> Result<(), String> {
     let kind = &entry.kind;
     let listed = entry.nodes.as_ref().map_or(&[][..], |list| &list.0);
     let nodes = names.select(listed)?;
@@ -203,16 +229,19 @@ fn expand(entry: &format::Fault, names: &Names, faults: &mut Vec<Fault>) -> Resu
     if kind.is_stall() && entry.length.is_none() {
         return Err("a stall must end; add its length, such as for = 10".to_owned());
     }
+    if kind.is_exhaustion() && entry.length.is_none() {
+        return Err("exhaustion must end; add its length, such as for = 10".to_owned());
+    }
     if entry.every.is_some() != (entry.times.is_some() || entry.batch.is_some()) {
         return Err("incomplete repetition; give `every` with `times` or `batch`".to_owned());
     }
-    let senders: Rc<[usize]> = match kind {
+    let senders: Arc<[usize]> = match kind {
         Kind::Loss { from, .. } | Kind::Block { from, .. } => names.select(&from.0)?.into(),
         _ => names.select(&[])?.into(),
     };
-    let batches: Vec<Rc<[usize]>> = nodes
+    let batches: Vec<Arc<[usize]>> = nodes
         .chunks(entry.batch.map_or(nodes.len(), usize::from))
-        .map(Rc::from)
+        .map(Arc::from)
         .collect();
     let mut at = entry.at.0;
     for nodes in (0..entry.times.map_or(1, u16::from)).flat_map(|_| &batches) {
@@ -222,11 +251,12 @@ fn expand(entry: &format::Fault, names: &Names, faults: &mut Vec<Fault>) -> Resu
             ));
         }
         let fault = Fault {
+            text: Arc::clone(text),
             at,
             until: entry.length.map(|length| at + length.0),
             kind: kind.clone(),
-            nodes: Rc::clone(nodes),
-            senders: Rc::clone(&senders),
+            nodes: Arc::clone(nodes),
+            senders: Arc::clone(&senders),
         };
         if let Some(member) = faults.iter().find_map(|other| fault.conflict(other)) {
             let name = &names.all[member];
@@ -259,17 +289,20 @@ impl Check {
                 false => list.join(", "),
             });
         let at = entry.at.0;
-        let start = short(at.as_secs_f64());
-        let label = entry.name.unwrap_or_else(|| match entry.expected {
+        let start = (at.as_secs_f64() * 1e3).round() / 1e3;
+        let label = entry.name.unwrap_or_else(|| match &entry.expected {
             Expected::Agreement {} => format!("at {start}s: agreement after"),
             Expected::Status { status } => format!(
                 "at {start}s: {subject} {} on {observer} after",
-                status.0.as_str()
+                status.as_str()
             ),
             Expected::Reported { status } => {
-                format!("at {start}s: {subject} first {} after", status.0.as_str())
+                format!("at {start}s: {subject} first {} after", status.as_str())
             }
             Expected::Deaths { .. } => format!("from {start}s: deaths of {subject} on {observer}"),
+            Expected::Shows { path, text } => {
+                format!("at {start}s: {path} on {observer} contains {text:?} after")
+            }
         });
         Ok(Check {
             label,
