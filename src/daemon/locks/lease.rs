@@ -73,7 +73,7 @@ pub(crate) fn parse_value(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn parse_ttl(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
+    crate::value::duration(text)
         .ok()
         .filter(|ttl| (TTL_MIN..=TTL_MAX).contains(ttl))
         .ok_or_else(|| "invalid ttl: expected a duration from 5s to 5m".into())

@@ -67,7 +67,7 @@ impl ConsulQuery {
         }
         let duration = "expected a duration with a unit, such as 500ms, 30s or 5m";
         let wait = parse(query, "wait", |text| {
-            humantime::parse_duration(text).map_err(|_| duration)
+            crate::value::duration(text).map_err(|_| duration)
         })?;
         let integer = "expected an integer from 0 to 2^64 - 1";
         let after = parse(query, "index", |text| {
