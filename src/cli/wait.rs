@@ -21,6 +21,8 @@ const READ_WAIT: Duration = Duration::from_secs(60);
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Maximum number of lagging members listed in a message.
 const LAGGARDS_NAMED: usize = 20;
+/// Healthy members may not have confirmed a table that is younger than this.
+const SETTLED_MS: u64 = 500;
 
 /// A shorter wait time, which keeps the progress line current.
 const PROGRESS_WAIT: Duration = Duration::from_secs(2);
@@ -193,7 +195,13 @@ fn lagging(agreement: &Agreement) -> String {
         );
     }
     let names = super::names::list(&agreement.laggards, LAGGARDS_NAMED);
-    format!("{agree} of {alive} members agree; waiting for {names}")
+    let waiting = format!("{agree} of {alive} members agree; waiting for {names}");
+    match agreement.stable_for_ms < SETTLED_MS {
+        true => {
+            format!("{waiting}, but the table is still changing; in a busy cluster, use --alive")
+        }
+        false => waiting,
+    }
 }
 
 #[cfg(test)]
@@ -207,12 +215,17 @@ mod tests {
             agree: 90 - laggards,
             laggards: (0..laggards).map(|n| format!("n{n:02}")).collect(),
             converged: false,
-            stable_for_ms: 0,
+            stable_for_ms: SETTLED_MS,
             fingerprint: "9f86d081884c7d65".into(),
             laggard_ages: Vec::new(),
         };
         let expected = "87 of 90 members agree; waiting for n00, n01, n02";
         assert_eq!(lagging(&agreement(3)), expected);
+        let changing = Agreement {
+            stable_for_ms: 80,
+            ..agreement(3)
+        };
+        assert!(lagging(&changing).contains("n02, but the table is still changing"));
         let many = lagging(&agreement(50));
         assert!(many.ends_with("n18, n19 and 30 more"), "{many}");
         let expected = "90 of 90 members agree, but this node is not ready or is still rejoining \
