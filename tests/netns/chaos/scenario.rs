@@ -24,7 +24,7 @@ impl Scenario {
     /// The error names the file, the line and a remedy.
     pub fn parse(input: &Input) -> Result<Self, String> {
         let file = File::read(input, Runner::Agents)?;
-        let Some(&[nodes @ 1..]) = file.nodes.as_ref().map(|it| &it.get_ref().0[..]) else {
+        let Some(&[nodes @ (1..)]) = file.nodes.as_ref().map(|it| &it.get_ref().0[..]) else {
             return Err(input.error(0..0, "real agents need one size, such as nodes = 6"));
         };
         Ok(Scenario {
