@@ -31,7 +31,7 @@ impl Connection {
     ) -> Result<Self, Error> {
         let stream = TokioIo::new(WriteFirst {
             stream: endpoint.open(tls, "http/1.1").await?,
-            has_written: false,
+            request: Progress::Unsent,
         });
         let handshake = Builder::new().max_headers(HEADERS_MAX).handshake(stream);
         let (sender, connection) = handshake.await?;
@@ -50,11 +50,18 @@ impl Connection {
     }
 }
 
-/// Delays reads until the first write. Simple servers, such as `nc -l`, respond as soon as they
-/// accept a connection, and hyper rejects a response that precedes its request.
+/// Delays reads until the request has been sent whole. Some servers respond sooner. hyper rejects a
+/// response that precedes its request, and dropping a response would cut off the request's body.
 struct WriteFirst {
     stream: Box<dyn Stream>,
-    has_written: bool,
+    request: Progress,
+}
+
+#[derive(PartialEq, Eq)]
+enum Progress {
+    Unsent,
+    Sending,
+    Sent,
 }
 
 impl AsyncRead for WriteFirst {
@@ -63,7 +70,7 @@ impl AsyncRead for WriteFirst {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.has_written {
+        if self.request != Progress::Sent {
             return Poll::Pending;
         }
         Pin::new(&mut self.stream).poll_read(cx, buffer)
@@ -76,17 +83,18 @@ impl AsyncWrite for WriteFirst {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
-        if !self.has_written {
-            self.has_written = true;
-            // The same task reads, and its delayed read registered no waker.
-            cx.waker().wake_by_ref();
-        }
-        Poll::Ready(written)
+        self.request = Progress::Sending;
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        if self.request == Progress::Sending {
+            self.request = Progress::Sent;
+            // The same task reads, and its delayed read registered no waker.
+            cx.waker().wake_by_ref();
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -154,7 +154,7 @@ fn idempotency_key(call: &Call) -> String {
 #[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
     use std::thread;
 
     use base64::Engine;
@@ -171,12 +171,13 @@ mod tests {
         post_within(Duration::from_secs(30), userinfo, headers, response)
     }
 
-    fn post_within(
+    /// Starts a delivery, and returns its thread and the server's end of the connection.
+    fn start(
         timeout: Duration,
         userinfo: &str,
         headers: &[(&str, &str)],
-        response: &str,
-    ) -> (Result<(), Failure>, String) {
+        body: &str,
+    ) -> (thread::JoinHandle<Result<(), Failure>>, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let request = Request {
             url: format!(
@@ -191,7 +192,7 @@ mod tests {
             call: Call {
                 id: 1,
                 event: 17,
-                body: r#"{"id":17}"#.into(),
+                body: body.into(),
                 attempts: 0,
             },
             timeout,
@@ -201,7 +202,16 @@ mod tests {
             let runtime = runtime.enable_all().build().expect("a runtime");
             runtime.block_on(request.send())
         });
-        let (mut stream, _) = listener.accept().expect("accept");
+        (client, listener.accept().expect("accept").0)
+    }
+
+    fn post_within(
+        timeout: Duration,
+        userinfo: &str,
+        headers: &[(&str, &str)],
+        response: &str,
+    ) -> (Result<(), Failure>, String) {
+        let (client, mut stream) = start(timeout, userinfo, headers, r#"{"id":17}"#);
         let (mut received, mut buffer) = (Vec::new(), [0; 4096]);
         while !received.ends_with(b"}") {
             let read = stream.read(&mut buffer).expect("read");
@@ -240,6 +250,17 @@ mod tests {
             assert!(request.contains(part), "{part} in {request}");
         }
         assert!(!request.contains("Basic"), "{request}");
+    }
+
+    #[test]
+    fn an_early_response_does_not_truncate_the_body() {
+        // The body exceeds the socket buffers.
+        let body = "x".repeat(32 << 20);
+        let (client, mut stream) = start(Duration::from_secs(30), "", &[], &body);
+        stream.write_all(NO_CONTENT.as_bytes()).unwrap();
+        let received = std::io::read_to_string(stream).unwrap();
+        assert!(received.ends_with(&body), "{} bytes", received.len());
+        assert_eq!(client.join().unwrap(), Ok(()));
     }
 
     #[test]
