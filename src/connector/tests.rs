@@ -61,6 +61,8 @@ fn locations_are_resolved() {
     let base = Url::parse("https://u:p%40@[::1]:8/a/{b}/c?q[]=1").expect("valid");
     for (location, expected) in [
         ("../ok", "https://u:p%40@[::1]:8/a/ok"),
+        ("/ok#a#b", "https://u:p%40@[::1]:8/ok"),
+        ("../ok;x=1:2", "https://u:p%40@[::1]:8/a/ok;x=1:2"),
         ("../../../ok#part", "https://u:p%40@[::1]:8/ok"),
         ("./d:e", "https://u:p%40@[::1]:8/a/{b}/d:e"),
         ("?r=a:b", "https://u:p%40@[::1]:8/a/{b}/c?r=a:b"),

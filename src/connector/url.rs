@@ -19,11 +19,7 @@ use super::Endpoint;
 /// Bytes of a `Location` that are percent-encoded for the request, besides those above ASCII.
 const UNSENDABLE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 /// Characters that have no part in resolving a reference.
-const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'.')
-    .remove(b'?')
-    .remove(b'#');
+const OPAQUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'?');
 
 /// An absolute URL. It displays without its credentials and query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,10 +44,12 @@ impl Url {
 
     /// Resolves the value of a `Location` header against this URL.
     pub(crate) fn join(&self, location: &[u8]) -> Option<Self> {
-        // The resolver is strict, so it gets escaped text, and its result is unescaped. Only the
-        // colon that may end a scheme keeps its meaning.
+        // The resolver is strict, so it gets escaped text without a fragment, and its result is
+        // unescaped. Only the colon that ends a scheme keeps its meaning.
         let escape = |text: &str| {
-            let colons = usize::from(!text.starts_with('/'));
+            let text = text.split_once('#').map_or(text, |(rest, _)| rest);
+            let is_scheme = |it: &str| it.bytes().all(|byte| byte.is_ascii_alphabetic());
+            let colons = usize::from(text.split(':').next().is_some_and(is_scheme));
             let escaped = utf8_percent_encode(text, OPAQUE).to_string();
             escaped.replacen("%3A", ":", colons)
         };
