@@ -111,7 +111,9 @@ impl Metrics {
         let metrics = with_local_recorder(&*recorder, || {
             describe::all();
             notifications::register();
-            LockGauges::default().record();
+            if cfg!(feature = "locks") {
+                LockGauges::default().record();
+            }
             gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
             set_calls((0, 0));
             let _ = [histogram!(STORE_WORK), histogram!(STORE_COMMIT)];
