@@ -1,5 +1,7 @@
 //! Shared setup and assertions.
 
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Parser;
@@ -9,6 +11,7 @@ use rumord::time::Instant;
 use rumord_sim::commands::{CommandLine, run};
 use rumord_sim::engine::world::{Checking, Keeping};
 use rumord_sim::{Options, ProcessId, World};
+use tempfile::TempDir;
 
 /// A cluster of `count` nodes that list each other as alive.
 pub fn cluster(seed: u64, count: usize) -> (World, Vec<ProcessId>) {
@@ -179,9 +182,22 @@ pub fn printed(arguments: &[&str]) -> (String, Option<String>) {
     (text, trouble.map(|trouble| trouble.to_string()))
 }
 
-/// An empty directory for this test.
-pub fn directory(name: &str) -> std::path::PathBuf {
-    let path = std::env::temp_dir().join(format!("rumord-sim-{}-{name}", std::process::id()));
-    let _ = std::fs::remove_dir_all(&path);
-    path
+/// The path of a directory that does not exist yet. It is removed on drop.
+pub struct Directory {
+    path: PathBuf,
+    _parent: TempDir,
+}
+
+pub fn directory(name: &str) -> Directory {
+    let _parent = TempDir::with_prefix("rumord-sim-").expect("create a temporary directory");
+    let path = _parent.path().join(name);
+    Directory { path, _parent }
+}
+
+impl Deref for Directory {
+    type Target = Path;
+
+    fn deref(&self) -> &Path {
+        &self.path
+    }
 }

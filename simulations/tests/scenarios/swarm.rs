@@ -125,7 +125,7 @@ fn a_failing_schedule_is_shrunk() {
 /// The file that a swarm writes for a failing seed reproduces the failure.
 #[test]
 fn a_failing_seed_leaves_a_file_that_fails_again() {
-    let path = std::env::temp_dir().join(format!("rumord-sim-{}-swarm", std::process::id()));
+    let path = crate::support::directory("swarm");
     let out = path.to_str().unwrap().to_owned();
     let broken = "heartbeats-revive-the-dead";
     let arguments = [
@@ -134,7 +134,7 @@ fn a_failing_seed_leaves_a_file_that_fails_again() {
     let (told, trouble) = printed(&arguments);
     assert!(trouble.is_some_and(|trouble| trouble.contains("failed with the seeds")));
     assert!(told.contains("rumord-sim replay --seed"), "{told}");
-    let files = std::fs::read_dir(&path).unwrap();
+    let files = std::fs::read_dir(&*path).unwrap();
     let mut files = files.map(|file| file.unwrap().path());
     let file = files
         .find(|file| {
@@ -145,5 +145,4 @@ fn a_failing_seed_leaves_a_file_that_fails_again() {
     let (trace, trouble) = printed(&["replay", file.to_str().unwrap()]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("only-the-owner-refutes")));
     assert!(trace.contains(" violation only-the-owner-refutes"));
-    std::fs::remove_dir_all(&path).unwrap();
 }

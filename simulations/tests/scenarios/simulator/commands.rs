@@ -94,9 +94,7 @@ fn converge_writes_the_same_bytes_on_any_number_of_threads() {
         let (table, trouble) = printed(&arguments);
         assert_eq!(trouble, None, "{table}");
         let file = |name: &str| std::fs::read_to_string(path.join(name)).unwrap();
-        let files = (table, file("converge.jsonl"), file("converge.svg"));
-        std::fs::remove_dir_all(&path).unwrap();
-        files
+        (table, file("converge.jsonl"), file("converge.svg"))
     };
     let (table, lines, picture) = written("1");
     assert!(table.contains("ms per doubling"), "{table}");
@@ -132,7 +130,6 @@ fn detect_finds_every_crash_without_false_positives() {
         assert_eq!(file("detect.jsonl").lines().count(), 20);
         assert!(file("mistakes.svg").contains("per member and hour"));
     }
-    std::fs::remove_dir_all(&path).unwrap();
 }
 
 /// The last columns of a table row.
@@ -229,10 +226,9 @@ fn slow_members_affect_no_other_member() {
 #[test]
 fn replay_refuses_a_file_that_no_swarm_wrote() {
     let path = directory("replay");
-    std::fs::create_dir_all(&path).unwrap();
+    std::fs::create_dir_all(&*path).unwrap();
     let file = path.join("x.json");
     std::fs::write(&file, "{}").unwrap();
     let (_, trouble) = printed(&["replay", file.to_str().unwrap()]);
     assert!(trouble.is_some_and(|trouble| trouble.contains("give one a swarm wrote")));
-    std::fs::remove_dir_all(&path).unwrap();
 }

@@ -171,7 +171,6 @@ fn compare_writes_the_same_bytes_on_any_number_of_threads() {
         assert_eq!(trouble, None);
         let read = |name: &str| std::fs::read_to_string(path.join(name)).expect(name);
         let files = [read("compare.jsonl"), read("compare.svg")];
-        std::fs::remove_dir_all(&path).unwrap();
         (text, files)
     };
     let (text, [lines, picture]) = told("1");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::support::{directory, printed};
+use crate::support::{Directory, directory, printed};
 
 /// Commands to shard, each with several runs.
 const COMMANDS: [&[&str]; 5] = [
@@ -71,7 +71,7 @@ fn make(command: &[&str], shard: &str, out: &Path) -> Option<String> {
 }
 
 /// A sweep of two shards of a small `detect`, each with three runs.
-fn two_shards(name: &str) -> PathBuf {
+fn two_shards(name: &str) -> Directory {
     let path = directory(name);
     for shard in ["0/2", "1/2"] {
         assert_eq!(make(COMMANDS[0], shard, &path), None);
@@ -107,11 +107,7 @@ fn merged_shards_match_the_output_of_one_command() {
             let told = printed(&["merge", text(&parts), "--out", text(&merged)]);
             assert!(told == expected, "{} parts of {command:?}", count);
             assert!(files(&merged) == files(&whole), "files of {command:?}");
-            for path in [parts, merged] {
-                fs::remove_dir_all(path).unwrap();
-            }
         }
-        fs::remove_dir_all(whole).unwrap();
     }
 }
 
@@ -152,9 +148,6 @@ fn a_violation_is_reported_by_its_shard_and_by_the_merge() {
         2 + failed.len(),
         "JSON Lines, CSV and each failing seed"
     );
-    for path in [whole, merged, parts] {
-        fs::remove_dir_all(path).unwrap();
-    }
 }
 
 #[test]
@@ -165,9 +158,6 @@ fn shards_from_several_places_are_merged_in_any_order() {
     let file = there.join("detect-0-of-2.jsonl");
     let merged = printed(&["merge", text(&here), text(&file)]);
     assert_eq!(merged, printed(COMMANDS[0]));
-    for path in [here, there] {
-        fs::remove_dir_all(path).unwrap();
-    }
 }
 
 #[test]
@@ -182,10 +172,9 @@ fn missing_and_duplicate_shards_are_named() {
         missing.starts_with("1 of 2 shards missing: 1/2;"),
         "{missing}"
     );
-    fs::remove_dir_all(&path).unwrap();
-    fs::create_dir_all(&path).unwrap();
+    fs::remove_dir_all(&*path).unwrap();
+    fs::create_dir_all(&*path).unwrap();
     assert!(refused(&[&path]).contains("contains no sweep files"));
-    fs::remove_dir_all(path).unwrap();
 }
 
 #[test]
@@ -203,7 +192,6 @@ fn shards_of_different_sweeps_are_not_merged() {
     assert!(refused(&[&path]).contains("different sweeps: "));
     assert_eq!(make(COMMANDS[3], "1/2", &path), None);
     assert!(refused(&[&path]).contains("different sweeps: "));
-    fs::remove_dir_all(path).unwrap();
 }
 
 #[test]
@@ -259,7 +247,6 @@ fn a_damaged_shard_is_named_with_its_line() {
         let start = format!("{}{expected}", file.display());
         assert!(refused.starts_with(&start), "{what}: {refused}");
     }
-    fs::remove_dir_all(path).unwrap();
 }
 
 /// Another build of the same version may know arguments that this one does not.
@@ -275,7 +262,6 @@ fn an_unknown_argument_in_a_shard_is_refused() {
     let message = refused(&[&path]);
     assert!(message.contains("\"walks\":3"), "{message}");
     assert!(message.contains("} are not valid arguments of detect"));
-    fs::remove_dir_all(path).unwrap();
 }
 
 #[test]
@@ -314,5 +300,4 @@ fn shards_of_an_earlier_release_merge_only_with_each_other() {
     assert!(message.contains("version"), "{message}");
     backdate("detect-1-of-2.jsonl");
     assert_eq!(printed(&["merge", text(&path)]), (expected, None));
-    fs::remove_dir_all(path).unwrap();
 }

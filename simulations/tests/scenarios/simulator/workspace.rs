@@ -1,12 +1,12 @@
 //! Runs the binary in a temporary directory.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::support::directory;
+use crate::support::{Directory, directory};
 
 pub fn repository() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
@@ -25,12 +25,12 @@ pub fn shell(directory: &Path, command: &str) -> Output {
         .expect("the shell starts")
 }
 
-pub struct Workspace(pub PathBuf);
+pub struct Workspace(pub Directory);
 
 impl Workspace {
     pub fn new(name: &str) -> Self {
         let path = directory(name);
-        fs::create_dir_all(&path).expect("the directory is created");
+        fs::create_dir_all(&*path).expect("the directory is created");
         Workspace(path)
     }
 
@@ -59,12 +59,6 @@ impl Workspace {
 
     pub fn run(&self, arguments: &str) -> String {
         self.exits(0, arguments)
-    }
-}
-
-impl Drop for Workspace {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

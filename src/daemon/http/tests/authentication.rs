@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::api::Api;
 use super::snapshot;
@@ -16,14 +16,12 @@ const ALICE: &str = "Authorization: Bearer alice-secret-0123456789";
 const BOB: &str = "Authorization: Bearer bob-secret-0123456789";
 
 /// A temporary token file.
-struct TokenFile(PathBuf);
+struct TokenFile(tempfile::TempPath);
 
 impl TokenFile {
-    fn new(test: &str, text: &str) -> Self {
-        let name = format!("rumord-tokens-{test}-{}", std::process::id());
-        let file = TokenFile(std::env::temp_dir().join(name));
+    fn new(text: &str) -> Self {
+        let file = TokenFile(tempfile::NamedTempFile::new().unwrap().into_temp_path());
         file.write(text);
-        fs::set_permissions(&file.0, fs::Permissions::from_mode(0o600)).expect("it is ours");
         file
     }
 
@@ -33,21 +31,15 @@ impl TokenFile {
 
     fn security(&self) -> HttpSecurity {
         HttpSecurity {
-            tokens: Some(self.0.clone()),
+            tokens: Some(self.0.to_path_buf()),
             ..HttpSecurity::default()
         }
     }
 }
 
-impl Drop for TokenFile {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
-    }
-}
-
-fn both(test: &str) -> TokenFile {
+fn both() -> TokenFile {
     let text = "alice:alice-secret-0123456789\nbob:bob-secret-0123456789\n";
-    TokenFile::new(test, text)
+    TokenFile::new(text)
 }
 
 async fn guarded(file: &TokenFile) -> Api {
@@ -58,7 +50,7 @@ async fn guarded(file: &TokenFile) -> Api {
 /// This includes loopback, which other users of the host can reach.
 #[tokio::test]
 async fn every_change_needs_a_token_and_no_read_does() {
-    let file = both("changes");
+    let file = both();
     let api = guarded(&file).await;
     for (method, path, body) in [
         ("POST", "/v1/events", EVENT),
@@ -111,7 +103,7 @@ async fn every_change_needs_a_token_and_no_read_does() {
 
 #[tokio::test]
 async fn a_wrong_token_is_refused_and_counted_and_has_no_effect() {
-    let file = both("wrong");
+    let file = both();
     let api = guarded(&file).await;
     let wrong = [
         "Authorization: Bearer alice-secret-012345678",
@@ -151,7 +143,7 @@ async fn a_wrong_token_is_refused_and_counted_and_has_no_effect() {
 /// arun0009/idempotent PR#217).
 #[tokio::test]
 async fn two_principals_with_one_key_are_independent() {
-    let file = both("principals");
+    let file = both();
     let api = guarded(&file).await;
     let key = "Idempotency-Key: k";
     let send = |who: &'static str, body: &'static str| {
@@ -209,7 +201,7 @@ async fn two_principals_with_one_key_are_independent() {
 
 #[tokio::test]
 async fn a_failed_reload_keeps_the_old_tokens() {
-    let file = both("reload");
+    let file = both();
     let credentials = Credentials::load(&file.security()).expect("right");
     let holds = |token: &str| {
         let tokens = credentials.tokens().expect("configured");
@@ -225,7 +217,7 @@ async fn a_failed_reload_keeps_the_old_tokens() {
     credentials.reload();
     assert_eq!(holds("carol-secret-0123456789").as_deref(), Some("carol"));
     file.write("dave:dave-secret-0123456789\n");
-    fs::set_permissions(&file.0, fs::Permissions::from_mode(0o640)).expect("it is ours");
+    fs::set_permissions(&file.0, fs::Permissions::from_mode(0o640)).unwrap();
     credentials.reload();
     assert_eq!(holds("dave-secret-0123456789"), None, "others can read it");
     let shown = format!("{credentials:?}");
@@ -234,9 +226,9 @@ async fn a_failed_reload_keeps_the_old_tokens() {
 
 #[test]
 fn a_token_file_that_others_can_read_is_refused_with_the_remedy() {
-    let file = both("mode");
+    let file = both();
     for mode in [0o640, 0o604, 0o620, 0o666] {
-        fs::set_permissions(&file.0, fs::Permissions::from_mode(mode)).expect("it is ours");
+        fs::set_permissions(&file.0, fs::Permissions::from_mode(mode)).unwrap();
         let error = Credentials::load(&file.security()).expect_err("open to others");
         let error = error.to_string();
         let remedy = format!("chmod 600 {}", file.0.display());
@@ -247,7 +239,7 @@ fn a_token_file_that_others_can_read_is_refused_with_the_remedy() {
         );
     }
     for mode in [0o600, 0o400] {
-        fs::set_permissions(&file.0, fs::Permissions::from_mode(mode)).expect("it is ours");
+        fs::set_permissions(&file.0, fs::Permissions::from_mode(mode)).unwrap();
         assert!(Credentials::load(&file.security()).is_ok(), "{mode:o}");
     }
     let security = |path: &str| HttpSecurity {
