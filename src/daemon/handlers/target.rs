@@ -8,6 +8,7 @@ use super::SerfFilter;
 use crate::daemon::json;
 use crate::member::Tags;
 use crate::node::Logged;
+use crate::time::doubled;
 
 /// The kind with which a handler subscribes to queries.
 pub(crate) const QUERY_KIND: &str = "query";
@@ -167,8 +168,7 @@ impl Target {
         if attempts >= self.attempts {
             return None;
         }
-        let doublings = attempts.saturating_sub(1).min(16);
-        Some(RETRY_MIN.saturating_mul(1 << doublings).min(RETRY_MAX))
+        Some(doubled(RETRY_MIN, attempts.saturating_sub(1), RETRY_MAX))
     }
 }
 

@@ -12,6 +12,7 @@ use super::super::files::{self, FileState, OpenFiles};
 use super::super::retention::Pruner;
 use super::super::{database, lock, rows};
 use super::{Medium, Writer, Written};
+use crate::time::doubled;
 
 /// Bounds of the exponential backoff after a failed write.
 const RETRY_MIN: Duration = Duration::from_millis(250);
@@ -108,9 +109,7 @@ impl Writer {
                 "cannot write to the store; retrying while membership continues in memory"
             );
         }
-        let pause = RETRY_MIN
-            .saturating_mul(1 << self.failing.min(8))
-            .min(RETRY_MAX);
+        let pause = doubled(RETRY_MIN, self.failing, RETRY_MAX);
         self.pruner = Pruner::default();
         self.failing = self.failing.saturating_add(1);
         self.retry_at = Instant::now() + pause;
