@@ -13,7 +13,7 @@ use crate::input::Input;
 /// The latest time in a scenario.
 pub const TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// What plays a scenario.
+/// The environment that runs a scenario: the simulator, or real agents in network namespaces.
 #[derive(Clone, Copy)]
 pub enum Runner {
     Simulator,
@@ -169,7 +169,7 @@ pub enum Kind {
     },
 }
 
-/// How a killed process starts again.
+/// Options for restarting a killed process.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Restart {
