@@ -13,6 +13,8 @@ mod choice;
 mod consul_format;
 #[cfg(feature = "store")]
 pub mod credentials;
+#[cfg(feature = "daemon")]
+mod descriptors;
 #[cfg(feature = "store")]
 mod digest;
 #[cfg(feature = "daemon")]

@@ -15,11 +15,11 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use self::shutdown::Serving;
 use super::credentials::{CredentialError, Credentials};
+use super::descriptors;
 use super::dns;
 use super::handlers::Callers;
 use super::http::{self, Membership, State, Writes};
 use super::keyring::{self, KeyringError, RingFile};
-use super::process::descriptors;
 use super::process::ready::Ready;
 use super::process::reload::{Reloader, Reread};
 use super::process::signals::{Hangups, Requests, StdinRole};
@@ -142,6 +142,7 @@ pub(crate) async fn run_configured(
     let mut requests = Requests::listen(stdin, hangups).map_err(RunError::System)?;
     let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
     settings.log_warnings();
+    descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
     let writes = decide_writes(&settings)?;
     let credentials = Arc::new(Credentials::load(&settings.http_security)?);
@@ -306,7 +307,6 @@ async fn bind_http(
     let Some(address) = address else {
         return Ok(None);
     };
-    descriptors::raise_limit();
     let refuse = |source| RunError::HttpBind { address, source };
     let listener = match TcpListener::bind(address).await {
         // `[::]` means every address, also on a kernel without IPv6.

@@ -1,6 +1,5 @@
 //! The agent as a Unix process: signals, readiness, reload and the service manager.
 
-pub(super) mod descriptors;
 pub mod ready;
 pub(super) mod reload;
 pub(super) mod signals;

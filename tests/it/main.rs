@@ -11,6 +11,7 @@ mod compatibility;
 mod core;
 mod examples;
 mod http;
+mod isolation;
 mod library;
 #[cfg(feature = "locks")]
 mod locks;

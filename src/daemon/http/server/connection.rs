@@ -6,22 +6,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use rustix::process::{Resource, getrlimit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 
 use super::slots::{ConnectionState, Slot};
+use crate::daemon::descriptors;
 use crate::daemon::telemetry::Metrics;
 use crate::daemon::telemetry::counters::Refusal;
 
 /// Maximum open connections. A further one evicts an idle connection or waits. At about 16 KiB
 /// each, they fit into the memory limit of the Kubernetes manifests.
 const CONNECTIONS_MAX: usize = 5184;
-/// The connection limit of a process that may open only the customary 1,024 files.
-const CONNECTIONS_MIN: usize = 576;
-/// The least number of descriptors left for gossip, DNS, checks and the store.
-const SPARE_DESCRIPTORS: usize = 1024 - CONNECTIONS_MIN;
 /// One connection in this many is reserved for non-blocking requests.
 const RESERVED_SHARE: usize = 9;
 /// The time allowed for sending a request's headers, counted from the connection's start or the
@@ -33,14 +29,7 @@ const GRACE: Duration = Duration::from_millis(100);
 
 /// The number of connections that the process's limit on open files allows.
 pub(crate) fn connections_max() -> usize {
-    let limit = getrlimit(Resource::Nofile).current;
-    let limit = limit
-        .and_then(|limit| usize::try_from(limit).ok())
-        .unwrap_or(usize::MAX);
-    let spare = SPARE_DESCRIPTORS.max(limit / 8);
-    limit
-        .saturating_sub(spare)
-        .clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
+    descriptors::shares().http.min(CONNECTIONS_MAX)
 }
 
 /// A TCP listener with connection limits.

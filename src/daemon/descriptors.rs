@@ -1,0 +1,39 @@
+//! The process's limit on open files, and its division among the agent's parts.
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+/// Enough for all HTTP connections, checks and gossip. The agent asks for no more, because its
+/// children inherit the limit and some programs loop over every possible descriptor.
+const WANTED: u64 = 16_384;
+
+/// The descriptors that clients can cause the agent to hold. The remaining five sixteenths are
+/// reserved for gossip, locks and the parts with small fixed limits: the store, DNS and handlers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Shares {
+    /// Connections to the HTTP API.
+    pub(super) http: usize,
+    /// Sockets and pipes of running health checks.
+    pub(super) checks: usize,
+}
+
+/// Divides the current soft limit.
+pub(super) fn shares() -> Shares {
+    let limit = getrlimit(Resource::Nofile).current;
+    let limit = limit.map_or(WANTED, |limit| limit.min(WANTED)) as usize;
+    Shares {
+        http: limit * 9 / 16,
+        checks: limit / 8,
+    }
+}
+
+/// Raises the soft limit, which is often 1,024, as far as the hard limit allows.
+pub(super) fn raise_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED));
+    if limit.current.is_some_and(|current| current < wanted) {
+        limit.current = Some(wanted);
+        if let Err(error) = setrlimit(Resource::Nofile, limit) {
+            tracing::warn!(%error, "cannot raise the limit on open files; use `ulimit -n`");
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Clients, checks and name servers cannot disturb membership or exhaust the agent.
