@@ -287,7 +287,7 @@ impl TryFrom<Value> for Time {
         let time = match &value {
             Value::Integer(seconds) => u64::try_from(*seconds).ok().map(Duration::from_secs),
             Value::Float(seconds) => Duration::try_from_secs_f64(*seconds).ok(),
-            Value::String(text) => humantime::parse_duration(text).ok(),
+            Value::String(text) => crate::parse_duration(text),
             _ => None,
         };
         time.filter(|&time| time <= TIME_MAX)

@@ -8,11 +8,13 @@
     reason = "most fields are the keys that the manual documents"
 )]
 
+mod duration;
 mod format;
 mod input;
 mod names;
 mod timeline;
 
+pub use duration::parse_duration;
 pub use format::{Bounds, Expected, File, Kind, Percent, Restart, Runner, Status, Transport};
 pub use input::Input;
 pub use names::{Names, index};

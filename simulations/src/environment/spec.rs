@@ -185,7 +185,7 @@ impl FromStr for Jitter {
                 .ok()
                 .filter(|it| *it >= 0.0)
                 .map(Jitter::Percent),
-            None => humantime::parse_duration(text).ok().map(Jitter::Absolute),
+            None => rumord_scenario::parse_duration(text).map(Jitter::Absolute),
         };
         jitter
             .ok_or_else(|| format!("invalid jitter {text:?}: expected a value such as 10ms or 25%"))
@@ -208,8 +208,7 @@ pub const LATENCY_MAX: Duration = Duration::from_secs(10);
 
 /// Parses a one-way latency.
 pub fn latency(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text.trim())
-        .ok()
+    rumord_scenario::parse_duration(text.trim())
         .filter(|latency| (LATENCY_MIN..=LATENCY_MAX).contains(latency))
         .ok_or_else(|| format!("invalid latency {text:?}: expected 1us to 10s, such as 40ms"))
 }
