@@ -404,8 +404,10 @@ impl Store for SqliteStore {
             done,
         };
         let ended = || io::Error::other("the store's writer thread has stopped");
-        if !self.request(request) {
-            return Err(ended());
+        // The protocol does not queue behind clients. The next start raises the generation again.
+        let queued = self.requests.as_ref().ok_or_else(ended)?.try_send(request);
+        if let Err(TrySendError::Full(_)) = queued {
+            return Err(io::Error::other("the store is overloaded"));
         }
         match wait.recv_timeout(TIMEOUT) {
             Ok(result) => result.map_err(io::Error::other),

@@ -132,7 +132,7 @@ pub(super) struct Shared {
     retention: Mutex<Retention>,
     pub(super) metrics: OnceLock<Arc<Metrics>>,
     /// The keyring file, if any.
-    pub(super) ring: OnceLock<KeyringWriter>,
+    pub(super) ring: OnceLock<Arc<KeyringWriter>>,
     /// The configured handlers and webhooks.
     pub(super) targets: ArcSwap<Vec<Target>>,
     /// Incremented when deliveries may have been queued.

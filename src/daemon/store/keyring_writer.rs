@@ -1,7 +1,10 @@
 //! Saves the keyring file and retries failed writes.
 
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::daemon::keyring::RingFile;
@@ -9,11 +12,16 @@ use crate::member::Keyring;
 
 /// Delay before a failed write is retried.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
+/// Maximum time for which the protocol waits for a write. It is too short to cause a suspicion.
+const PROTOCOL_PATIENCE: Duration = Duration::from_millis(250);
 
 /// The keyring file and any keyring not yet saved to it.
 pub(super) struct KeyringWriter {
-    file: RingFile,
+    /// Locked during a write.
+    file: Mutex<RingFile>,
     unsaved: Mutex<Option<Unsaved>>,
+    /// Whether the thread of an earlier [`write`](Self::write) is still running.
+    is_writing: AtomicBool,
 }
 
 struct Unsaved {
@@ -22,38 +30,84 @@ struct Unsaved {
 }
 
 impl KeyringWriter {
-    pub(super) fn new(file: RingFile) -> Self {
-        let unsaved = Mutex::default();
-        KeyringWriter { file, unsaved }
+    pub(super) fn new(file: RingFile) -> Arc<Self> {
+        Arc::new(KeyringWriter {
+            file: Mutex::new(file),
+            unsaved: Mutex::default(),
+            is_writing: AtomicBool::new(false),
+        })
     }
 
-    /// Writes `ring`, or keeps it for the next attempt.
-    pub(super) fn write(&self, ring: &Keyring) -> io::Result<()> {
-        let mut unsaved = self.unsaved();
-        let outcome = self.file.write(ring);
-        *unsaved = outcome.is_err().then(|| Unsaved::now(ring.clone()));
-        outcome
+    /// Writes `ring` on another thread, and waits briefly for that. After an error or a timeout,
+    /// [`settle`](Self::settle) completes the work.
+    pub(super) fn write(self: &Arc<Self>, ring: &Keyring) -> io::Result<()> {
+        let unsaved = || Unsaved::new(ring.clone());
+        let slow = || io::Error::new(io::ErrorKind::TimedOut, "the disk is slow; retrying");
+        *locked(&self.unsaved) = Some(unsaved());
+        if self.is_writing.swap(true, Ordering::AcqRel) {
+            return Err(slow());
+        }
+        let (writer, (done, outcome)) = (Arc::clone(self), sync_channel(1));
+        let write = move || {
+            let outcome = writer.settle(true);
+            writer.is_writing.store(false, Ordering::Release);
+            // The caller may have stopped waiting.
+            let _ = done.send(outcome.unwrap_or(Ok(())));
+        };
+        thread::Builder::new()
+            .name("keyring".into())
+            .spawn(write)
+            .inspect_err(|_| self.is_writing.store(false, Ordering::Release))?;
+        outcome.recv_timeout(PROTOCOL_PATIENCE).unwrap_or_else(|_| {
+            // The retry reports when the disk has recovered.
+            locked(&self.unsaved).get_or_insert_with(unsaved);
+            Err(slow())
+        })
     }
 
     /// Retries a failed write if it is due, or regardless if this is the `last` chance. Returns
     /// `None` if no write was attempted.
     pub(super) fn settle(&self, last: bool) -> Option<io::Result<()>> {
-        let mut unsaved = self.unsaved();
-        let due = |unsaved: &Unsaved| last || Instant::now() >= unsaved.retry_at;
-        let ring = unsaved.take_if(|unsaved| due(unsaved))?.ring;
-        let outcome = self.file.write(&ring);
-        *unsaved = outcome.is_err().then(|| Unsaved::now(ring));
+        let file = locked(&self.file);
+        let due = |unsaved: &mut Unsaved| last || Instant::now() >= unsaved.retry_at;
+        let ring = locked(&self.unsaved).take_if(due)?.ring;
+        let outcome = file.write(&ring);
+        if outcome.is_err() {
+            locked(&self.unsaved).get_or_insert(Unsaved::new(ring));
+        }
         Some(outcome)
-    }
-
-    fn unsaved(&self) -> MutexGuard<'_, Option<Unsaved>> {
-        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Unsaved {
-    fn now(ring: Keyring) -> Self {
+    fn new(ring: Keyring) -> Self {
         let retry_at = Instant::now() + RETRY_PERIOD;
         Unsaved { ring, retry_at }
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::key_text::new_key;
+
+    #[test]
+    fn a_hanging_disk_does_not_hold_the_caller_and_the_newest_ring_is_saved() {
+        let dir = tempfile::tempdir().unwrap();
+        let writer = KeyringWriter::new(RingFile::of(dir.path()));
+        let rings = [(); 2].map(|()| Keyring::of_file(&[new_key().unwrap()]).unwrap());
+        let hang = locked(&writer.file);
+        for ring in &rings {
+            let error = writer.write(ring).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        }
+        drop(hang);
+        writer.settle(true).transpose().unwrap();
+        let saved = RingFile::of(dir.path()).read().unwrap().unwrap();
+        assert_eq!(saved.primary(), rings[1].primary());
     }
 }
