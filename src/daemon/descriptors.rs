@@ -6,14 +6,19 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 /// children inherit the limit and some programs loop over every possible descriptor.
 const WANTED: u64 = 16_384;
 
-/// The descriptors that clients can cause the agent to hold. The remaining five sixteenths are
-/// reserved for gossip, locks and the parts with small fixed limits: the store, DNS and handlers.
+/// The descriptors that clients can cause the agent to hold. The rest is reserved for gossip,
+/// voters and the parts with small fixed limits: the store, lookups and handlers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Shares {
     /// Connections to the HTTP API.
     pub(super) http: usize,
     /// Sockets and pipes of running health checks.
     pub(super) checks: usize,
+    /// Connections to the DNS server.
+    pub(super) dns: usize,
+    /// Connections to voters on behalf of clients.
+    #[cfg(feature = "locks")]
+    pub(super) locks: usize,
 }
 
 /// Divides the current soft limit.
@@ -23,6 +28,9 @@ pub(super) fn shares() -> Shares {
     Shares {
         http: limit * 9 / 16,
         checks: limit / 8,
+        dns: limit / 32,
+        #[cfg(feature = "locks")]
+        locks: limit / 16,
     }
 }
 

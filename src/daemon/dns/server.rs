@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::answer::{Answer, Transport, answer};
 use super::datagrams::Datagrams;
 use super::zone::Zone;
+use crate::daemon::descriptors;
 use crate::daemon::services::View;
 use crate::daemon::services::catalog::Catalog;
 use crate::daemon::telemetry::Metrics;
@@ -110,6 +111,7 @@ async fn serve_udp(mut datagrams: Datagrams, served: &Served) {
 }
 
 async fn serve_tcp(listener: TcpListener, served: &Served) {
+    let streams_max = descriptors::shares().dns.min(STREAMS_MAX);
     let mut streams = JoinSet::new();
     let mut ages = VecDeque::<AbortHandle>::new();
     loop {
@@ -125,7 +127,7 @@ async fn serve_tcp(listener: TcpListener, served: &Served) {
             sleep(ERROR_PAUSE).await;
             continue;
         };
-        if ages.len() >= STREAMS_MAX
+        if ages.len() >= streams_max
             && let Some(oldest) = ages.pop_front()
         {
             oldest.abort();

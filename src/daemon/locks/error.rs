@@ -35,6 +35,9 @@ pub(crate) enum LockError {
     Storage(String),
     #[error("voter {0} does not answer; check that it is running and repeat the command")]
     Unreachable(String),
+    /// This agent has no descriptor for the request. Voters never send this.
+    #[error("too many lock requests are in progress; retry, or raise the limit on open files")]
+    Busy,
     /// A change of the voters conflicts with the state of the cluster.
     #[error("{0}")]
     Refused(String),

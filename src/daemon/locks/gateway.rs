@@ -121,6 +121,7 @@ impl Gateway {
             Ok(Response::Status(Status { leads: false, .. })) | Err(LockError::Storage(_)) => {
                 Err(LockError::NotExecuted)
             }
+            Err(LockError::Busy) => return Err(LockError::Busy),
             reply => reply,
         };
         *locked(&self.leader) = reply.is_ok().then_some(leader);

@@ -15,6 +15,7 @@ use super::locked;
 use super::message::{Envelope, REQUEST_TIMEOUT, Reply, Request};
 use super::transport::{Peer, PendingReply, Transport};
 use super::voter::Voter;
+use crate::daemon::descriptors;
 use crate::member::{Attribute, Status};
 use crate::node::{Channel, MemberView, Node};
 
@@ -39,11 +40,17 @@ pub(super) struct Tcp {
     /// The peers as of a snapshot index.
     peers: Mutex<Option<(u64, Arc<[Peer]>)>>,
     idle: Mutex<Vec<Idle>>,
+    /// Connections for clients. Reads may block, so writes have permits of their own.
+    reads: Semaphore,
+    writes: Semaphore,
 }
 
 impl Tcp {
     pub(super) fn new(node: Node) -> Self {
+        let connections = descriptors::shares().locks / 2;
         Tcp {
+            reads: Semaphore::new(connections),
+            writes: Semaphore::new(connections),
             node,
             local: OnceLock::new(),
             peers: Mutex::default(),
@@ -140,8 +147,16 @@ impl Transport for Tcp {
             if let Some(voter) = local.filter(|voter| voter.id() == envelope.to) {
                 return voter.handle(envelope).await;
             }
-            if matches!(envelope.request, Request::Read { .. } | Request::Write(_)) {
-                return self.exchange(envelope).await;
+            let permits = match envelope.request {
+                Request::Read { .. } => Some(&self.reads),
+                Request::Write(_) => Some(&self.writes),
+                _ => None,
+            };
+            if let Some(permits) = permits {
+                let Ok(Ok(_permit)) = timeout(CONNECT_TIMEOUT, permits.acquire()).await else {
+                    return Err(LockError::Busy);
+                };
+                return Arc::clone(&self).exchange(envelope).await;
             }
             // Raft abandons a call after one heartbeat. The task still returns the channel to the
             // pool, so that the retry on a slow link needs no new handshake.
