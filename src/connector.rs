@@ -18,12 +18,13 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::task::JoinSet;
+use tokio::net::TcpStream;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 pub(crate) use self::error::Error;
 pub(crate) use self::http1::Connection;
+use crate::node::{Resolver, Stale};
 
 /// Time to wait for one address of a host before also trying the next.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -65,10 +66,12 @@ impl Endpoint {
         self.host.trim_matches(['[', ']'])
     }
 
-    /// All of the connector's name lookups happen here.
+    /// All of the connector's name lookups happen here. A silent name server does not make a known
+    /// host unreachable.
     async fn resolve(&self) -> Result<Vec<SocketAddr>, Error> {
-        let addresses = lookup_host((self.bare_host(), self.port)).await;
-        Ok(addresses.map_err(Error::Resolve)?.collect())
+        static RESOLVER: Resolver = Resolver::new();
+        let addresses = RESOLVER.resolve(self.bare_host(), self.port, Stale::Accept);
+        addresses.await.map_err(Error::Resolve)
     }
 
     /// Opens a TCP connection.
@@ -104,16 +107,27 @@ impl fmt::Display for Endpoint {
 async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut addresses = addresses.into_iter();
     let mut attempts = JoinSet::new();
+    let mut newest: Option<AbortHandle> = None;
     let mut last_error = io::Error::other("the host has no address");
     loop {
         if let Some(address) = addresses.next() {
-            attempts.spawn(TcpStream::connect(address));
+            // The oldest attempt continues, so a host takes two sockets at most.
+            if let Some(newest) = newest.filter(|_| attempts.len() > 1) {
+                newest.abort();
+            }
+            newest = Some(attempts.spawn(TcpStream::connect(address)));
         }
-        match timeout(ATTEMPT_DELAY, attempts.join_next()).await {
-            Ok(Some(attempt)) => match attempt? {
-                Ok(stream) => return Ok(stream),
-                Err(error) => last_error = error,
-            },
+        let next = async {
+            loop {
+                // An error stands for an aborted attempt.
+                if let Ok(attempt) = attempts.join_next().await? {
+                    return Some(attempt);
+                }
+            }
+        };
+        match timeout(ATTEMPT_DELAY, next).await {
+            Ok(Some(Ok(stream))) => return Ok(stream),
+            Ok(Some(Err(error))) => last_error = error,
             Ok(None) => return Err(last_error),
             Err(_still_waiting) => {}
         }

@@ -23,17 +23,17 @@ use std::io;
 pub use crate::member::{QueryError, QueryOutcome, QueryReply};
 pub use crate::protocol::Coordinates;
 pub use api::builder::Builder;
-#[cfg(feature = "metrics")]
-pub(crate) use api::builder::Prepared;
 pub use api::embedding::Members;
 #[cfg(feature = "tower")]
 pub use api::endpoints::{Endpoint, Endpoints};
 pub use api::handle::{Node, PublishError};
 pub use api::keys::KeysError;
 pub use api::peer::Peer;
-pub use api::start::start;
 #[cfg(feature = "daemon")]
-pub(crate) use api::start::{GossipAddresses, start_at};
+pub(crate) use api::start::GossipAddresses;
+#[cfg(feature = "metrics")]
+pub(crate) use api::start::Prepared;
+pub use api::start::start;
 pub use api::subscription::{Notice, Subscription};
 pub use crypto::encryption::SealingView;
 pub use crypto::key_text;
@@ -64,6 +64,8 @@ pub(crate) use net::channels::connection::Channel;
 pub use net::interfaces::is_of_this_host;
 #[cfg(feature = "daemon")]
 pub(crate) use net::packet_info;
+#[cfg(any(feature = "daemon", feature = "follower"))]
+pub(crate) use net::resolver::{Resolver, Stale};
 pub use options::{Observer, Options};
 pub use queries::query::Query;
 pub use queries::replies::QueryReplies;

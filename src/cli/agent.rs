@@ -9,7 +9,7 @@ use super::{EXIT_FAILED, Failure};
 use crate::daemon::settings::{AgentConfig, Flags, Phase};
 use crate::daemon::{self, Hangups, RunError, StdinRole};
 
-/// The protocol runs as one task. A second thread keeps HTTP requests from delaying it.
+/// Threads for HTTP, DNS, checks and handlers. The protocol has its own.
 const WORKER_THREADS: usize = 2;
 /// Maximum time to wait for busy tasks at exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);

@@ -14,7 +14,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub(crate) enum Error {
     #[error("cannot resolve the host: {0}")]
-    Resolve(io::Error),
+    Resolve(String),
     #[error("{0}")]
     Connect(io::Error),
     #[error("TLS handshake failed: {0}")]

@@ -29,7 +29,7 @@ use super::settings::{AgentConfig, Loader, Settings};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::{self, LoggingError, Metrics, Telemetry};
 use crate::member::{Generation, Keyring, Metadata, NodeId};
-use crate::node::{self, Fault, Node, Options, StartError, Store};
+use crate::node::{Fault, Node, Options, Prepared, StartError, Store};
 
 /// The length of the accept queue. All watchers may connect at once after a restart.
 const HTTP_BACKLOG: i32 = 4096;
@@ -159,7 +159,7 @@ pub(crate) async fn run_configured(
         observer: telemetry,
         ..options(&settings, &store, metadata)
     };
-    let node = node::start_at(settings.gossip.clone(), settings.exit_detection, options).await?;
+    let node = start_node(&settings, options).await?;
     // Started at once, so that the first queries find their handlers.
     let callers = Callers::start_on(&node, &settings.targets, &settings.signing, store.clone());
     node.sample_on_demand().await;
@@ -360,6 +360,17 @@ fn start_telemetry(store: &SqliteStore) -> Result<(Arc<Telemetry>, Arc<Metrics>)
     let metrics = telemetry.metrics();
     store.count_in(&metrics);
     Ok((telemetry, metrics))
+}
+
+/// Starts the protocol on its own thread, where no other work of the agent can delay it.
+async fn start_node(settings: &AgentConfig, options: Options) -> Result<Node, StartError> {
+    let prepared = Prepared {
+        addresses: settings.gossip.clone(),
+        exit_detection: settings.exit_detection,
+        dedicated_thread: true,
+        options,
+    };
+    prepared.start().await
 }
 
 /// Builds the node's options, except for the keyring and the observer.

@@ -18,3 +18,4 @@ mod samples;
 mod services;
 pub(super) mod start;
 pub(super) mod subscription;
+mod thread;

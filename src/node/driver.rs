@@ -32,6 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
+use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
 use self::core::Core;
@@ -144,11 +145,17 @@ impl Driver {
         });
         self.events.log_initial_health();
         self.execute(Command::ServeQueries);
+        let mut is_flooded = false;
         loop {
             self.run_due();
             self.flush();
             if self.stopped {
                 return self.end().await;
+            }
+            // A loop that never waits would keep its thread from polling the sockets and from
+            // running the connections' tasks.
+            if is_flooded || !requests.is_empty() {
+                yield_now().await;
             }
             let wake = self.wait(&mut requests).await;
             // Input that was queued during a long suspend may predate expired tombstones.
@@ -157,7 +164,7 @@ impl Driver {
             }
             self.on_wake(wake);
             // Handle input before timers, whatever woke the loop.
-            self.receive_datagrams();
+            is_flooded = self.receive_datagrams();
             self.take_queued();
         }
     }
@@ -265,7 +272,8 @@ impl Driver {
         }
     }
 
-    fn receive_datagrams(&mut self) {
+    /// Returns whether more datagrams may be queued.
+    fn receive_datagrams(&mut self) -> bool {
         for _ in 0..RECEIVE_BATCH_MAX {
             let now = self.clock.now();
             match self.transport.receive(&mut self.advertised, now) {
@@ -274,11 +282,12 @@ impl Driver {
                     self.route(notifications);
                 }
                 Ok(None) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                 // A delayed error from an earlier send. The socket is still usable.
                 Err(error) => tracing::debug!(%error, "UDP receive failed"),
             }
         }
+        true
     }
 
     /// Handles all other inputs. `wait` prefers the UDP socket, so a flood would starve them.

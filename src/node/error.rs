@@ -90,6 +90,9 @@ pub enum StartError {
     /// The service instances are invalid or exceed a limit.
     #[error("{0}")]
     Instances(String),
+    /// The node's [dedicated thread](crate::node::Builder::dedicated_thread) cannot be created.
+    #[error("cannot start the protocol thread ({0}); check the process's resource limits")]
+    Thread(io::Error),
 }
 
 impl StartError {
@@ -105,6 +108,7 @@ impl StartError {
             | StartError::NoAddress
             | StartError::Interfaces(_)
             | StartError::Random(_)
+            | StartError::Thread(_)
             | StartError::Clock(_) => Fault::Host,
             StartError::Name { .. }
             | StartError::Keys { .. }

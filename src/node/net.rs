@@ -11,6 +11,7 @@ pub(super) mod outbound;
 pub(crate) mod packet_info;
 pub(super) mod rate_limit;
 mod recent;
+pub(super) mod resolver;
 pub(super) mod sockets;
 pub(super) mod stream;
 pub(super) mod udp;

@@ -1,1 +1,4 @@
 //! Clients, checks and name servers cannot disturb membership or exhaust the agent.
+
+mod lookups;
+mod protocol;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::handle::Node;
-use super::start::{EXIT_DETECTION_DEFAULT, GossipAddresses, random, start_at};
+use super::start::{EXIT_DETECTION_DEFAULT, GossipAddresses, Prepared, random};
 use crate::member::tags::needs_escaping;
 use crate::member::{
     Attribute, Generation, Key, Keyring, NodeId, NodeName, Service, ServiceInstance, ServiceSet,
@@ -32,22 +32,10 @@ pub struct Builder {
     keys: Vec<Key>,
     addresses: GossipAddresses,
     exit_detection: bool,
+    dedicated_thread: bool,
     identity: Option<(Generation, NodeId)>,
     /// The remaining settings. The fields above override theirs at spawn.
     options: Options,
-}
-
-/// A builder's settings with their defaults resolved.
-pub(crate) struct Prepared {
-    addresses: GossipAddresses,
-    exit_detection: bool,
-    pub(crate) options: Options,
-}
-
-impl Prepared {
-    pub(crate) async fn start(self) -> Result<Node, StartError> {
-        start_at(self.addresses, self.exit_detection, self.options).await
-    }
 }
 
 impl Builder {
@@ -61,6 +49,7 @@ impl Builder {
             keys: Vec::new(),
             identity: None,
             exit_detection: EXIT_DETECTION_DEFAULT,
+            dedicated_thread: false,
             addresses: GossipAddresses::literal(options.bind, options.advertise),
             options,
         }
@@ -193,6 +182,17 @@ impl Builder {
         self
     }
 
+    /// Sets whether the protocol runs on a thread of its own, as it does in an agent. By default it
+    /// is a task on the caller's runtime.
+    ///
+    /// With its own thread, the node answers probes while the program's runtime is blocked or
+    /// overloaded, so it is not declared dead. The same goes for a program that hangs for good:
+    /// report that with [`Node::set_health`], or exit. The thread ends when the node stops.
+    pub fn dedicated_thread(mut self, enabled: bool) -> Self {
+        self.dedicated_thread = enabled;
+        self
+    }
+
     /// Sets how long [`Node::leave`] waits for acks. The default is 5 s.
     pub fn leave_timeout(mut self, timeout: Duration) -> Self {
         self.options.leave_timeout = timeout;
@@ -206,8 +206,8 @@ impl Builder {
         self
     }
 
-    /// Binds the sockets and starts the node on the current tokio runtime, which needs IO and time
-    /// enabled. Joining continues in the background; see [`Node::wait_for`].
+    /// Binds the sockets and starts the node. The current tokio runtime needs IO and time enabled.
+    /// Joining continues in the background; see [`Node::wait_for`].
     ///
     /// # Errors
     /// A setting is invalid or a system call failed; [`StartError::fault`] says which. No task or
@@ -220,6 +220,7 @@ impl Builder {
         Ok(Prepared {
             addresses: self.addresses.clone(),
             exit_detection: self.exit_detection,
+            dedicated_thread: self.dedicated_thread,
             options: self.into_options()?,
         })
     }

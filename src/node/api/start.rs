@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
 use super::handle::Node;
+use super::thread;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::resolve::{self, Family};
 use crate::node::driver::clock::Clock;
@@ -53,22 +54,44 @@ impl GossipAddresses {
 /// # Errors
 /// A socket cannot be bound or an option is invalid.
 pub async fn start(options: Options) -> Result<Node, StartError> {
-    start_at(
-        GossipAddresses::literal(options.bind, options.advertise),
-        EXIT_DETECTION_DEFAULT,
+    let prepared = Prepared {
+        addresses: GossipAddresses::literal(options.bind, options.advertise),
+        exit_detection: EXIT_DETECTION_DEFAULT,
+        dedicated_thread: false,
         options,
-    )
-    .await
+    };
+    prepared.start().await
 }
 
-/// Like [`start`], but `addresses` replace those in `options`.
-pub(crate) async fn start_at(
+/// All settings of a node, including those that [`Options`] has no field for.
+pub(crate) struct Prepared {
+    /// These replace the addresses in `options`.
+    pub(crate) addresses: GossipAddresses,
+    pub(crate) exit_detection: bool,
+    pub(crate) dedicated_thread: bool,
+    pub(crate) options: Options,
+}
+
+impl Prepared {
+    pub(crate) async fn start(self) -> Result<Node, StartError> {
+        // Sockets, tasks and the handle's timeouts would panic without a runtime.
+        tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
+        let assembly = assemble(self.addresses, self.exit_detection, self.options);
+        if self.dedicated_thread {
+            return thread::start(assembly).await;
+        }
+        let (node, event_loop) = assembly.await?;
+        tokio::spawn(event_loop);
+        Ok(node)
+    }
+}
+
+/// Binds the sockets on the current runtime, and returns the handle and the driver's event loop.
+async fn assemble(
     addresses: GossipAddresses,
     exit_detection: bool,
     options: Options,
-) -> Result<Node, StartError> {
-    // Sockets and tasks would panic without a runtime.
-    tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
+) -> Result<(Node, impl Future<Output = ()> + Send + use<>), StartError> {
     resolve::check(&options.join)?;
     let (sockets, advertised) = listen(addresses, &options.join).await?;
     let address = advertised.address();
@@ -122,8 +145,7 @@ pub(crate) async fn start_at(
         events,
         traffic: node.traffic.clone(),
     };
-    tokio::spawn(Driver::new(parts, options).run(request_queue));
-    Ok(node)
+    Ok((node, Driver::new(parts, options).run(request_queue)))
 }
 
 fn identity(options: &Options, address: SocketAddr) -> Identity {

@@ -11,6 +11,7 @@ use super::srv;
 use crate::node::error::StartError;
 use crate::node::net::address::{AddressSpec, DEFAULT_GOSSIP_PORT, Host};
 use crate::node::net::interfaces::route_source;
+use crate::node::net::resolver::{Resolver, Stale};
 use crate::node::net::sockets::Listening;
 
 /// Lookup timeout. The system resolver waits 5 s per server, so this outlasts two dead ones.
@@ -149,11 +150,9 @@ async fn look_up(text: &str) -> Result<Vec<SocketAddr>, String> {
 }
 
 async fn look_up_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    let found = timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, port))).await;
-    found
-        .map_err(|_| TIMED_OUT)?
-        .map(Iterator::collect)
-        .map_err(|error| error.to_string())
+    static RESOLVER: Resolver = Resolver::new();
+    let found = timeout(RESOLVE_TIMEOUT, RESOLVER.resolve(host, port, Stale::Refuse));
+    found.await.map_err(|_| TIMED_OUT)?
 }
 
 /// Skips targets that do not resolve.

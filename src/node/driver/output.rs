@@ -27,9 +27,9 @@ impl Driver {
             .send_replace(self.core.node().coordinates().clone());
     }
 
-    /// Publishes the snapshot, handles events, notifies watchers and transmits, in that order.
-    /// Callers must find their results in the snapshot, watchers must find the events in the log,
-    /// and a raised generation must be durable before it is sent.
+    /// Publishes the snapshot, handles events, transmits and notifies watchers, in that order. A
+    /// raised generation must be durable before it is sent, no ack waits while thousands of
+    /// watchers are woken, and those must find the results in the snapshot and the log.
     pub(super) fn flush(&mut self) {
         let now = self.clock.now();
         self.publisher.count_refused(self.transport.refused());
@@ -48,7 +48,6 @@ impl Driver {
             self.on_event(event);
         }
         if changed {
-            self.publisher.announce_change();
             let addresses = self.publisher.take_changed_addresses();
             self.transport
                 .update_peers(&self.publisher.slot().load(), &addresses);
@@ -56,6 +55,9 @@ impl Driver {
         self.events.flush(self.core.node());
         self.transport.flush(outbox.transmits.drain(..), now);
         self.core.recycle(outbox);
+        if changed {
+            self.publisher.announce_change();
+        }
         self.waiters.on_flushed();
     }
 

@@ -6,9 +6,9 @@
 #[cfg(feature = "locks")]
 pub(in crate::node) mod connection;
 
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::stream::Handover;
@@ -46,8 +46,10 @@ impl Channels {
         let nonce = Nonce::try_from(frame.strip_prefix(&self.prefix[..])?).ok()?;
         let listener = self.listener.get()?.clone();
         Some(Handover(Box::new(move |socket| {
-            // A full backlog closes the connection.
-            let _ = listener.try_send((socket, nonce));
+            // The listener may run on another runtime. An error closes the connection.
+            if let Ok(socket) = socket.into_std() {
+                let _ = listener.try_send((socket, nonce));
+            }
         })))
     }
 }

@@ -57,6 +57,11 @@ fn starts_and_stops() {
         for number in 1..=TIMES {
             let node = node(&format!("n{number}"), &join).await;
             stop(node, number).await;
+            if number % 5 == 0 {
+                let builder = Node::builder().name(format!("own-thread-{number}"));
+                let node = builder.bind(own_address()).dedicated_thread(true).spawn();
+                stop(node.await.unwrap(), number).await;
+            }
         }
         settle(&first, tasks, files).await;
     });

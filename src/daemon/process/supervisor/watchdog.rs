@@ -10,8 +10,8 @@ use crate::node::{Node, Readiness, Snapshot};
 /// Minimum interval between status updates.
 const STATUS_PAUSE: Duration = Duration::from_secs(1);
 
-/// Pings the watchdog until the node stops. Each ping needs a reply from the protocol loop, so the
-/// manager restarts an agent whose loop hangs.
+/// Pings the watchdog until the node stops. Each ping needs the caller's runtime and a reply from
+/// the protocol's thread, so the manager restarts an agent in which either hangs.
 pub(in crate::daemon) async fn watch(supervisor: Arc<Supervisor>, node: Node) {
     let Some(ping_interval) = supervisor.ping_interval else {
         return;
@@ -71,8 +71,8 @@ mod tests {
 
     use super::*;
     use crate::daemon::http::tests::snapshot;
-    use crate::member::{Generation, NodeId, Tags};
-    use crate::node::{Expected, Observer, Options};
+    use crate::member::Tags;
+    use crate::node::{Expected, Observer};
     use crate::protocol::{Event, MetadataChange};
 
     const PAUSE: Duration = Duration::from_millis(10);
@@ -91,8 +91,8 @@ mod tests {
     }
 
     /// Returns a manager socket and a supervisor that pings it every `PAUSE`.
-    fn manager() -> (UnixDatagram, Arc<Supervisor>) {
-        let name = format!("rumord-watchdog-{}", std::process::id());
+    fn manager(test: &str) -> (UnixDatagram, Arc<Supervisor>) {
+        let name = format!("rumord-watchdog-{test}-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(name).expect("a name");
         let manager = UnixDatagram::bind_addr(&address).expect("a fresh name");
         let socket = UnixDatagram::unbound().expect("a socket");
@@ -112,17 +112,14 @@ mod tests {
         told.is_ok_and(|bytes| &buffer[..bytes] == b"WATCHDOG=1")
     }
 
-    /// Only the protocol task is blocked; the runtime keeps running.
+    /// Only the protocol's thread is blocked; the runtime keeps running.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn hung_protocol_loop_stops_the_pings() {
         let lock = Arc::new(Mutex::new(()));
-        let name = "n1".parse().expect("valid");
-        let node = crate::node::start(Options {
-            observer: Arc::new(Held(Arc::clone(&lock))),
-            ..Options::new(name, Generation(1), NodeId(1))
-        });
+        let builder = Node::builder().name("n1").dedicated_thread(true);
+        let node = builder.observer(Arc::new(Held(Arc::clone(&lock)))).spawn();
         let node = node.await.expect("it starts");
-        let (manager, supervisor) = manager();
+        let (manager, supervisor) = manager("protocol");
         tokio::spawn(watch(supervisor, node.clone()));
         for _ in 0..3 {
             assert!(hears(&manager, BOUND), "it turns");
@@ -144,6 +141,19 @@ mod tests {
         drop(release);
         holder.join().expect("no panic");
         assert!(hears(&manager, BOUND), "it turns again");
+    }
+
+    /// The protocol's thread keeps running, so peers cannot notice this hang.
+    #[tokio::test]
+    async fn blocked_runtime_stops_the_pings() {
+        let builder = Node::builder().name("n1").dedicated_thread(true);
+        let (manager, supervisor) = manager("runtime");
+        tokio::spawn(watch(supervisor, builder.spawn().await.unwrap()));
+        let listener = manager.try_clone().unwrap();
+        let heard = tokio::task::spawn_blocking(move || hears(&listener, BOUND));
+        assert!(heard.await.unwrap());
+        let queued = (0..1000).take_while(|_| hears(&manager, 50 * PAUSE));
+        assert!(queued.count() < 1000);
     }
 
     #[test]

@@ -46,14 +46,18 @@ impl Channels {
 /// The source of inbound channels.
 pub(crate) struct Listener {
     channels: Arc<Channels>,
-    incoming: mpsc::Receiver<(TcpStream, Nonce)>,
+    incoming: mpsc::Receiver<(std::net::TcpStream, Nonce)>,
 }
 
 impl Listener {
     /// The next channel, which has yet to be [accepted](Channel::accept).
     pub(crate) async fn next(&mut self) -> Option<Channel> {
-        let (socket, nonce) = self.incoming.recv().await?;
-        Some(Channel::new(Arc::clone(&self.channels), socket, nonce))
+        loop {
+            let (socket, nonce) = self.incoming.recv().await?;
+            if let Ok(socket) = TcpStream::from_std(socket) {
+                return Some(Channel::new(Arc::clone(&self.channels), socket, nonce));
+            }
+        }
     }
 }
 
