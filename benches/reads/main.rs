@@ -3,11 +3,12 @@
 //! `cargo bench --bench reads` starts one agent and runs the other members in this process. The
 //! defaults are `--members 100 --rate 10000 --seconds 10 --connections 32`. Latency counts from
 //! each request's scheduled time, which avoids coordinated omission. `/livez` is measured first as
-//! a baseline.
+//! a baseline. Finally the clients read as fast as they can, while the agent is pinged.
 //!
 //! The exit code is 1 unless 99.5 % of the rate is reached, p99 latency is within 10 ms and no
 //! member is suspected.
 
+mod acks;
 mod load;
 
 use std::process::ExitCode;
@@ -25,6 +26,8 @@ use load::{Load, Outcome};
 const P99_MAX: Duration = Duration::from_millis(10);
 /// The share of the rate that must be reached: the last moment's requests may still be under way.
 const RATE_SHARE: f64 = 0.995;
+/// Reads that are all due within one second, which is more than an agent can serve.
+const SATURATING_READS: u64 = 400_000;
 /// Time for join gossip to settle.
 const SETTLING: Duration = Duration::from_secs(5);
 
@@ -66,6 +69,7 @@ fn main() -> ExitCode {
     let suspected = suspicions(&agent, &nodes);
     let outcome = run(&plan, &agent, "/v1/members");
     outcome.print();
+    saturate(&plan, &agent);
     let suspected = suspicions(&agent, &nodes) - suspected;
     println!("suspicions      {suspected}");
     match holds(&plan, &outcome, suspected) {
@@ -96,6 +100,20 @@ fn run(plan: &Plan, agent: &Agent, path: &'static str) -> Outcome {
         connections: plan.connections,
     }
     .put_on(agent)
+}
+
+/// Prints the highest read rate, and the delay of acks at that rate.
+fn saturate(plan: &Plan, agent: &Agent) {
+    let load = Load {
+        path: "/v1/members",
+        rate: SATURATING_READS,
+        seconds: 1,
+        connections: plan.connections,
+    };
+    let (outcome, delays) = acks::during(agent, || load.put_on(agent));
+    let [median, p99, worst] = [50, 99, 100].map(|it| delays[(delays.len() - 1) * it / 100]);
+    println!("saturated       {:.0} answers/s", outcome.rate());
+    println!("ack delay       p50 {median:.2?}, p99 {p99:.2?}, worst {worst:.2?}");
 }
 
 /// Suspicions that any member has raised.
