@@ -60,6 +60,7 @@ use clap_complete::Shell;
 
 use self::output::print;
 use crate::daemon::RunError;
+use crate::daemon::credentials::redact::redact;
 use crate::daemon::settings::SettingsError;
 
 /// The command failed or timed out.
@@ -178,12 +179,12 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure with this exit code.
+    /// A failure with this exit code. URLs in the message lose their credentials.
     #[must_use]
     pub fn new(code: u8, message: impl Into<String>) -> Self {
         Failure {
             code,
-            message: message.into(),
+            message: redact(&message.into()),
         }
     }
 

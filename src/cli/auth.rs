@@ -20,7 +20,7 @@ const KEY_VARIABLE: &str = "RUMORD_CLIENT_KEY";
 /// Credential files, which are read when the client is built.
 #[derive(Args, Debug, Default)]
 pub(super) struct Auth {
-    /// File with the bearer token for writes, as TOKEN or NAME:TOKEN [env: RUMORD_TOKEN_FILE]
+    /// File with the bearer token, as TOKEN or NAME:TOKEN [env: RUMORD_TOKEN_FILE]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
     token_file: Option<PathBuf>,
     /// CA certificates for verifying the agent (PEM). Defaults to the system's trust store [env:

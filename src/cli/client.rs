@@ -16,6 +16,7 @@ use zeroize::Zeroizing;
 use super::auth::{Auth, HEADING};
 use super::url::{self, AgentUrl};
 use super::{EXIT_CONFIG, EXIT_FAILED, EXIT_UNREACHABLE, EXIT_USAGE, Failure};
+use crate::daemon::credentials::redact::redact;
 use crate::daemon::credentials::secret::Secret;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:7481";
@@ -102,8 +103,18 @@ impl Target {
 /// No token is sent while probing.
 fn select_base(AgentUrl { base, fallback }: AgentUrl) -> String {
     let is_agent = |url: &String| {
-        let body = Client::new(url.clone()).get::<Value>("/v1/self");
-        body.is_ok_and(|body| body["cluster"].is_string())
+        let client = Client::new(url.clone());
+        let request = client.agent.get(client.url("/v1/self")).config();
+        let response = request
+            .timeout_recv_response(Some(READ_TIMEOUT))
+            .build()
+            .call();
+        let asks_for_token = response.as_ref().is_ok_and(|response| {
+            let challenge = response.headers().get("WWW-Authenticate");
+            challenge.is_some_and(|text| text == "Bearer realm=\"rumord\"")
+        });
+        let answer = client.read(response);
+        asks_for_token || answer.is_ok_and(|answer| answer.body["cluster"].is_string())
     };
     fallback
         .filter(|fallback| !is_agent(&base) && is_agent(fallback))
@@ -142,6 +153,11 @@ impl Client {
     /// The URL of `path` at this agent.
     pub(super) fn url(&self, path: &str) -> String {
         format!("{}{path}", self.base)
+    }
+
+    /// The agent's URL for display, without credentials.
+    pub(super) fn address(&self) -> String {
+        redact(&self.base)
     }
 
     /// The `Authorization` header line including its CRLF, or an empty string without a token.

@@ -73,7 +73,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let client = arguments.target.client()?;
     // Report an unreachable agent before switching to the alternate screen.
     let table = client.table(0, Duration::ZERO)?;
-    let mut model = Model::new(client.url(""), arguments.sort, arguments.filter.clone());
+    let mut model = Model::new(client.address(), arguments.sort, arguments.filter.clone());
     let started = Instant::now();
     model.update(model::Update::Table(table), now(started));
     let (sender, receiver) = channel();

@@ -68,6 +68,18 @@ impl Url {
         self.endpoint.host == other.endpoint.host
     }
 
+    pub(crate) fn path(&self) -> &str {
+        self.uri.path()
+    }
+
+    /// The values of the query, and the credentials both as written and as sent.
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = String> {
+        let pairs = self.uri.query().unwrap_or_default().split('&');
+        let values = pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value));
+        let credentials = self.userinfo.clone().into_iter().chain(self.basic_auth());
+        values.map(str::to_owned).chain(credentials)
+    }
+
     pub(super) fn is_https(&self) -> bool {
         self.uri.scheme_str() == Some("https")
     }

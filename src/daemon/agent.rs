@@ -145,7 +145,8 @@ pub(crate) async fn run_configured(
     descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
     let writes = decide_writes(&settings)?;
-    let credentials = Arc::new(Credentials::load(&settings.http_security)?);
+    let credentials = Credentials::load(&settings.http_security)?;
+    let credentials = Arc::new(credentials.protecting_reads(settings.protects_reads()));
     let store = open_store(&settings)?;
     let (restored, metadata) = restore_services(&settings)?;
     let keyring = load_keys(&settings, &store)?;

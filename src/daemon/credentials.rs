@@ -6,6 +6,10 @@ pub(super) mod file;
 #[cfg(feature = "daemon")]
 pub(crate) mod identity;
 #[cfg(feature = "daemon")]
+pub(crate) mod redact;
+#[cfg(feature = "daemon")]
+pub(crate) mod scope;
+#[cfg(feature = "daemon")]
 pub(crate) mod secret;
 #[cfg(feature = "daemon")]
 mod server;

@@ -7,6 +7,8 @@
 //! ```
 
 #[cfg(feature = "daemon")]
+mod authority;
+#[cfg(feature = "daemon")]
 pub(crate) mod catalog;
 #[cfg(feature = "daemon")]
 mod commit;

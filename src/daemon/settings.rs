@@ -52,6 +52,7 @@ pub use render::default_file;
 pub use security::HttpSecurity;
 pub(crate) use values::{Text, parse_member_name};
 
+use security::HttpReads;
 use sources::RawSettings;
 
 /// Validated settings of an agent.
@@ -181,6 +182,8 @@ pub(crate) struct AgentConfig {
     pub(crate) definitions: Definitions,
     /// Whether discovery treats suspect members as alive.
     pub(crate) keep_suspects: bool,
+    /// Whether HTTP reads need credentials.
+    http_reads: HttpReads,
     /// Whether the agent holds and accepts watches.
     pub(crate) exit_detection: bool,
     /// Whether the agent may be part of the lock group.
@@ -212,6 +215,7 @@ impl From<Settings> for AgentConfig {
             settings,
             definitions: Definitions::default(),
             keep_suspects: false,
+            http_reads: HttpReads::Open,
             event_retention_size: None,
             warnings: Vec::new(),
             signing: Signing::new(),

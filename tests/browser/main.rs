@@ -17,3 +17,4 @@ mod locks;
 mod mock;
 mod names;
 mod services;
+mod tokens;

@@ -10,6 +10,7 @@ mod locks;
 mod mixed_cluster;
 mod queries;
 mod rollback;
+mod scopes;
 mod services;
 mod stored_data;
 

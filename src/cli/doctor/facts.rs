@@ -48,7 +48,7 @@ impl Facts {
             _ => Some(client.get::<Keys>("/v1/keys")),
         };
         Ok(Facts {
-            url: client.url(""),
+            url: client.address(),
             newly_rejected: new_rejections(&before, &own),
             conditions: client.get_text("/readyz?verbose")?,
             table: client.table(0, Duration::ZERO)?,

@@ -1,6 +1,7 @@
 //! Check definitions: [`CheckSpec`] as a user writes it, and [`Check`] after validation.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -88,7 +89,7 @@ pub(crate) struct CheckSpec {
 }
 
 /// A validated check. It is serialised as its [`CheckSpec`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "CheckSpec", into = "CheckSpec")]
 pub(crate) struct Check {
     pub(crate) spec: CheckSpec,
@@ -234,6 +235,16 @@ impl CheckSpec {
             server_name: name.transpose().map_err(invalid)?,
             skip_verify: self.tls_skip_verify,
         })
+    }
+}
+
+/// Omits the target, whose URL, headers or arguments may hold credentials.
+impl fmt::Debug for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Check")
+            .field("id", &self.spec.id)
+            .field("kind", &self.kind.name())
+            .finish_non_exhaustive()
     }
 }
 

@@ -10,6 +10,7 @@ use super::{CheckSpec, InvalidField, Status};
 use crate::connector::Error;
 use crate::connector::request::Request;
 use crate::connector::url::Url;
+use crate::daemon::credentials::redact::{Echoes, header_name};
 
 const REDIRECTS_MAX: usize = 10;
 const DEFAULT_HEADERS: [(&str, &str); 3] = [
@@ -37,7 +38,7 @@ impl HttpCheck {
         let mut headers = HeaderMap::new();
         for (name, values) in &spec.headers {
             let invalid = || {
-                let problem = format!("{name:?} has an invalid name or value");
+                let problem = format!("{:?} has an invalid name or value", header_name(name));
                 InvalidField::new("headers", problem)
             };
             let name = HeaderName::try_from(name).map_err(|_| invalid())?;
@@ -82,6 +83,8 @@ impl HttpCheck {
             // The status decides, even if the body breaks off.
             let mut body = Vec::new();
             let _ = response.read(&mut body, OUTPUT_BYTES_MAX).await;
+            body.truncate(OUTPUT_BYTES_MAX);
+            Echoes::of(&self.request).mask(&mut body);
             let body = String::from_utf8_lossy(&body);
             return Ok((status, format!("{code} Output: {body}")));
         }

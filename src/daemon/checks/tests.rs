@@ -156,7 +156,7 @@ async fn http_request_is_configurable_and_url_secrets_are_hidden() {
     }))
     .await;
     assert!(!outcome.output.contains("secret"), "{outcome:?}");
-    for part in [r#"POST b"ping""#, r#""host": "shop""#, "Basic dTpzZWNyZXQ="] {
+    for part in [r#"POST b"ping""#, r#""host": "shop""#, "Basic ***********="] {
         assert_outcome(outcome.clone(), Passing, part);
     }
 }

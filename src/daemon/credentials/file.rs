@@ -15,6 +15,8 @@ use crate::daemon::files::{OTHERS, own_user};
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// The permission bits of group and others, except group read.
 const OTHERS_BUT_GROUP_READS: u32 = 0o037;
+/// The length from which a name without an extension is taken for a secret.
+const SECRET_BYTES_MIN: usize = 32;
 
 /// The permissions and file type required of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,7 +47,8 @@ pub(crate) fn read(
         // Opening a FIFO would otherwise block until it has a writer.
         options.custom_flags(OFlags::NONBLOCK.bits().cast_signed());
     }
-    let file = options.read(true).open(path).map_err(unread)?;
+    let file = options.read(true).open(path);
+    let file = file.map_err(|error| misplaced_secret(path).unwrap_or_else(|| unread(error)))?;
     // Check the open file, because the path may have been replaced since.
     check(path, access, &file.metadata().map_err(unread)?)?;
     // Allocate once: a growing buffer would leave copies of the secret in freed memory.
@@ -60,6 +63,20 @@ pub(crate) fn read(
         bytes.drain(..BYTE_ORDER_MARK.len());
     }
     Ok(bytes)
+}
+
+/// The error to report instead of an unreadable `path` that looks like a key or token.
+pub(crate) fn misplaced_secret(path: &Path) -> Option<CredentialError> {
+    let text = path.to_string_lossy();
+    let token = text.rsplit(':').next().unwrap_or_default();
+    let is_encoded = |c: char| c.is_ascii_alphanumeric() || "+/=_-".contains(c);
+    let is_random = token.len() >= SECRET_BYTES_MIN
+        && token.chars().all(is_encoded)
+        && (token.ends_with('=') || !token.contains('/'));
+    let is_secret = is_random || text.starts_with("whsec_") || text.contains("-----BEGIN");
+    let problem = "a setting has what looks like a secret instead of a path; put the secret in a \
+                   file and give the file's path";
+    (is_secret && !path.exists()).then(|| CredentialError::new(Path::new("[hidden]"), problem))
 }
 
 /// The permission bits that a file of `owner` must not have for a process of `user`. Root may share

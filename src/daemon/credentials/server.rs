@@ -17,6 +17,8 @@ pub struct Credentials {
     files: HttpSecurity,
     tokens: ArcSwapOption<Tokens>,
     tls: ArcSwapOption<ServerConfig>,
+    /// Whether reads need authentication too.
+    pub(crate) protect_reads: bool,
 }
 
 /// Shows paths and counts, but no secrets.
@@ -42,7 +44,15 @@ impl Credentials {
             files: files.clone(),
             tokens: ArcSwapOption::new(tokens),
             tls: ArcSwapOption::new(tls),
+            protect_reads: false,
         })
+    }
+
+    pub(crate) fn protecting_reads(self, protect_reads: bool) -> Self {
+        Credentials {
+            protect_reads,
+            ..self
+        }
     }
 
     /// Reloads the files. An unusable file is logged and its previous contents are kept.

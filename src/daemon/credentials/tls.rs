@@ -130,7 +130,8 @@ fn authorities(path: &Path) -> Result<RootCertStore, CredentialError> {
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialError> {
     let bytes = read(path, Access::Any, FILE_BYTES_MAX)?;
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let found = found.map_err(|error| unusable(path, &error.to_string()))?;
+    // The parser's error could quote a private key in the same file.
+    let found = found.map_err(|_| unusable(path, "malformed PEM"))?;
     if found.is_empty() {
         let problem = "contains no certificate; expected a PEM file with BEGIN CERTIFICATE";
         return Err(CredentialError::new(path, problem));

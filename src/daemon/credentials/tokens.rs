@@ -1,4 +1,7 @@
-//! Bearer tokens, read from a file of `NAME:TOKEN` lines. The name is the client's principal.
+//! The token file, whose lines are `NAME:TOKEN [SCOPE...]` or `certificate PATTERN SCOPE...`.
+//!
+//! The name is the client's principal. Releases without scopes refuse any line with a space in it,
+//! so they cannot mistake a scoped token for one with full rights.
 
 use std::fmt;
 use std::path::Path;
@@ -9,6 +12,7 @@ use zeroize::Zeroizing;
 
 use super::CredentialError;
 use super::file::{Access, read};
+use super::scope::{Pattern, Scopes};
 use super::secret::{FILE_BYTES_MAX, Secret};
 use crate::member::NodeName;
 
@@ -18,15 +22,22 @@ const TOKEN_BYTES_MAX: usize = 1024;
 const TOKEN_BYTES_GOOD: usize = 16;
 /// Maximum tokens per file. Every request is compared with all of them.
 const TOKENS_MAX: usize = 1024;
+/// The first word of a line that gives scopes to client certificates.
+const CERTIFICATE: &str = "certificate";
 
 /// A principal and the hash of its token.
 struct Entry {
     principal: String,
     digest: Zeroizing<[u8; 32]>,
+    /// `None` for full rights.
+    scopes: Option<Scopes>,
 }
 
 /// The accepted tokens, stored as hashes.
-pub struct Tokens(Vec<Entry>);
+pub struct Tokens {
+    entries: Vec<Entry>,
+    certificates: Vec<(Pattern, Scopes)>,
+}
 
 impl Tokens {
     /// Reads a token file, which must be private to its owner.
@@ -49,24 +60,47 @@ impl Tokens {
 
     /// Returns the principal of `token`, comparing in constant time.
     pub fn principal_of(&self, token: &[u8]) -> Option<&str> {
+        self.identify(token).map(|(principal, _)| principal)
+    }
+
+    /// Returns the principal and the scopes of `token`, comparing in constant time.
+    pub(crate) fn identify(&self, token: &[u8]) -> Option<(&str, Scopes)> {
         let digest = digest(token);
         let mut found = 0;
-        for (number, entry) in (1_u32..).zip(&self.0) {
+        for (number, entry) in (1_u32..).zip(&self.entries) {
             let is_it = entry.digest.ct_eq(digest.as_ref());
             found.conditional_assign(&number, is_it);
         }
         let place = usize::try_from(found).ok()?.checked_sub(1)?;
-        self.0.get(place).map(|entry| entry.principal.as_str())
+        let entry = self.entries.get(place)?;
+        let scopes = entry.scopes.clone().unwrap_or_else(Scopes::all);
+        Some((&entry.principal, scopes))
+    }
+
+    /// Returns the scopes of the first line that matches a certificate's principal.
+    ///
+    /// Once the file uses scopes, other certificates have none. Otherwise a client could gain full
+    /// rights by omitting its token.
+    pub(crate) fn scopes_of_certificate(&self, principal: &str) -> Scopes {
+        let mut lines = self.certificates.iter();
+        if let Some((_, scopes)) = lines.find(|(pattern, _)| pattern.matches(principal)) {
+            return scopes.clone();
+        }
+        let mut entries = self.entries.iter();
+        match self.certificates.is_empty() && entries.all(|entry| entry.scopes.is_none()) {
+            true => Scopes::all(),
+            false => Scopes::default(),
+        }
     }
 
     /// Returns the number of tokens.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.entries.len()
     }
 
     /// Returns whether there are no tokens.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries.is_empty()
     }
 }
 
@@ -76,17 +110,19 @@ impl fmt::Debug for Tokens {
     }
 }
 
-/// Reads a client's token from the first line of a file, as `TOKEN` or `NAME:TOKEN`.
+/// Reads a client's token from a file: a bare `TOKEN`, or the first token of a token file.
 ///
 /// # Errors
 /// The file cannot be read, or holds no token.
 pub(crate) fn of_client(path: &Path) -> Result<Secret, CredentialError> {
     let bytes = read(path, Access::Any, FILE_BYTES_MAX)?;
-    let Some((number, line)) = lines(&bytes).next() else {
+    let Some((number, line)) = lines(&bytes).find(|(_, line)| certificate_line(line).is_none())
+    else {
         return Err(CredentialError::new(path, EMPTY));
     };
     let token = match entry(line) {
-        Ok((_, token)) => Ok(token),
+        Ok((_, token, _)) => Ok(token),
+        Err(problem) if line.contains(&b':') => check(line).or(Err(problem)),
         Err(_) => check(line),
     };
     let token = token.map_err(|problem| CredentialError::new(path, problem).at(number))?;
@@ -99,10 +135,15 @@ const EMPTY: &str =
 /// Returns the tokens and the line number of the first weak one.
 fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), CredentialError> {
     let mut entries: Vec<Entry> = Vec::new();
+    let mut certificates = Vec::new();
     let mut weak = None;
     for (number, line) in lines(bytes) {
         let wrong = |problem: &str| CredentialError::new(path, problem).at(number);
-        let (principal, token) = entry(line).map_err(wrong)?;
+        if let Some(rest) = certificate_line(line) {
+            certificates.push(certificate(rest).map_err(wrong)?);
+            continue;
+        }
+        let (principal, token, scopes) = entry(line).map_err(wrong)?;
         let digest = digest(token.as_bytes());
         if entries.iter().any(|entry| entry.digest == digest) {
             return Err(wrong("duplicate token; each line needs a different one"));
@@ -116,12 +157,17 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(Tokens, Option<usize>), Credentia
         entries.push(Entry {
             principal: principal.to_owned(),
             digest,
+            scopes,
         });
     }
-    if entries.is_empty() {
+    if entries.is_empty() && certificates.is_empty() {
         return Err(CredentialError::new(path, EMPTY));
     }
-    Ok((Tokens(entries), weak))
+    let tokens = Tokens {
+        entries,
+        certificates,
+    };
+    Ok((tokens, weak))
 }
 
 /// Returns the numbered lines that are neither blank nor comments.
@@ -132,19 +178,46 @@ fn lines(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
         .filter(|(_, line)| !line.is_empty() && !line.starts_with(b"#"))
 }
 
-/// The name and the token of a line. Errors quote nothing: any part of it may be a secret.
-fn entry(line: &[u8]) -> Result<(&str, &str), &'static str> {
+/// Splits off the text before the first whitespace.
+fn first_word(text: &[u8]) -> (&[u8], &[u8]) {
+    let end = text.iter().position(u8::is_ascii_whitespace);
+    let (word, rest) = text.split_at(end.unwrap_or(text.len()));
+    (word, rest.trim_ascii_start())
+}
+
+/// The text after the keyword, if `line` is about certificates.
+fn certificate_line(line: &[u8]) -> Option<&[u8]> {
+    let (keyword, rest) = first_word(line);
+    (keyword == CERTIFICATE.as_bytes() && !rest.is_empty()).then_some(rest)
+}
+
+/// Parses `PATTERN SCOPE...`. A pattern with spaces is written in double quotes.
+fn certificate(text: &[u8]) -> Result<(Pattern, Scopes), &'static str> {
+    let text = utf8(text)?;
+    let parts = match text.strip_prefix('"') {
+        Some(quoted) => quoted.split_once('"'),
+        None => text.split_once([' ', '\t']),
+    };
+    let (pattern, scopes) = parts
+        .filter(|(_, scopes)| !scopes.is_empty())
+        .ok_or("missing scope; expected certificate NAME SCOPE...")?;
+    Ok((Pattern::parse(pattern)?, Scopes::parse(scopes)?))
+}
+
+/// The name, token and scopes of a line. Errors quote nothing: any part of it may be a secret.
+fn entry(line: &[u8]) -> Result<(&str, &str, Option<Scopes>), &'static str> {
     let colon = line.iter().position(|&byte| byte == b':');
     let colon = colon.ok_or("missing colon; expected NAME:TOKEN")?;
-    let (name, token) = (&line[..colon], &line[colon + 1..]);
+    let (name, (token, scopes)) = (&line[..colon], first_word(&line[colon + 1..]));
     if NodeName::from_bytes(name).is_err() {
         return Err(
             "invalid name; expected NAME:TOKEN, where NAME is 1-63 characters from A-Z a-z 0-9 . \
              _ -",
         );
     }
-    let name = std::str::from_utf8(name).map_err(|_| "the name is not ASCII")?;
-    Ok((name, check(token)?))
+    let (token, scopes) = (check(token)?, utf8(scopes)?);
+    let scopes = (!scopes.is_empty()).then(|| Scopes::parse(scopes));
+    Ok((utf8(name)?, token, scopes.transpose()?))
 }
 
 fn check(token: &[u8]) -> Result<&str, &'static str> {
@@ -159,7 +232,11 @@ fn check(token: &[u8]) -> Result<&str, &'static str> {
             "the token contains a space or another character that is not visible ASCII; remove it",
         );
     }
-    std::str::from_utf8(token).map_err(|_| "the token is not ASCII")
+    utf8(token)
+}
+
+fn utf8(text: &[u8]) -> Result<&str, &'static str> {
+    std::str::from_utf8(text).map_err(|_| "invalid encoding; save the file as UTF-8")
 }
 
 fn digest(token: &[u8]) -> Zeroizing<[u8; 32]> {
@@ -168,6 +245,7 @@ fn digest(token: &[u8]) -> Zeroizing<[u8; 32]> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::scope::Scope;
     use super::*;
 
     fn parsed(text: &str) -> Result<Tokens, String> {
@@ -202,7 +280,16 @@ mod tests {
             ("\n# c\n:hunter2", "3", "invalid name"),
             ("hunter2 x:y", "1", "invalid name"),
             ("alice:", "1", "missing token"),
-            ("alice:hunter2 hunter2", "1", "not visible ASCII"),
+            ("alice: hunter2", "1", "missing token"),
+            ("alice:hunter2 hunter2", "1", "unknown scope"),
+            ("alice:hunter2 #read", "1", "unknown scope"),
+            ("alice:hunter2 read,events", "1", "not commas"),
+            ("alice:hunter2 services:a,b", "1", "not commas"),
+            ("alice:hunter2 services:", "1", "invalid name pattern"),
+            ("alice:hunter2 locks:*hunter2", "1", "invalid name pattern"),
+            ("alice:hunter2 read:hunter2", "1", "take a name"),
+            ("certificate hunter2", "1", "missing scope"),
+            ("certificate \"hunter2 read", "1", "missing scope"),
             ("alice:hunter2\u{e9}", "1", "not visible ASCII"),
             ("alice:hunter2\nbob:hunter2", "2", "duplicate token"),
         ] {
@@ -224,6 +311,38 @@ mod tests {
                 .expect_err("empty")
                 .contains("no token")
         );
+    }
+
+    fn held(scopes: &Scopes) -> Vec<Scope> {
+        let all = Scope::ALL.into_iter();
+        all.filter(|&scope| scopes.require(scope).is_ok()).collect()
+    }
+
+    #[test]
+    fn lines_without_spaces_keep_full_rights() {
+        let tokens = parsed("a:x:read\nb:read,events\ncertificate:read").expect("valid");
+        for token in ["x:read", "read,events", "read"] {
+            let (_, scopes) = tokens.identify(token.as_bytes()).expect(token);
+            assert_eq!(held(&scopes), Scope::ALL, "{token}");
+        }
+        assert_eq!(held(&tokens.scopes_of_certificate("any")), Scope::ALL);
+    }
+
+    #[test]
+    fn certificates_have_only_listed_scopes_once_the_file_uses_any() {
+        let scoped = parsed("a:secret read").expect("valid");
+        assert_eq!(held(&scoped.scopes_of_certificate("a")), []);
+        let text = "certificate \"Deploy Bot\" events\ncertificate spiffe://prod/ci queries\n\
+                    certificate spiffe://prod/* read locks:a";
+        let tokens = parsed(text).expect("valid");
+        for (principal, expected) in [
+            ("Deploy Bot", &[Scope::Events][..]),
+            ("spiffe://prod/ci", &[Scope::Queries]),
+            ("spiffe://prod/web", &[Scope::Read, Scope::Locks]),
+            ("spiffe://test/web", &[]),
+        ] {
+            assert_eq!(held(&tokens.scopes_of_certificate(principal)), expected);
+        }
     }
 
     #[test]

@@ -34,7 +34,9 @@ impl<'a> SerfFilter<'a> {
                 name: "",
             }),
             _ => Err(format!(
-                "unknown Serf event {text:?}; expected user:NAME, query:NAME or one of {}",
+                "unknown Serf event {:?}; expected user:NAME, query:NAME or one of {}",
+                // The text may be the start of a command, whose arguments can be secrets.
+                text.split_whitespace().next().unwrap_or_default(),
                 EVENTS.join(", ")
             )),
         }

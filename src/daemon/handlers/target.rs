@@ -101,12 +101,15 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Omits possible secrets: header values and the URL's credentials, path and query.
+/// Omits possible secrets: arguments, header values and the URL's credentials, path and query.
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Action::Program { command } => {
-                f.debug_struct("Program").field("command", command).finish()
+                let mut program = f.debug_struct("Program");
+                program
+                    .field("program", &command.first())
+                    .finish_non_exhaustive()
             }
             Action::Webhook { url, headers } => f
                 .debug_struct("Webhook")
@@ -118,7 +121,7 @@ impl fmt::Debug for Action {
 }
 
 /// Scheme, host and port of a URL.
-fn origin_of(url: &str) -> String {
+pub(super) fn origin_of(url: &str) -> String {
     let parsed = url.parse::<http::Uri>().ok();
     let part = |uri: &http::Uri| {
         let port = uri.port().map(|port| format!(":{port}"));

@@ -7,11 +7,13 @@ use hyper::header::{DATE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, Method, StatusCode};
 
 use super::failure::{EXCERPT_BYTES_MAX, Failure, Retry, with_excerpt};
+use super::target::origin_of;
 use super::{Call, SIGNATURE_HEADERS, SigningKeys};
 use crate::connector::request::{self, Response};
 use crate::connector::tls::Tls;
 use crate::connector::url::Url;
 use crate::connector::within;
+use crate::daemon::credentials::redact::Echoes;
 
 const USER_AGENT: &str = concat!("rumord/", env!("CARGO_PKG_VERSION"));
 /// Upper bound for `Retry-After`, so that one wrong response cannot stop a webhook for days.
@@ -49,9 +51,10 @@ impl Request {
         if response.status.is_success() {
             return Ok(());
         }
+        let time_left = self.timeout.saturating_sub(started.elapsed());
         Err(Failure {
             retry: retry_policy(response.status, &response.headers),
-            error: describe(response, self.timeout.saturating_sub(started.elapsed())).await,
+            error: describe(&request, response, time_left).await,
         })
     }
 
@@ -80,7 +83,9 @@ impl Request {
 }
 
 /// Summarises an unsuccessful response in one line, with as much of the body as arrives in time.
-async fn describe(response: Response, timeout: Duration) -> String {
+///
+/// The path of a webhook is often its only secret, and both redirects and error pages repeat it.
+async fn describe(request: &request::Request, response: Response, timeout: Duration) -> String {
     let status = response.status;
     let summary = match status.canonical_reason() {
         Some(_) => format!("HTTP {status}"),
@@ -91,20 +96,24 @@ async fn describe(response: Response, timeout: Duration) -> String {
         .get(LOCATION)
         .filter(|_| status.is_redirection())
     {
-        // A redirect often repeats the request's query, which may contain a token.
-        let location = location.as_bytes();
-        let end = location
-            .iter()
-            .take(EXCERPT_BYTES_MAX)
-            .take_while(|&&byte| byte != b'?')
-            .count();
-        let summary = with_excerpt(format!("{summary}, Location"), &location[..end]);
-        return format!("{summary} (redirects are not followed; update the webhook's url)");
+        let origin = |url: &Url| origin_of(&url.to_string());
+        let place = match request.url.join(location.as_bytes()).as_ref().map(origin) {
+            Some(other) if other != origin(&request.url) => other,
+            Some(_) => "another path".into(),
+            None => "an invalid URL".into(),
+        };
+        return format!(
+            "{summary} to {place} (redirects are not followed; update the webhook's url)"
+        );
     }
     let mut body = Vec::new();
     let read = within(timeout, response.read(&mut body, EXCERPT_BYTES_MAX + 1)).await;
-    if read.is_err() || body.len() > EXCERPT_BYTES_MAX {
-        body.truncate(EXCERPT_BYTES_MAX);
+    let is_cut = read.is_err() || body.len() > EXCERPT_BYTES_MAX;
+    body.truncate(EXCERPT_BYTES_MAX);
+    let mut echoes = Echoes::of(request);
+    echoes.add(request.url.path());
+    echoes.mask(&mut body);
+    if is_cut {
         body.extend(b"...");
     }
     with_excerpt(summary, &body)
@@ -327,8 +336,28 @@ mod tests {
     }
 
     #[test]
-    fn redirect_shows_its_location_without_the_query() {
-        let error = failure("308 X\r\nLocation: /new/hook?token=hunter2", "").error;
-        assert!(error.contains("Location: /new/hook (redirects"), "{error}");
+    fn redirect_shows_only_the_origin_of_its_location() {
+        for (location, expected) in [
+            ("/hunter2/?token=hunter2", "another path"),
+            ("https://u:hunter2@new:8443/hunter2", "https://new:8443"),
+            ("ftp://new/hunter2", "an invalid URL"),
+        ] {
+            let error = failure(&format!("308 X\r\nLocation: {location}"), "").error;
+            assert!(
+                error.contains(&format!("to {expected} (redirects")),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn error_body_does_not_repeat_the_credentials() {
+        let body = "Bearer 0123456789 a@password dTphQHBhc3N3b3Jk 01234567";
+        let length = body.len();
+        let response = format!("HTTP/1.1 401 X\r\nContent-Length: {length}\r\n\r\n{body}");
+        let headers = [("X-Key", "Bearer 0123456789")];
+        let failure = post("u:a%40password@", &headers, &response).0.unwrap_err();
+        let masked = "Bearer ********** ********** **************** ********";
+        assert_eq!(failure.error, format!("HTTP 401 Unauthorized: {masked}"));
     }
 }

@@ -3,3 +3,4 @@
 pub(super) mod auth;
 pub(super) mod guard;
 pub(super) mod idempotency;
+pub(super) mod scope;

@@ -22,10 +22,13 @@ const DESCRIPTION: &str = "Read one rumord node's view of the cluster and contro
                            Unknown query parameters are rejected with 400. On a loopback address, \
                            the Host header must name the loopback interface. On other addresses, \
                            writes are enabled only if tokens or client certificates are \
-                           configured; once they are, every write needs one. Reads need no \
-                           credentials unless the node requires client certificates.";
+                           configured; once they are, every write needs one, with the scope \
+                           that its security requirement names. The scope admin includes all \
+                           others. Reads need credentials only if the node sets http_reads or \
+                           requires client certificates.";
 const TOKEN: &str = "A token from the node's http_token_file. The token's name in that file is \
-                     the principal, which scopes idempotency keys.";
+                     the principal, to which idempotency keys belong. Its scopes services and \
+                     locks may be limited to some names.";
 const CERTIFICATE: &str = "A client certificate issued by a CA in the node's tls_client_ca. The \
                            principal is the first of these that it has: URI, DNS name, common \
                            name, or `sha256:` and its digest.";

@@ -9,12 +9,17 @@ use super::agent::Agent;
 use super::extract::body::BODY_BYTES_MAX;
 use super::middleware::guard::admit_write;
 use super::middleware::idempotency::{Idempotency, KeyMode, once};
+use super::middleware::scope::{Requirement, authorize};
 use super::openapi::Operation;
+use crate::daemon::credentials::scope::Scope;
 
-/// A handler and its documentation. Every method except GET counts as a write.
+/// A handler with its scope and documentation. Every method except GET counts as a write.
 pub(crate) struct Route {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
+    /// `None` only for a read that never needs credentials.
+    pub(super) scope: Option<Scope>,
+    token_in_query: bool,
     handler: MethodRouter<Agent>,
     doc: fn() -> Operation,
     body_max: usize,
@@ -22,22 +27,33 @@ pub(crate) struct Route {
     once: Option<KeyMode>,
 }
 
-macro_rules! constructors {
+macro_rules! write_constructors {
     ($($method:ident),*) => {$(
         pub(crate) fn $method<T: 'static>(
+            scope: Scope,
             path: &'static str,
             handler: impl Handler<T, Agent>,
             doc: fn() -> Operation,
         ) -> Self {
-            Route::new(stringify!($method), path, routing::$method(handler), doc)
+            Route::new(scope, stringify!($method), path, routing::$method(handler), doc)
         }
     )*};
 }
 
 impl Route {
-    constructors!(get, post, put, delete);
+    write_constructors!(post, put, delete);
+
+    /// A read, which has the scope [`Scope::Read`].
+    pub(crate) fn get<T: 'static>(
+        path: &'static str,
+        handler: impl Handler<T, Agent>,
+        doc: fn() -> Operation,
+    ) -> Self {
+        Route::new(Scope::Read, "get", path, routing::get(handler), doc)
+    }
 
     pub(super) fn new(
+        scope: Scope,
         method: &'static str,
         path: &'static str,
         handler: MethodRouter<Agent>,
@@ -46,6 +62,8 @@ impl Route {
         Route {
             method,
             path,
+            scope: Some(scope),
+            token_in_query: false,
             handler,
             doc,
             body_max: BODY_BYTES_MAX,
@@ -55,6 +73,14 @@ impl Route {
 
     pub(crate) fn body_limit(self, body_max: usize) -> Self {
         Route { body_max, ..self }
+    }
+
+    /// Accepts a token in the query parameter `token`, as Consul does.
+    pub(crate) fn token_in_query(self) -> Self {
+        Route {
+            token_in_query: true,
+            ..self
+        }
     }
 
     /// Sets how idempotency keys are recorded. With `None`, the write is executed every time.
@@ -67,7 +93,10 @@ impl Route {
     }
 
     pub(crate) fn operation(&self) -> Operation {
-        let operation = (self.doc)();
+        let operation = match self.scope {
+            Some(scope) => (self.doc)().scope(scope, !self.is_write()),
+            None => (self.doc)(),
+        };
         match (self.is_write(), self.once) {
             (true, Some(_)) => operation.write().idempotent(),
             (true, None) => operation.write(),
@@ -75,10 +104,25 @@ impl Route {
         }
     }
 
-    /// The handler, wrapped in access control and idempotency if it is a write.
+    /// The handler, wrapped in access control, and in idempotency if it is a write. Access is
+    /// checked first, so a replay needs the scope too.
     pub(crate) fn into_service(self, app: &Agent) -> MethodRouter<Agent> {
-        if !self.is_write() {
+        let is_read = !self.is_write();
+        let Some(scope) = self
+            .scope
+            .filter(|_| !is_read || app.credentials.protect_reads)
+        else {
             return self.handler;
+        };
+        let required = Requirement {
+            app: app.clone(),
+            scope,
+            is_read,
+            token_in_query: self.token_in_query,
+        };
+        let authorize = from_fn_with_state(required, authorize);
+        if is_read {
+            return self.handler.route_layer(authorize);
         }
         let mut handler = self.handler.layer(DefaultBodyLimit::max(self.body_max));
         if let Some(mode) = self.once {
@@ -89,6 +133,8 @@ impl Route {
             };
             handler = handler.route_layer(from_fn_with_state(rule, once));
         }
-        handler.route_layer(from_fn_with_state(app.clone(), admit_write))
+        handler
+            .route_layer(authorize)
+            .route_layer(from_fn_with_state(app.clone(), admit_write))
     }
 }

@@ -23,6 +23,19 @@ use super::routes::{
     registration,
 };
 use super::{locks, status};
+use crate::daemon::credentials::scope::Scope::{Admin, Events, Queries, Read, Services};
+
+/// The reads that never need credentials. Health probes cannot send any, and the page must load
+/// before it can ask for a token.
+const PUBLIC: [&str; 7] = [
+    "/livez",
+    "/readyz",
+    "/v1/status/leader",
+    "/v1/status/peers",
+    "/",
+    "/page/{file}",
+    "/openapi.json",
+];
 
 const TAGS: &str = "/v1/self/tags";
 const SERVICE: &str = "/v1/self/services/{name}";
@@ -31,15 +44,22 @@ const SERVICE_MAINTENANCE: &str = "/v1/self/services/{name}/maintenance";
 fn service_routes() -> Vec<Route> {
     vec![
         Route::get(SERVICE, registration::show, registration::show_doc),
-        Route::put(SERVICE, registration::put, registration::put_doc)
+        Route::put(Services, SERVICE, registration::put, registration::put_doc)
             .body_limit(METADATA_BODY_BYTES_MAX),
-        Route::delete(SERVICE, registration::remove, registration::remove_doc),
+        Route::delete(
+            Services,
+            SERVICE,
+            registration::remove,
+            registration::remove_doc,
+        ),
         Route::post(
+            Services,
             SERVICE_MAINTENANCE,
             registration::disable,
             registration::disable_doc,
         ),
         Route::delete(
+            Services,
             SERVICE_MAINTENANCE,
             registration::enable,
             registration::enable_doc,
@@ -50,6 +70,7 @@ fn service_routes() -> Vec<Route> {
             registration::checks_doc,
         ),
         Route::put(
+            Services,
             "/v1/self/checks/{id}",
             registration::report,
             registration::report_doc,
@@ -60,35 +81,52 @@ fn service_routes() -> Vec<Route> {
 /// Every route that is served and documented.
 pub(super) fn routes() -> Vec<Route> {
     let own = vec![
-        Route::delete("/v1/members/{name}", forget::forget, forget::forget_doc),
-        Route::post("/v1/events", publish::publish, publish::publish_doc)
+        Route::delete(
+            Admin,
+            "/v1/members/{name}",
+            forget::forget,
+            forget::forget_doc,
+        ),
+        Route::post(Events, "/v1/events", publish::publish, publish::publish_doc)
             .body_limit(EVENT_BODY_BYTES_MAX)
             .keys(Some(KeyMode::Transacted)),
-        Route::post("/v1/queries", queries::send, queries::send_doc)
+        Route::post(Queries, "/v1/queries", queries::send, queries::send_doc)
             .body_limit(EVENT_BODY_BYTES_MAX),
         Route::get(TAGS, metadata::tags, metadata::tags_doc),
-        Route::put(TAGS, metadata::put_tags, metadata::put_tags_doc)
+        Route::put(Admin, TAGS, metadata::put_tags, metadata::put_tags_doc)
             .body_limit(METADATA_BODY_BYTES_MAX),
         Route::post(
+            Admin,
             "/v1/maintenance",
             maintenance::begin,
             maintenance::begin_doc,
         ),
-        Route::delete("/v1/maintenance", maintenance::end, maintenance::end_doc),
+        Route::delete(
+            Admin,
+            "/v1/maintenance",
+            maintenance::end,
+            maintenance::end_doc,
+        ),
         Route::get("/v1/outbox", outbox::list, outbox::list_doc),
-        Route::delete("/v1/outbox/{id}", outbox::discard, outbox::discard_doc),
+        Route::delete(
+            Admin,
+            "/v1/outbox/{id}",
+            outbox::discard,
+            outbox::discard_doc,
+        ),
         Route::post(
+            Admin,
             "/v1/outbox/{id}/redrive",
             outbox::redrive,
             outbox::redrive_doc,
         ),
         Route::get("/v1/keys", keys::list, keys::list_doc),
-        Route::post("/v1/keys", keys::change, keys::change_doc),
+        Route::post(Admin, "/v1/keys", keys::change, keys::change_doc),
         Route::get("/v1/agreement", agreement::show, agreement::show_doc),
         Route::get("/v1/coordinates", coordinates::list, coordinates::list_doc),
         Route::get("/v1/paths", paths::show, paths::show_doc),
-        Route::post("/v1/join", lifecycle::join, lifecycle::join_doc),
-        Route::post("/v1/leave", lifecycle::leave, lifecycle::leave_doc),
+        Route::post(Admin, "/v1/join", lifecycle::join, lifecycle::join_doc),
+        Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
         Route::get(
             "/v1/sd/prometheus",
             prometheus::targets,
@@ -98,11 +136,17 @@ pub(super) fn routes() -> Vec<Route> {
     ];
     let reads = status::routes().into_iter();
     reads
-        .map(|read| Route::new("get", read.path, read.handler, read.doc))
+        .map(|read| Route::new(Read, "get", read.path, read.handler, read.doc))
         .chain(own)
         .chain(locks::routes())
         .chain(service_routes())
         .chain(consul::routes())
+        .map(|mut route| {
+            if route.method == "get" && PUBLIC.contains(&route.path) {
+                route.scope = None;
+            }
+            route
+        })
         .collect()
 }
 

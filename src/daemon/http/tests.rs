@@ -21,5 +21,6 @@ mod publish;
 mod reachability;
 mod reads;
 mod ring;
+mod scopes;
 
 pub(in crate::daemon) use self::fake::snapshot;

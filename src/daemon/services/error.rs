@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use crate::daemon::credentials::scope::MissingScope;
 use crate::member::ServiceError;
 use crate::node::RegisterError;
 
@@ -21,6 +22,8 @@ pub(crate) enum RegistryError {
     DuplicateCheck(String),
     #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
     Save { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Forbidden(#[from] MissingScope),
     #[error(transparent)]
     Node(#[from] RegisterError),
 }

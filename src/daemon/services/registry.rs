@@ -18,6 +18,7 @@ use super::error::RegistryError;
 use super::files::Files;
 use super::state::{Origin, Output, State};
 use crate::daemon::checks::{Check, Outcome};
+use crate::daemon::credentials::scope::Scopes;
 use crate::member::{self, Attribute, Metadata, ServiceChange, ServiceSet, Tags};
 use crate::node::{Described, Expected, RegisterError, Stopped};
 
@@ -33,6 +34,8 @@ pub(crate) struct Registry {
     is_persistent: bool,
     /// Tells the scheduler that checks or deadlines have changed.
     pub(super) changed: Arc<Notify>,
+    /// Limits the instances and checks that this handle may change.
+    scopes: Scopes,
 }
 
 /// The options of [`Registry::register`].
@@ -84,6 +87,15 @@ impl Registry {
             is_persistent: files.is_some(),
             committer: Arc::new(Committer::new(state, files, Box::new(publish))),
             changed: Arc::default(),
+            scopes: Scopes::all(),
+        }
+    }
+
+    /// A handle for a client with these scopes.
+    pub(crate) fn limited_to(&self, scopes: Scopes) -> Self {
+        Registry {
+            scopes,
+            ..self.clone()
         }
     }
 
@@ -105,7 +117,9 @@ impl Registry {
         options: Registration,
     ) -> Result<Described, RegistryError> {
         let subject = Some((definition.instance.id.clone(), options.expected));
+        let scopes = self.scopes.clone();
         self.transact(subject, move |state| {
+            state.may_register(&scopes, &definition)?;
             state.register(&definition, options.origin, options.keep_checks)
         })
         .await
@@ -117,8 +131,9 @@ impl Registry {
         id: &str,
         expected: Expected,
     ) -> Result<Described, RegistryError> {
-        let id = id.to_owned();
+        let (id, scopes) = (id.to_owned(), self.scopes.clone());
         self.transact(Some((id.clone(), expected)), move |state| {
+            state.may_change(&scopes, Some(&id))?;
             state.deregister(&id);
             Ok(())
         })
@@ -132,7 +147,9 @@ impl Registry {
         check: Check,
         origin: Origin,
     ) -> Result<(), RegistryError> {
+        let scopes = self.scopes.clone();
         self.edit(move |state| {
+            state.may_put_check(&scopes, service.as_deref(), &check)?;
             state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
         })
         .await
@@ -140,8 +157,9 @@ impl Registry {
 
     /// Removes a check, if it exists.
     pub(crate) async fn remove_check(&self, id: &str) -> Result<(), RegistryError> {
-        let id = id.to_owned();
+        let (id, scopes) = (id.to_owned(), self.scopes.clone());
         self.edit(move |state| {
+            state.may_change_check(&scopes, &id)?;
             state.remove_check(&id);
             Ok(())
         })
@@ -154,7 +172,9 @@ impl Registry {
         service: Option<String>,
         reason: Option<String>,
     ) -> Result<(), RegistryError> {
+        let scopes = self.scopes.clone();
         self.edit(move |state| {
+            state.may_set_maintenance(&scopes, service.as_deref())?;
             match &service {
                 Some(id) => state.instance_mut(id)?.maintenance.clone_from(&reason),
                 None => state.set_node_maintenance(reason.clone()),
@@ -168,8 +188,10 @@ impl Registry {
     /// before this returns.
     pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
         let (committer, id) = (Arc::clone(&self.committer), id.to_owned());
+        let scopes = self.scopes.clone();
         let task = self.spawn(async move {
             let mut live = committer.live.lock().await;
+            live.state.may_change_check(&scopes, &id)?;
             let changed = match live.state.checks.get(&id) {
                 Some(check) if check.is_ttl() => live.state.record(&id, outcome),
                 Some(_) => return Err(RegistryError::NotTtl(id)),

@@ -11,8 +11,8 @@ use super::error::RegistryError;
 use crate::daemon::checks::{Check, Kind, Outcome};
 use crate::member::{self, Health, ServiceChange, ServiceInstance, ServiceSet, Tags};
 
-const NODE_MAINTENANCE: &str = "_node_maintenance";
-const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
+pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
 /// The source of a registration, which determines how long it lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

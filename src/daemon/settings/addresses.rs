@@ -124,6 +124,7 @@ pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsErr
             config.event_retention_size.is_some(),
         ),
         ("exit_detection", !config.exit_detection),
+        ("http_reads", config.protects_reads()),
         ("keep_suspects", config.keep_suspects),
         ("voter", config.voter),
     ];

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::keys::Key;
+use crate::daemon::credentials::redact::redact;
 
 /// Exit code for an invalid command line.
 const USAGE: u8 = 2;
@@ -21,7 +22,8 @@ pub(super) enum Place {
     Flag(String),
 }
 
-/// An invalid setting. Displays as one line with the location, the cause and the remedy.
+/// An invalid setting. Displays as one line with the location, the cause and the remedy,
+/// but without a value that may be a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsError {
     origin: Origin,
@@ -73,7 +75,7 @@ impl SettingsError {
 
     fn new(origin: Origin, problem: &str) -> Self {
         // Keep the message on one line, whatever the input contained.
-        let problem = problem.replace(char::is_control, " ");
+        let problem = redact(problem).replace(char::is_control, " ");
         SettingsError { origin, problem }
     }
 

@@ -1,10 +1,27 @@
 //! TLS and authentication settings of the HTTP API.
 
-use super::TlsClientAuth;
+use super::{AgentConfig, TlsClientAuth};
+use crate::daemon::choice::choice;
 
 pub use crate::daemon::credentials::server_files::HttpSecurity;
 
 pub(super) const HTTPS: &str = "https://";
+
+choice! {
+    /// Whether reads of the HTTP API need credentials.
+    HttpReads {
+        /// Any client may read.
+        Open = "open",
+        /// Reads need the scope `read`.
+        Authenticated = "authenticated",
+    }
+}
+
+impl AgentConfig {
+    pub(crate) fn protects_reads(&self) -> bool {
+        self.http_reads == HttpReads::Authenticated
+    }
+}
 
 impl HttpSecurity {
     /// Finds a setting that is set without another that it requires, and returns both names.

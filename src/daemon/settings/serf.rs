@@ -97,7 +97,8 @@ impl Import {
             }
             ("rpc_auth", _) => {
                 self.set(option, "http_token_file", TOKEN_FILE);
-                let remedy = format!("put NAME:TOKEN in {TOKEN_FILE}, which protects writes only");
+                let remedy =
+                    format!("put NAME:TOKEN in {TOKEN_FILE}, and set http_reads to protect reads");
                 self.note(option, &format!("the token is not copied; {remedy}"));
             }
             _ => self.skip(option, reason_to_skip(option)),

@@ -10,6 +10,7 @@ use super::error::{Place, SettingsError};
 use super::values::{Text, invalid};
 use super::{parse_member_name, split_tag, suggest};
 use crate::connector::url::Url;
+use crate::daemon::credentials::redact::header_name;
 use crate::daemon::handlers::{
     ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SIGNATURE_HEADERS, SerfFilter,
     Signing, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
@@ -173,7 +174,7 @@ fn add(targets: &mut Vec<Target>, target: Target) -> Result<(), String> {
 pub(super) fn add_event_handler(targets: &mut Vec<Target>, text: &str) -> Result<(), String> {
     let (filters, script) = text.split_once('=').unwrap_or(("", text));
     if script.trim().is_empty() || script.contains('\0') {
-        return Err(invalid("handler", text, "[FILTER=]COMMAND"));
+        return Err("invalid handler; expected [FILTER=]COMMAND".into());
     }
     let kinds = serf_kinds(filters.split_terminator(','))
         .map_err(|problem| format!("{problem}; put *= before a command that contains ="))?;
@@ -420,6 +421,7 @@ fn checked_headers(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, Stri
     let headers = pairs("", value)?;
     for (name, value) in &headers {
         if name.parse::<HeaderName>().is_err() || HeaderValue::from_str(value).is_err() {
+            let name = header_name(name);
             return Err(format!("invalid header name or value for {name:?}"));
         }
     }

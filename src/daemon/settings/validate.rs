@@ -17,6 +17,7 @@ pub(super) fn all(settings: &AgentConfig, raw: &RawSettings) -> Result<(), Setti
     voter(settings, raw)?;
     security(settings, raw)?;
     scheme(settings, raw)?;
+    reads(settings, raw)?;
     writes(settings, raw)
 }
 
@@ -102,6 +103,14 @@ fn overlaps(one: SocketAddr, other: SocketAddr) -> bool {
         && one.port() != 0
         && one.is_ipv4() == other.is_ipv4()
         && (one.ip() == other.ip() || covers_all)
+}
+
+fn reads(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+    if !settings.protects_reads() || settings.http_security.authenticates() {
+        return Ok(());
+    }
+    let problem = "http_reads = authenticated requires http_token_file or tls_client_ca";
+    Err(blame(raw, ["http_reads"; 2], problem.into()).into_conflict())
 }
 
 /// Writes on a non-loopback address require authentication.

@@ -12,6 +12,7 @@ use crate::member::NodeName;
 use crate::value::{self, Choice, InvalidValue, normalize_word};
 
 use super::choices::{HttpWrites, LogFormat, Profile, Sealing, TlsClientAuth};
+use super::security::HttpReads;
 
 /// A value that can be parsed from a flag, variable or file.
 pub(crate) trait Text: Sized {
@@ -89,7 +90,7 @@ macro_rules! choices {
         }
     )+};
 }
-choices!(Profile HttpWrites LogFormat Sealing TlsClientAuth);
+choices!(Profile HttpWrites LogFormat Sealing TlsClientAuth HttpReads);
 
 /// Validates and normalises a log filter: comma-separated `LEVEL` or `TARGET=LEVEL` directives.
 ///

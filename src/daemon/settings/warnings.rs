@@ -8,6 +8,7 @@ use super::error::Place;
 use super::keys::{self, Key};
 use super::sources::{RawSettings, Value};
 use super::{AgentConfig, Profile, tag_list_warning};
+use crate::daemon::credentials::file::misplaced_secret;
 use crate::daemon::handlers::Action;
 
 /// Warnings that depend only on the values, not on this host.
@@ -15,6 +16,15 @@ pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<
     let mut warnings = raw.warnings.clone();
     let mut profiles = [Profile::Lan, Profile::Wan, Profile::Local].into_iter();
     warnings.extend(profiles.find_map(|other| cancelled_profile(config, raw, other)));
+    if let Some(Value { place, .. }) = raw.last("dns")
+        && config.protects_reads()
+        && config.dns.is_some_and(|dns| !dns.ip().is_loopback())
+    {
+        warnings.push(format!(
+            "{place}: http_reads does not apply to DNS, which reveals members and services to any \
+             client; bind it to a loopback address or firewall it"
+        ));
+    }
     for Value { text, place } in raw.all("tag") {
         warnings.extend(tag_list_warning(text).map(|warning| format!("{place}: {warning}")));
     }
@@ -60,6 +70,9 @@ fn cancelled_profile(config: &AgentConfig, raw: &RawSettings, other: Profile) ->
 /// configuration is often checked on a different host than it runs on.
 pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
     let files = paths(raw, "FILE").filter_map(|(key, Value { text, place })| {
+        if let Some(error) = misplaced_secret(Path::new(text)) {
+            return Some(format!("{place}: {} {error}", key.name));
+        }
         let problem = match fs::metadata(text) {
             Ok(file) if file.is_dir() => "it is a directory".into(),
             Ok(file) if file.is_file() => fs::File::open(text).err()?.to_string(),

@@ -69,6 +69,8 @@ counters! {
         WrongToken = "wrong-token",
         /// A required client certificate is missing.
         NoCertificate = "no-certificate",
+        /// The token or certificate lacks the required scope.
+        Scope = "missing-scope",
         /// Too many requests of this kind are in progress.
         Busy = "busy",
     }

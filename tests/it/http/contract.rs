@@ -24,7 +24,7 @@ const ELSEWHERE: [&str; 5] = ["408", "409", "410", "429", "503"];
 struct Walk {
     document: Document,
     agent: Agent,
-    /// Requires a token for writes.
+    /// Requires a token for reads and writes.
     guarded: Agent,
     seen: BTreeSet<(String, String, String)>,
 }
@@ -52,7 +52,15 @@ impl Walk {
         Walk {
             document: Document::parse(&text),
             agent,
-            guarded: Agent::start("guarded", &["--http-token-file", &tokens]),
+            guarded: Agent::start(
+                "guarded",
+                &[
+                    "--http-token-file",
+                    &tokens,
+                    "--http-reads",
+                    "authenticated",
+                ],
+            ),
             seen: BTreeSet::new(),
         }
     }
@@ -275,7 +283,7 @@ impl Walk {
         }
     }
 
-    /// Sends each write without the required token.
+    /// Sends each request without the required token.
     fn unauthenticated(&mut self) {
         let address = self.guarded.http.clone();
         for (method, route, statuses) in self.document.operations() {

@@ -36,7 +36,7 @@ pub(crate) fn routes() -> impl Iterator<Item = Route> {
         health::routes(),
         coordinates::routes(),
     ];
-    groups.into_iter().flatten()
+    groups.into_iter().flatten().map(Route::token_in_query)
 }
 
 /// Returns 501 for a part of Consul's API that rumord lacks. Clients would take 404 to mean that a
@@ -51,7 +51,7 @@ pub(crate) fn unsupported(path: &str) -> Option<Problem> {
         ("connect" | "discovery-chain", _) | ("agent" | "catalog" | "health", Some("connect")) => {
             "there is no service mesh; turn off Connect in the client"
         }
-        ("acl", _) => "there are no ACLs; use --http-token-file",
+        ("acl", _) => "there are no ACLs; use the scopes of --http-token-file",
         ("event", Some(_)) => "use /v1/events",
         ("catalog", Some("register" | "deregister")) => {
             "each agent owns its services; use /v1/agent/service/register, with an Address for an \

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
+use crate::daemon::credentials::redact::redact;
 use crate::daemon::http::problem::Problem;
 
 /// Largest request body, in bytes.
@@ -99,6 +100,7 @@ pub(crate) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
 }
 
 fn refuse(error: impl fmt::Display) -> Problem {
+    let error = redact(&error.to_string());
     let detail = format!("invalid request body: {error}; see /openapi.json");
     Problem::new(StatusCode::BAD_REQUEST, detail)
 }

@@ -1,16 +1,16 @@
-//! Authentication by bearer token or client certificate.
+//! Authentication by bearer token or client certificate, including on loopback.
 //!
-//! Only writes are authenticated, including on loopback. A token takes precedence: an invalid one
-//! is rejected even with a valid certificate.
+//! A token takes precedence: an invalid one is rejected even with a valid certificate.
 
 use std::sync::Arc;
 
 use axum::extract::{Query, Request};
 use axum::http::{StatusCode, header};
+use zeroize::Zeroizing;
 
 use super::idempotency::Principal;
 use crate::daemon::credentials::Credentials;
-use crate::daemon::credentials::tokens::Tokens;
+use crate::daemon::credentials::scope::Scopes;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::server::slots::ConnectionState;
 use crate::daemon::telemetry::counters::Refusal;
@@ -20,55 +20,69 @@ const CHALLENGE: &str = "Bearer realm=\"rumord\"";
 const WRONG_CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"invalid_token\"";
 const CONSUL_TOKEN: &str = "x-consul-token";
 
-/// Adds the [`Principal`] to `request`. Fails if required credentials are missing or invalid.
-pub(crate) fn authenticate(
-    credentials: &Credentials,
-    request: &mut Request,
-) -> Result<(), (Refusal, Problem)> {
-    let state = request.extensions().get::<Arc<ConnectionState>>();
-    let certified = state.and_then(|state| state.principal().map(str::to_owned));
-    let principal = match credentials.tokens() {
-        Some(tokens) => by_token(&tokens, request, certified)?,
-        None if credentials.takes_certificates() => certified.ok_or_else(no_certificate)?,
-        None => String::new(),
-    };
-    // Remove the token so that no handler can leak it.
-    request.headers_mut().remove(header::AUTHORIZATION);
-    request.headers_mut().remove(CONSUL_TOKEN);
-    request.extensions_mut().insert(Principal(principal));
-    Ok(())
-}
+/// The reason to count and the response to send.
+pub(super) type Denial = (Refusal, Problem);
 
-fn by_token(
-    tokens: &Tokens,
-    request: &Request,
+/// The token and the certificate's principal that came with a request.
+pub(super) struct Proof {
+    /// Empty, and so invalid, if the `Authorization` header is malformed.
+    token: Option<Zeroizing<Vec<u8>>>,
     certified: Option<String>,
-) -> Result<String, (Refusal, Problem)> {
-    let consul_token = consul_token(request);
-    let mut shown = request.headers().get_all(header::AUTHORIZATION).iter();
-    let token = match (shown.next(), shown.next(), certified) {
-        (None, _, _) if consul_token.is_some() => consul_token.as_deref(),
-        (None, _, Some(certified)) => return Ok(certified),
-        (None, _, None) => return Err(no_token()),
-        (Some(header), None, _) => bearer(header.as_bytes()),
-        (Some(_), Some(_), _) => None,
-    };
-    let principal = token.and_then(|token| tokens.principal_of(token));
-    principal.map(str::to_owned).ok_or_else(wrong_token)
 }
 
-/// The token in `X-Consul-Token`, or on Consul's routes in the `token` parameter of older clients.
-fn consul_token(request: &Request) -> Option<Vec<u8>> {
-    let in_query = || {
-        let uri = Some(request.uri()).filter(|uri| uri.path().starts_with("/v1/agent/"))?;
+impl Proof {
+    /// Removes the headers with tokens, so that no handler can leak them. With `in_query`, the
+    /// `token` parameter counts too.
+    pub(super) fn take(request: &mut Request, in_query: bool) -> Self {
+        let mut lines = request.headers().get_all(header::AUTHORIZATION).iter();
+        let token = match (lines.next(), lines.next()) {
+            (None, _) => consul_token(request, in_query),
+            // Consul's clients may also send a password that is meant for a proxy.
+            (Some(line), None) => bearer(line.as_bytes())
+                .map(<[u8]>::to_vec)
+                .or_else(|| consul_token(request, in_query))
+                .or(Some(Vec::new())),
+            (Some(_), Some(_)) => Some(Vec::new()),
+        };
+        request.headers_mut().remove(header::AUTHORIZATION);
+        request.headers_mut().remove(CONSUL_TOKEN);
+        let state = request.extensions().get::<Arc<ConnectionState>>();
+        Proof {
+            token: token.map(Zeroizing::new),
+            certified: state.and_then(|state| state.principal().map(str::to_owned)),
+        }
+    }
+
+    /// Identifies the client. Fails if required credentials are missing or invalid.
+    pub(super) fn verify(&self, credentials: &Credentials) -> Result<(Principal, Scopes), Denial> {
+        let (principal, scopes) = match (credentials.tokens(), &self.token, &self.certified) {
+            (Some(tokens), Some(token), _) => {
+                let (principal, scopes) = tokens.identify(token).ok_or_else(wrong_token)?;
+                (principal.to_owned(), scopes)
+            }
+            (Some(tokens), None, Some(name)) => (name.clone(), tokens.scopes_of_certificate(name)),
+            (Some(_), None, None) => return Err(no_token()),
+            (None, _, Some(name)) => (name.clone(), Scopes::all()),
+            (None, _, None) if credentials.takes_certificates() => return Err(no_certificate()),
+            (None, _, None) => (String::new(), Scopes::all()),
+        };
+        Ok((Principal(principal), scopes))
+    }
+}
+
+/// The token in `X-Consul-Token`, or in the `token` parameter of older clients.
+fn consul_token(request: &Request, in_query: bool) -> Option<Vec<u8>> {
+    let parameter = || {
+        let uri = in_query.then(|| request.uri())?;
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
         let (_, token) = pairs.into_iter().find(|(name, _)| name == "token")?;
         Some(token.into_bytes())
     };
     let header = request.headers().get(CONSUL_TOKEN);
+    let header = header.filter(|value| !value.is_empty());
     let token = header
         .map(|value| value.as_bytes().to_vec())
-        .or_else(in_query);
+        .or_else(parameter);
     token.filter(|token| !token.is_empty())
 }
 
@@ -81,22 +95,22 @@ fn bearer(header: &[u8]) -> Option<&[u8]> {
         .then(|| token.trim_ascii())
 }
 
-fn no_token() -> (Refusal, Problem) {
-    let detail = "write requests need a token; send Authorization: Bearer TOKEN, or run rumord \
+fn no_token() -> Denial {
+    let detail = "this request needs a token; send Authorization: Bearer TOKEN, or run rumord \
                   with --token-file FILE";
     let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
     (Refusal::NoToken, problem.with_challenge(CHALLENGE))
 }
 
-fn wrong_token() -> (Refusal, Problem) {
+fn wrong_token() -> Denial {
     let detail = "invalid token; send Authorization: Bearer TOKEN with a token from the agent's \
                   --http-token-file (reloaded on SIGHUP)";
     let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
     (Refusal::WrongToken, problem.with_challenge(WRONG_CHALLENGE))
 }
 
-fn no_certificate() -> (Refusal, Problem) {
-    let detail = "write requests need a client certificate issued by a CA in the agent's \
+fn no_certificate() -> Denial {
+    let detail = "this request needs a client certificate issued by a CA in the agent's \
                   --tls-client-ca; run rumord with --client-cert FILE --client-key FILE";
     (
         Refusal::NoCertificate,

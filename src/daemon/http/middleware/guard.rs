@@ -16,7 +16,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http_body::{Frame, SizeHint};
 
-use super::auth::authenticate;
+use super::auth::Denial;
 use crate::daemon::http::access::{Hosts, is_loopback};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::permits::Pool;
@@ -103,15 +103,13 @@ fn head_bytes(request: &Request) -> usize {
     })
 }
 
-/// Authorises and authenticates a write.
+/// Refuses a write that is disabled or cross-origin.
 pub(crate) async fn admit_write(
     State(app): State<Agent>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
-    let checked = check_write(&app, request.headers())
-        .and_then(|()| authenticate(&app.credentials, &mut request));
-    match checked {
+    match check_write(&app, request.headers()) {
         Ok(()) => next.run(request).await,
         Err((refusal, problem)) => {
             app.metrics.counter(refusal).increment(1);
@@ -143,7 +141,7 @@ pub(crate) fn check_host(hosts: Hosts, request: &Request) -> Result<(), Problem>
     Err(Problem::new(StatusCode::FORBIDDEN, detail))
 }
 
-fn check_write(app: &Agent, headers: &HeaderMap) -> Result<(), (Refusal, Problem)> {
+fn check_write(app: &Agent, headers: &HeaderMap) -> Result<(), Denial> {
     let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
     if app.writes == Writes::Off {
         let detail = "write requests are disabled on this address; see --http-writes";

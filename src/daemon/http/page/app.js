@@ -1,6 +1,6 @@
 // Entry point: connects the API to the views.
 
-import { ApiError, read } from "./api.js";
+import { ApiError, hasToken, read, setToken } from "./api.js";
 import { byId, el, setText } from "./dom.js";
 import { Events } from "./events.js";
 import { length, visible } from "./format.js";
@@ -105,9 +105,25 @@ function onLost(error, retryAt) {
   state.retryAt = retryAt;
   const reason = error instanceof ApiError ? `: ${visible(error.message)}` : "";
   const name = state.table ? visible(state.table.local) : "the node";
-  setText(byId("lost-what"), `Cannot load data from ${name}${reason}.`);
+  const needsToken = error.needsToken === true;
+  const refused = hasToken() ? "The token was refused. " : "";
+  const request = `${refused}Enter a token with the scope “read”.`;
+  setText(byId("lost-what"), needsToken ? request : `Cannot load data from ${name}${reason}.`);
   connection("lost");
+  askForToken(needsToken);
   tick();
+}
+
+function askForToken(needed) {
+  const appears = needed && byId("sign-in").hidden;
+  byId("sign-in").hidden = !needed;
+  byId("retry").hidden = byId("lost-age").hidden = needed;
+  if (needed) {
+    setText(byId("link"), "token needed");
+  }
+  if (appears) {
+    byId("token").focus();
+  }
 }
 
 function connection(word) {
@@ -270,12 +286,19 @@ function escape(typing) {
 
 function wire() {
   const retry = followTable({ table: onTable, lost: onLost });
-  followEvents({
+  const reconnect = followEvents({
     events: (list) => events.add(list),
     gap: () => events.gap(),
     state: (word) => events.is(word),
   });
   byId("retry").addEventListener("click", retry);
+  byId("sign-in").addEventListener("submit", (event) => {
+    event.preventDefault();
+    setToken(byId("token").value.trim());
+    event.target.reset();
+    retry();
+    reconnect();
+  });
   addEventListener("online", retry);
   byId("filter").addEventListener("input", (event) => filterBy(event.target.value));
   byId("filter").addEventListener("keydown", (event) => {

@@ -57,7 +57,8 @@ export function followTable({ table, lost }) {
 
 /**
  * Streams the event log while the page is visible. Calls `events(list)` with new events, oldest
- * first, `gap()` when events were missed, and `state(word)` with the connection state.
+ * first, `gap()` when events were missed, and `state(word)` with the connection state. Returns a
+ * function that reconnects immediately.
  */
 export function followEvents({ events, gap, state }) {
   const sleep = new Sleep();
@@ -100,6 +101,7 @@ export function followEvents({ events, gap, state }) {
       retry = Math.min(2 * retry, RETRY_MS_MAX);
     }
   })();
+  return () => sleep.end();
 }
 
 /** Yields batches of `{id, kind, data}` that follow the event id `from`. */

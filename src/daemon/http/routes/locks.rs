@@ -7,10 +7,12 @@ use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::LockList;
+use crate::daemon::credentials::scope::Scope;
 use crate::daemon::http::agent::Locks;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::path::path_text;
@@ -34,11 +36,12 @@ pub(crate) fn routes() -> Vec<Route> {
     const LOCK: &str = "/v1/locks/{name}";
     vec![
         Route::get("/v1/locks", list, list_doc),
-        Route::get(LOCK, read, read_doc),
+        // Contenders wait for a lock by reading it.
+        Route::new(Scope::Locks, "get", LOCK, get(read), read_doc),
         // A replayed response would extend a lease at the client but not at the voters.
-        Route::post(LOCK, acquire, acquire_doc).keys(None),
-        Route::put(LOCK, renew, renew_doc).keys(None),
-        Route::delete(LOCK, release, release_doc).keys(None),
+        Route::post(Scope::Locks, LOCK, acquire, acquire_doc).keys(None),
+        Route::put(Scope::Locks, LOCK, renew, renew_doc).keys(None),
+        Route::delete(Scope::Locks, LOCK, release, release_doc).keys(None),
     ]
 }
 

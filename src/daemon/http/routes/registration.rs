@@ -15,10 +15,12 @@ use super::local::{entity_tag, etag_header, tag_text};
 use super::metadata::{conditional_doc, expected, persist_doc, persists, refusal};
 use crate::api::{self, schema};
 use crate::daemon::checks::{CheckSpec, Outcome};
+use crate::daemon::credentials::redact::redact;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
+use crate::daemon::http::middleware::scope::Scoped;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::services::{Origin, Registration, RegistryError, ServiceSpec, TagsSpec};
@@ -95,7 +97,7 @@ pub(crate) fn show_doc() -> Operation {
 
 /// Registers or replaces an instance.
 pub(crate) async fn put(
-    State(app): State<Agent>,
+    Scoped(app): Scoped,
     path: IdPath,
     uri: Uri,
     query: Parameters,
@@ -153,7 +155,7 @@ pub(crate) fn put_doc() -> Operation {
 
 /// Deregisters an instance and its checks.
 pub(crate) async fn remove(
-    State(app): State<Agent>,
+    Scoped(app): Scoped,
     path: IdPath,
     query: Parameters,
     headers: HeaderMap,
@@ -181,7 +183,7 @@ pub(crate) fn remove_doc() -> Operation {
 }
 
 pub(crate) async fn disable(
-    State(app): State<Agent>,
+    Scoped(app): Scoped,
     path: IdPath,
     query: Parameters,
 ) -> Result<StatusCode, Problem> {
@@ -205,7 +207,7 @@ pub(crate) fn disable_doc() -> Operation {
 }
 
 pub(crate) async fn enable(
-    State(app): State<Agent>,
+    Scoped(app): Scoped,
     path: IdPath,
     query: Parameters,
 ) -> Result<StatusCode, Problem> {
@@ -256,7 +258,7 @@ pub(crate) fn checks_doc() -> Operation {
 }
 
 pub(crate) async fn report(
-    State(app): State<Agent>,
+    Scoped(app): Scoped,
     path: IdPath,
     query: Parameters,
     RequiredBody(body): RequiredBody<CheckReport>,
@@ -353,12 +355,13 @@ fn no_service(id: &str) -> Problem {
 }
 
 fn bad_request(detail: String) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, detail)
+    Problem::new(StatusCode::BAD_REQUEST, redact(&detail))
 }
 
 impl From<RegistryError> for Problem {
     fn from(error: RegistryError) -> Self {
         let status = match error {
+            RegistryError::Forbidden(missing) => return missing.into(),
             RegistryError::Node(RegisterError::Rejected(error)) => return refusal(error),
             RegistryError::Node(RegisterError::Invalid(ServiceError::Metadata(error))) => {
                 return refusal(error.into());

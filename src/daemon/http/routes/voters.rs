@@ -8,6 +8,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::locks::{UNAVAILABLE, gateway, invalid, uncached};
+use crate::daemon::credentials::scope::Scope;
 use crate::daemon::http::agent::Locks;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
@@ -23,8 +24,8 @@ const TOKEN_FLOOR_MAX: u64 = 8_000_000_000_000_000;
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/v1/voters", show, show_doc),
-        Route::post("/v1/voters/init", init, init_doc).keys(None),
-        Route::post("/v1/voters/replace", replace, replace_doc).keys(None),
+        Route::post(Scope::Admin, "/v1/voters/init", init, init_doc).keys(None),
+        Route::post(Scope::Admin, "/v1/voters/replace", replace, replace_doc).keys(None),
     ]
 }
 

@@ -32,6 +32,7 @@ pub(super) struct Api {
     /// The store's durability notifications. The fake node does not gossip them.
     pub(super) durable: mpsc::UnboundedReceiver<Durable>,
     pub(super) views: Arc<Views>,
+    pub(super) credentials: Arc<Credentials>,
     pub(super) address: SocketAddr,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -73,12 +74,13 @@ impl Api {
         let (store, durable) = store(&node);
         let metrics = Arc::new(Metrics::new());
         store.count_in(&metrics);
+        let credentials = Arc::new(credentials);
         let state = State {
             node: node.clone(),
             store,
             metrics,
             writes,
-            credentials: Arc::new(credentials),
+            credentials: Arc::clone(&credentials),
             dns: Some(([127, 0, 0, 1], 8600).into()),
         };
         let (stop, stopped) = oneshot::channel();
@@ -92,6 +94,7 @@ impl Api {
             node,
             durable,
             views,
+            credentials,
             address,
             stop,
             task,

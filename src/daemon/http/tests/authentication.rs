@@ -16,20 +16,20 @@ const ALICE: &str = "Authorization: Bearer alice-secret-0123456789";
 const BOB: &str = "Authorization: Bearer bob-secret-0123456789";
 
 /// A temporary token file.
-struct TokenFile(tempfile::TempPath);
+pub(super) struct TokenFile(tempfile::TempPath);
 
 impl TokenFile {
-    fn new(text: &str) -> Self {
+    pub(super) fn new(text: &str) -> Self {
         let file = TokenFile(tempfile::NamedTempFile::new().unwrap().into_temp_path());
         file.write(text);
         file
     }
 
-    fn write(&self, text: &str) {
+    pub(super) fn write(&self, text: &str) {
         fs::write(&self.0, text).expect("a temporary file");
     }
 
-    fn security(&self) -> HttpSecurity {
+    pub(super) fn security(&self) -> HttpSecurity {
         HttpSecurity {
             tokens: Some(self.0.to_path_buf()),
             ..HttpSecurity::default()

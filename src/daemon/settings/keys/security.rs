@@ -1,6 +1,7 @@
 //! Settings for TLS and authentication on the HTTP API.
 
 use crate::daemon::settings::choices::TlsClientAuth;
+use crate::daemon::settings::security::HttpReads;
 use crate::daemon::settings::values::put;
 
 use super::{Key, Kind};
@@ -12,12 +13,23 @@ pub(super) static KEYS: &[Key] = &[
         name: "http_token_file",
         value_name: "FILE",
         heading: HEADING,
-        help: "File of bearer tokens, one NAME:TOKEN per line, with mode 0600. When set, writes \
-               require authentication",
+        help: "File of bearer tokens, one NAME:TOKEN per line, optionally followed by scopes, with \
+               mode 0600. When set, writes require authentication",
         kind: Kind::Text,
         example: "/etc/rumord/http-tokens",
         default: |_| None,
         set: |settings, text| put(&mut settings.http_security.tokens, text),
+    },
+    Key {
+        name: "http_reads",
+        value_name: "MODE",
+        heading: HEADING,
+        help: "Whether reads need a token or client certificate with the scope `read`. Health \
+               probes and DNS never do",
+        kind: Kind::Choice(HttpReads::WORDS),
+        example: "authenticated",
+        default: |settings| Some(settings.http_reads.as_str().into()),
+        set: |settings, text| put(&mut settings.http_reads, text),
     },
     Key {
         name: "tls_cert",

@@ -272,3 +272,23 @@ fn handshakes_that_are_never_finished_delay_nobody() {
     }
     drop(silent);
 }
+
+#[test]
+fn the_token_file_gives_scopes_to_certificates() {
+    let mutual = Mutual::new();
+    let text = "certificate alice events\ncertificate viewer-* read\napp:secret read\n";
+    let file = mutual.dir.secret("tokens", text);
+    let agent = mutual.start(&["--http-token-file", &file, "--http-reads", "authenticated"]);
+    printed(&mutual.charge(&agent, "alice", &mutual.clients));
+    for name in ["viewer-1", "unlisted"] {
+        let said = failed(&mutual.charge(&agent, name, &mutual.clients), 1);
+        assert!(said.contains("missing scope events"), "{said}");
+    }
+    for (name, may_read) in [("viewer-1", true), ("alice", false), ("unlisted", false)] {
+        let [certificate, key] = mutual.clients.client(&mutual.dir, name);
+        let proof = ["--client-cert", &certificate, "--client-key", &key];
+        let variables = [("RUMORD_CA_FILE", mutual.ca.as_str())];
+        let output = program(&at(&["members"], &url(&agent), &proof), &variables);
+        assert_eq!(output.status.success(), may_read, "{name}: {output:?}");
+    }
+}

@@ -1,17 +1,19 @@
 //! `/v1/agent`: registration, TTL updates and maintenance. Success is an empty 200.
 
 use axum::body::Body;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use axum::http::{StatusCode, Uri};
 use utoipa::ToSchema;
 
 use super::Named;
 use crate::daemon::checks::Outcome;
 use crate::daemon::consul_format::{self, Fields, Source};
-use crate::daemon::http::agent::Agent;
+use crate::daemon::credentials::redact::redact;
+use crate::daemon::credentials::scope::Scope::{Admin, Services};
 use crate::daemon::http::extract::body::{METADATA_BODY_BYTES_MAX, collect};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::middleware::scope::Scoped;
 use crate::daemon::http::openapi::{Operation, string};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
@@ -28,42 +30,59 @@ struct ConsulBody {}
 
 pub(super) fn routes() -> Vec<Route> {
     let reporting =
-        |status: Health| move |app: State<Agent>, id: Named, uri: Uri| report(app, id, uri, status);
+        |status: Health| move |app: Scoped, id: Named, uri: Uri| report(app, id, uri, status);
     let routes = [
-        Route::put("/v1/agent/service/register", register, register_doc),
         Route::put(
+            Services,
+            "/v1/agent/service/register",
+            register,
+            register_doc,
+        ),
+        Route::put(
+            Services,
             "/v1/agent/service/deregister/{*id}",
             deregister,
             deregister_doc,
         ),
-        Route::put("/v1/agent/check/register", add_check, add_check_doc),
         Route::put(
+            Services,
+            "/v1/agent/check/register",
+            add_check,
+            add_check_doc,
+        ),
+        Route::put(
+            Services,
             "/v1/agent/check/deregister/{*id}",
             remove_check,
             remove_check_doc,
         ),
         Route::put(
+            Services,
             "/v1/agent/check/pass/{*id}",
             reporting(Health::Passing),
             || report_doc("consulCheckPass", Health::Passing),
         ),
         Route::put(
+            Services,
             "/v1/agent/check/warn/{*id}",
             reporting(Health::Warning),
             || report_doc("consulCheckWarn", Health::Warning),
         ),
         Route::put(
+            Services,
             "/v1/agent/check/fail/{*id}",
             reporting(Health::Critical),
             || report_doc("consulCheckFail", Health::Critical),
         ),
-        Route::put("/v1/agent/check/update/{*id}", update, update_doc),
+        Route::put(Services, "/v1/agent/check/update/{*id}", update, update_doc),
         Route::put(
+            Services,
             "/v1/agent/service/maintenance/{*id}",
             service_maintenance,
             service_maintenance_doc,
         ),
         Route::put(
+            Admin,
             "/v1/agent/maintenance",
             node_maintenance,
             node_maintenance_doc,
@@ -74,7 +93,7 @@ pub(super) fn routes() -> Vec<Route> {
         .into()
 }
 
-async fn register(State(app): State<Agent>, query: Parameters, body: Body) -> Written {
+async fn register(Scoped(app): Scoped, query: Parameters, body: Body) -> Written {
     let definition = read(body, |fields| consul_format::service(fields, Source::Api)).await?;
     let options = Registration {
         origin: Origin::Persistent,
@@ -98,7 +117,7 @@ fn register_doc() -> Operation {
         .optional_body::<ConsulBody>()
 }
 
-async fn deregister(State(app): State<Agent>, id: Named) -> Written {
+async fn deregister(Scoped(app): Scoped, id: Named) -> Written {
     app.registry
         .deregister(&path_text(id)?, Expected::Any)
         .await?;
@@ -113,7 +132,7 @@ fn deregister_doc() -> Operation {
     )
 }
 
-async fn add_check(State(app): State<Agent>, body: Body) -> Written {
+async fn add_check(Scoped(app): Scoped, body: Body) -> Written {
     let definition = read(body, |fields| {
         consul_format::separate_check(fields, Source::Api)
     });
@@ -134,7 +153,7 @@ fn add_check_doc() -> Operation {
         .error(404, "ServiceID is unknown.")
 }
 
-async fn remove_check(State(app): State<Agent>, id: Named) -> Written {
+async fn remove_check(Scoped(app): Scoped, id: Named) -> Written {
     Ok(app.registry.remove_check(&path_text(id)?).await?)
 }
 
@@ -146,7 +165,7 @@ fn remove_check_doc() -> Operation {
     )
 }
 
-async fn report(State(app): State<Agent>, id: Named, uri: Uri, status: Health) -> Written {
+async fn report(Scoped(app): Scoped, id: Named, uri: Uri, status: Health) -> Written {
     // `Parameters` would refuse a long note, such as a stack trace, and the report with it.
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(&uri).unwrap_or_default();
     let note = pairs.iter().find(|(name, _)| name == "note");
@@ -158,7 +177,7 @@ fn report_doc(id: &'static str, status: Health) -> Operation {
     ttl_doc(id, &format!("set a TTL check to {status}")).query("note", string(), "The output.")
 }
 
-async fn update(State(app): State<Agent>, id: Named, body: Body) -> Written {
+async fn update(Scoped(app): Scoped, id: Named, body: Body) -> Written {
     let outcome = read(body, |mut fields| {
         let output: Option<String> = fields.take("Output")?;
         Ok(Outcome::new(
@@ -175,7 +194,7 @@ fn update_doc() -> Operation {
         .optional_body::<ConsulBody>()
 }
 
-async fn service_maintenance(State(app): State<Agent>, id: Named, query: Parameters) -> Written {
+async fn service_maintenance(Scoped(app): Scoped, id: Named, query: Parameters) -> Written {
     let (id, reason) = (path_text(id)?, maintenance_reason(&query)?);
     Ok(app.registry.set_maintenance(Some(id), reason).await?)
 }
@@ -189,7 +208,7 @@ fn service_maintenance_doc() -> Operation {
     .error(404, "There is no such instance.")
 }
 
-async fn node_maintenance(State(app): State<Agent>, query: Parameters) -> Written {
+async fn node_maintenance(Scoped(app): Scoped, query: Parameters) -> Written {
     Ok(app
         .registry
         .set_maintenance(None, maintenance_reason(&query)?)
@@ -212,7 +231,7 @@ fn maintenance_reason(query: &Parameters) -> Result<Option<String>, Problem> {
 async fn read<T>(body: Body, parse: fn(Fields) -> Result<T, String>) -> Result<T, Problem> {
     let bytes = collect(body, METADATA_BODY_BYTES_MAX).await?;
     let parsed = Fields::parse(&bytes).and_then(parse);
-    parsed.map_err(|detail| Problem::new(StatusCode::BAD_REQUEST, detail))
+    parsed.map_err(|detail| Problem::new(StatusCode::BAD_REQUEST, redact(&detail)))
 }
 
 fn write_doc(id: &'static str, summary: &str) -> Operation {

@@ -4,6 +4,7 @@ use serde_json::json;
 use utoipa::ToSchema;
 
 use super::{JSON, Operation, array};
+use crate::daemon::credentials::scope::Scope;
 use crate::daemon::http::openapi::headers;
 
 impl Operation {
@@ -30,15 +31,22 @@ impl Operation {
         self.response(status, text).content(status, JSON, schema)
     }
 
-    /// Adds authentication, which applies to every write.
-    pub(crate) fn write(mut self) -> Self {
-        self.fields["security"] = json!([{}, {"token": []}, {"certificate": []}]);
+    /// Adds authentication. Any read is also allowed by the scope `read`.
+    pub(crate) fn scope(mut self, scope: Scope, is_read: bool) -> Self {
+        let read = (is_read && scope != Scope::Read).then_some(Scope::Read);
+        let mut security = vec![json!({})];
+        for scope in read.into_iter().chain([scope]).map(Scope::as_str) {
+            security.extend([json!({"token": [scope]}), json!({"certificate": [scope]})]);
+        }
+        self.fields["security"] = security.into();
         self.error(401, "The token is missing or invalid.")
-            .error(
-                403,
-                "The write is disabled, cross-origin or lacks a client certificate.",
-            )
+            .error(403, "The client lacks a certificate or the scope.")
             .header(&[401], headers::CHALLENGE)
+    }
+
+    /// Adds the refusals that apply to every write.
+    pub(crate) fn write(self) -> Self {
+        self.error(403, "The write is disabled or cross-origin.")
     }
 
     /// Adds the header and the responses of idempotency keys.

@@ -1,0 +1,149 @@
+//! Checks that a client has the scope of its route.
+//!
+//! The name of a lock is in the path and is checked here. The name of a service depends on the
+//! registry's state, so the registry checks it; see [`Scoped`].
+
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::rejection::PathRejection;
+use axum::extract::{FromRequestParts, Path, Request, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use http_body::{Frame, SizeHint};
+
+use super::auth::{Denial, Proof};
+use super::idempotency::Principal;
+use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
+use crate::daemon::http::agent::Agent;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::telemetry::counters::Refusal;
+
+const CHALLENGE: &str = "Bearer realm=\"rumord\", error=\"insufficient_scope\"";
+
+/// The middleware's per-route state.
+#[derive(Clone)]
+pub(crate) struct Requirement {
+    pub(crate) app: Agent,
+    pub(crate) scope: Scope,
+    /// Whether [`Scope::Read`] suffices too.
+    pub(crate) is_read: bool,
+    pub(crate) token_in_query: bool,
+}
+
+/// A request's claim to its route. It can be checked again after the tokens are reloaded.
+struct Claim {
+    required: Requirement,
+    proof: Proof,
+    lock: Option<String>,
+}
+
+impl Claim {
+    fn check(&self) -> Result<(Principal, Scopes), Denial> {
+        let Requirement { scope, is_read, .. } = self.required;
+        let (principal, scopes) = self.proof.verify(&self.required.app.credentials)?;
+        let verdict = match &self.lock {
+            _ if is_read && scopes.require(Scope::Read).is_ok() => Ok(()),
+            Some(name) => scopes.require_for(scope, name),
+            None => scopes.require(scope),
+        };
+        verdict.map_err(|missing| (Refusal::Scope, Problem::from(missing)))?;
+        Ok((principal, scopes))
+    }
+
+    async fn run(self, mut request: Request, next: Next) -> Result<Response, Denial> {
+        let (principal, scopes) = self.check()?;
+        request.extensions_mut().insert(principal);
+        request.extensions_mut().insert(scopes);
+        let response = next.run(request).await;
+        if !self.required.is_read {
+            if response.status() == StatusCode::FORBIDDEN {
+                let metrics = &self.required.app.metrics;
+                metrics.counter(Refusal::Scope).increment(1);
+            }
+            return Ok(response);
+        }
+        // A blocking query or a stream may outlast its token.
+        self.check()?;
+        Ok(response.map(|body| match body.size_hint().exact() {
+            Some(_) => body,
+            None => Body::new(Revocable { body, claim: self }),
+        }))
+    }
+}
+
+/// Authenticates the client and requires the route's scope.
+pub(crate) async fn authorize(
+    State(required): State<Requirement>,
+    path: Result<Path<String>, PathRejection>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let metrics = required.app.metrics.clone();
+    let name = path.map(|Path(name)| name).unwrap_or_default();
+    let claim = Claim {
+        proof: Proof::take(&mut request, required.token_in_query),
+        lock: (required.scope == Scope::Locks).then_some(name),
+        required,
+    };
+    let result = claim.run(request, next).await;
+    result.unwrap_or_else(|(refusal, problem)| {
+        metrics.counter(refusal).increment(1);
+        problem.into_response()
+    })
+}
+
+/// A response stream that breaks off once its claim no longer holds.
+struct Revocable {
+    body: Body,
+    claim: Claim,
+}
+
+impl HttpBody for Revocable {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        Poll::Ready(match self.claim.check() {
+            Ok(_) => frame,
+            Err(_) => Some(Err(axum::Error::new("the client's access was revoked"))),
+        })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// The agent's state, with a registry that changes only the services in the client's scopes.
+pub(crate) struct Scoped(pub(crate) Agent);
+
+impl FromRequestParts<Agent> for Scoped {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
+        let scopes = parts.extensions.get::<Scopes>().cloned();
+        Ok(Scoped(Agent {
+            registry: app.registry.limited_to(scopes.unwrap_or_default()),
+            ..app.clone()
+        }))
+    }
+}
+
+impl From<MissingScope> for Problem {
+    fn from(missing: MissingScope) -> Self {
+        Problem::new(StatusCode::FORBIDDEN, missing.to_string()).with_challenge(CHALLENGE)
+    }
+}

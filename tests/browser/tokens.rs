@@ -1,0 +1,36 @@
+//! The page of an agent whose reads need a token.
+
+use support::{Agent, Dir};
+
+use crate::browser::Browser;
+
+const ENTER: char = '\u{e007}';
+
+#[test]
+fn the_page_asks_for_a_token_and_keeps_it_for_the_tab() {
+    let dir = Dir::new();
+    let file = dir.secret("tokens", "a:viewer read\nb:sender events\n");
+    let flags = ["--http-token-file", &file, "--http-reads", "authenticated"];
+    let agent = Agent::start("n1", &flags);
+    let Some(browser) = Browser::open(&agent.http) else {
+        return;
+    };
+    browser.wait_for("document.activeElement.id === 'token'");
+    browser.keys("sender".chars().chain([ENTER]));
+    browser.wait_for("document.getElementById('lost-what').textContent.includes('refused')");
+    browser.screenshot("token", 1400, 900);
+    browser.keys("viewer".chars().chain([ENTER]));
+    let live = "document.body.dataset.connection === 'live'";
+    browser.wait_for(live);
+    let sent = agent.command(&[
+        "event",
+        "deploy",
+        "--token-file",
+        &dir.secret("b", "sender"),
+    ]);
+    assert!(sent.status.success(), "{sent:?}");
+    browser.wait_for("document.getElementById('tail').textContent.includes('deploy')");
+    browser.load();
+    browser.wait_for(live);
+    assert!(!browser.text("location.href").contains("viewer"));
+}

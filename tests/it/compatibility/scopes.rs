@@ -1,0 +1,30 @@
+//! A release that does not know scopes must not treat a scoped token as one with full rights.
+
+use std::process::{Command, Stdio};
+
+use support::{Dir, Process};
+
+use super::released_programs;
+
+#[test]
+fn releases_refuse_a_token_file_with_scopes() {
+    let dir = Dir::new();
+    for program in released_programs() {
+        for line in [
+            "app:0123456789abcdef read",
+            "app:0123456789abcdef\tservices:web",
+            "certificate app read",
+            "certificate spiffe://prod/app locks:a",
+        ] {
+            let file = dir.secret("tokens", &format!("ops:fedcba9876543210\n{line}\n"));
+            let mut command = Command::new(&program);
+            command.env_clear();
+            command.args(["agent", "--name", "n1", "--bind", "127.0.0.1:0"]);
+            command.args(["--http", "127.0.0.1:0", "--http-token-file", &file]);
+            let mut agent = Process::spawn(command.stderr(Stdio::piped()));
+            assert_eq!(agent.wait_for_end().code(), Some(78), "{program}: {line}");
+            let said = std::io::read_to_string(agent.stderr.take().unwrap()).unwrap();
+            assert!(said.contains("tokens:2:"), "{said}");
+        }
+    }
+}
