@@ -42,6 +42,8 @@ pub(in crate::node) struct EventPipeline {
     /// Whether the next flush tells the store about new member events.
     log_grown: bool,
     health: HealthTracker,
+    /// The index of the snapshot against which `health` was last pruned.
+    pruned_at: u64,
     backlog: Backlog,
     /// Received events to pass to the store at the next flush.
     arrivals: Vec<Arrival>,
@@ -81,6 +83,7 @@ impl EventPipeline {
             log,
             log_grown: false,
             health: HealthTracker(services),
+            pruned_at: 0,
             backlog: publisher.backlog().clone(),
             arrivals: Vec::new(),
             marks: Marks::of(&restored.marks),
@@ -126,9 +129,15 @@ impl EventPipeline {
         self.backlog.set_core(core.event_backlog());
     }
 
-    /// Expires old log entries and has the marks reviewed. Call it periodically.
+    /// Expires old log entries and services, and has the marks reviewed. Call it periodically.
     pub(super) fn maintain(&mut self) {
         self.log.expire(SystemTime::now());
+        // No event announces the end of a dead member's retention.
+        let snapshot = self.snapshot.load();
+        if std::mem::replace(&mut self.pruned_at, snapshot.index) != snapshot.index {
+            let listed = snapshot.members.iter().map(|member| &member.name);
+            self.health.0.retain(listed);
+        }
         self.marks_due = true;
     }
 

@@ -1,6 +1,6 @@
 //! Shares the members' packed services between the driver and the readers of its snapshots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::member::{Metadata, NameHash, NodeName, PackedServices};
@@ -38,7 +38,31 @@ impl ServiceCache {
         self.lock().remove(&member.hash());
     }
 
+    /// Drops the entries of all but the `listed` members.
+    pub(in crate::node) fn retain<'a>(&self, listed: impl Iterator<Item = &'a NodeName>) {
+        let listed: BTreeSet<_> = listed.map(NodeName::hash).collect();
+        self.lock().retain(|member, _| listed.contains(member));
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NameHash, Arc<PackedServices>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn services_of_unlisted_members_are_freed() {
+        let cache = ServiceCache::default();
+        let names = ["listed", "expired"].map(|name| name.parse::<NodeName>().unwrap());
+        let held = names.each_ref().map(|name| {
+            let services = Arc::<PackedServices>::default();
+            cache.replace(name, Arc::clone(&services));
+            Arc::downgrade(&services)
+        });
+        cache.retain(names[..1].iter());
+        assert_eq!(held.map(|it| it.strong_count()), [1, 0]);
     }
 }
