@@ -1,13 +1,15 @@
 //! Removes secrets from text that is logged, stored or shown to API clients.
 
+use std::collections::HashSet;
+
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use percent_encoding::percent_decode_str;
 
 use crate::connector::request::Request;
 
 const HIDDEN: &str = "[hidden]";
-/// Shorter words are too likely to be ordinary text.
-const ECHO_BYTES_MIN: usize = 7;
+/// The shortest part of a secret that is masked. Shorter ones are likely to be ordinary text.
+const ECHO_BYTES: usize = 7;
 
 /// Cleans an error that may quote configuration. It loses the credentials and queries of URLs, and
 /// the value that serde quotes when it has the wrong type.
@@ -47,13 +49,13 @@ pub(crate) fn header_name(text: &str) -> &str {
     text.split([':', '=', ' ']).next().unwrap_or_default()
 }
 
-/// The secrets of a request, which an error page may repeat.
-pub(crate) struct Echoes(Vec<Vec<u8>>);
+/// The secrets of a request, which an error page may repeat in whole or in part.
+pub(crate) struct Echoes(HashSet<[u8; ECHO_BYTES]>);
 
 impl Echoes {
     /// Collects the values of the request's headers, and its URL's credentials and query.
     pub(crate) fn of(request: &Request) -> Self {
-        let mut echoes = Echoes(Vec::new());
+        let mut echoes = Echoes(HashSet::new());
         for text in request.url.secrets() {
             echoes.add(&text);
         }
@@ -67,25 +69,30 @@ impl Echoes {
 
     /// Adds the words of `text`, both as written and percent-decoded.
     pub(crate) fn add(&mut self, text: &str) {
-        let words = text.split([' ', '/', ':', ';', ',', '=']);
-        let forms = words.flat_map(|word| [word.into(), percent_decode_str(word).collect()]);
-        self.0
-            .extend(forms.filter(|form: &Vec<u8>| form.len() >= ECHO_BYTES_MIN));
-        self.0.dedup();
+        for word in text.split([' ', '/', ':', ';', ',', '=']) {
+            let decoded: Vec<u8> = percent_decode_str(word).collect();
+            self.0.extend(runs(word.as_bytes()).chain(runs(&decoded)));
+        }
     }
 
-    /// Overwrites each secret in `body` with asterisks, including one that is cut off by its end.
+    /// Overwrites the secrets in `body` with asterisks, in linear time.
     pub(crate) fn mask(&self, body: &mut [u8]) {
+        if self.0.is_empty() {
+            return;
+        }
         let original = body.to_vec();
-        for secret in &self.0 {
-            for start in 0..original.len() {
-                let end = original.len().min(start + secret.len());
-                if end - start >= ECHO_BYTES_MIN && secret.starts_with(&original[start..end]) {
-                    body[start..end].fill(b'*');
-                }
+        for (start, run) in runs(&original).enumerate() {
+            if self.0.contains(&run) {
+                body[start..start + ECHO_BYTES].fill(b'*');
             }
         }
     }
+}
+
+fn runs(bytes: &[u8]) -> impl Iterator<Item = [u8; ECHO_BYTES]> {
+    bytes
+        .windows(ECHO_BYTES)
+        .filter_map(|run| run.try_into().ok())
 }
 
 #[cfg(test)]
