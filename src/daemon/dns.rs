@@ -9,6 +9,7 @@
 //! - `HEX.addr`: an address of a member or instance, used as an SRV target that has no other name;
 //! - `ns`: this node, the zone's name server.
 //!
+//! Host names within the zone are followed, for answers and for the addresses of SRV targets.
 //! PTR queries are answered for the addresses of members and instances.
 //!
 //! A service with no healthy instance returns NODATA, and an unknown one NXDOMAIN. Each response
@@ -25,6 +26,7 @@ mod fuzz;
 mod lookup;
 mod message;
 mod question;
+mod resolver;
 mod reverse;
 mod server;
 mod zone;

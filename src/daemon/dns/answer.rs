@@ -1,13 +1,11 @@
 //! Turns a DNS query into a response, without IO.
 
 use domain::base::iana::{Class, OptRcode, Rcode, Rtype};
-use rand::SeedableRng;
-use rand::rngs::Xoshiro256PlusPlus;
-use rand::seq::SliceRandom;
 
-use super::lookup::{Data, Found, is_served, look_up};
+use super::lookup::{Found, is_served};
 use super::message::{Reply, Written, refusal, set_truncated, write};
 use super::question::{Parsed, Question, read};
+use super::resolver::{is_negative, resolve};
 use super::zone::Zone;
 use crate::daemon::services::catalog::Catalog;
 use crate::daemon::telemetry::counters::DnsOutcome;
@@ -60,13 +58,7 @@ pub(super) fn answer(
         }
         Parsed::Query(question) => question,
     };
-    let (mut reply, mut outcome) = decide(&question, zone, catalog);
-    reply
-        .data
-        .shuffle(&mut Xoshiro256PlusPlus::seed_from_u64(seed));
-    if let [Data::Alias(_), ..] = reply.data[..] {
-        reply.data.truncate(1);
-    }
+    let (reply, mut outcome) = decide(&question, zone, catalog, seed);
     // The low 32 bits suffice, because the zone is never transferred.
     let serial = catalog.map_or(0, |catalog| catalog.index as u32);
     let bytes_max = usize::from(bytes_max(&question, transport));
@@ -95,7 +87,12 @@ fn bytes_max(question: &Question, transport: Transport) -> u16 {
     }
 }
 
-fn decide(question: &Question, zone: &Zone, catalog: Option<Catalog<'_>>) -> (Reply, DnsOutcome) {
+fn decide(
+    question: &Question,
+    zone: &Zone,
+    catalog: Option<Catalog<'_>>,
+    seed: u64,
+) -> (Reply, DnsOutcome) {
     let failed = |code| Reply {
         code,
         authoritative: false,
@@ -117,10 +114,10 @@ fn decide(question: &Question, zone: &Zone, catalog: Option<Catalog<'_>>) -> (Re
     let known = |code, data: Vec<_>| Reply {
         code,
         authoritative: true,
-        negative: data.is_empty(),
+        negative: is_negative(zone, &data, question.kind),
         data,
     };
-    match look_up(zone, catalog, &question.name, question.kind) {
+    match resolve(zone, catalog, (&question.name, question.kind), seed) {
         Found::Outside => refused,
         Found::Isolated => (failed(OptRcode::SERVFAIL), DnsOutcome::NotReady),
         Found::NoName => (known(OptRcode::NXDOMAIN, Vec::new()), DnsOutcome::NoName),

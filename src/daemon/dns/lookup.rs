@@ -29,19 +29,47 @@ pub(super) enum Found {
     Data(Vec<Data>),
 }
 
+impl Found {
+    pub(super) fn of(data: Vec<Data>) -> Self {
+        match data.is_empty() {
+            true => Found::NoData,
+            false => Found::Data(data),
+        }
+    }
+}
+
+/// The contents of one name, before any host name in it is followed.
+pub(super) enum Entry {
+    Found(Found),
+    /// The host names of a service without IP addresses. One of them becomes its CNAME.
+    Aliases(Vec<DnsName>),
+    /// The addresses and host names of a service with both. A CNAME cannot accompany addresses.
+    Mixed(Vec<Data>, Vec<DnsName>),
+}
+
+impl Entry {
+    fn is_empty(&self) -> bool {
+        match self {
+            Entry::Found(found) => !matches!(found, Found::Data(_)),
+            Entry::Aliases(names) => names.is_empty(),
+            Entry::Mixed(data, names) => data.is_empty() && names.is_empty(),
+        }
+    }
+}
+
 /// One record's data.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Data {
     /// A or AAAA.
     Address(IpAddr),
-    /// SRV, with the address of its target unless that is outside the zone.
+    /// SRV, with the known addresses of its target.
     Service {
         port: u16,
         weight: u16,
         host: DnsName,
-        ip: Option<IpAddr>,
+        ips: Vec<IpAddr>,
     },
-    /// CNAME. A response has at most one.
+    /// CNAME. The records after it belong to this name.
     Alias(DnsName),
     /// PTR.
     Pointer(DnsName),
@@ -71,16 +99,23 @@ enum Target<'a> {
     Unknown,
 }
 
+/// Where an instance is reached.
+enum Location {
+    /// The address of its member.
+    Member(IpAddr),
+    Ip(IpAddr),
+    Name(DnsName),
+}
+
 /// Looks `name` up in one table.
-pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Found {
+pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: Rtype) -> Entry {
     let Some(labels) = zone.below(name) else {
         let owner = reverse::address(name, kind).and_then(|ip| name_of(zone, catalog, ip));
-        return owner.map_or(Found::Outside, |name| {
-            Found::Data(vec![Data::Pointer(name)])
-        });
+        let pointer = |name| Found::Data(vec![Data::Pointer(name)]);
+        return Entry::Found(owner.map_or(Found::Outside, pointer));
     };
-    let data = match resolve(catalog, &labels) {
-        Target::Unknown => return Found::NoName,
+    let data = match target(catalog, &labels) {
+        Target::Unknown => return Entry::Found(Found::NoName),
         _ if kind == Rtype::ANY => vec![Data::MinimalAny],
         Target::Empty => Vec::new(),
         Target::Apex => at_apex(catalog, kind),
@@ -89,19 +124,18 @@ pub(super) fn look_up(zone: &Zone, catalog: Catalog<'_>, name: &DnsName, kind: R
             .map(|(key, value)| Data::Text(format!("{key}={value}")))
             .collect(),
         Target::Host(ip) | Target::Member(ip, _) => addresses([ip].into_iter(), kind),
-        Target::Service(found) => return look_up_service(zone, &found, kind),
-        Target::Port(found) if kind == Rtype::SRV => return look_up_service(zone, &found, kind),
+        Target::Service(found) => return look_up_service(zone, name, &found, kind),
+        Target::Port(found) if kind == Rtype::SRV => {
+            return look_up_service(zone, name, &found, kind);
+        }
         Target::Port(_) => Vec::new(),
     };
-    match data.is_empty() {
-        true => Found::NoData,
-        false => Found::Data(data),
-    }
+    Entry::Found(Found::of(data))
 }
 
 /// Whether `name` is in the zone, or the query is a reverse lookup.
 pub(super) fn is_served(zone: &Zone, name: &DnsName, kind: Rtype) -> bool {
-    name.ends_with(zone.apex()) || reverse::address(name, kind).is_some()
+    zone.contains(name) || reverse::address(name, kind).is_some()
 }
 
 fn at_apex(catalog: Catalog<'_>, kind: Rtype) -> Vec<Data> {
@@ -131,58 +165,75 @@ fn addresses(ips: impl Iterator<Item = IpAddr>, kind: Rtype) -> Vec<Data> {
     ips.into_iter().map(Data::Address).collect()
 }
 
-/// The records of the `instances` that receive traffic.
-fn look_up_service(zone: &Zone, instances: &[Instance<'_>], kind: Rtype) -> Found {
-    let healthy = service_records(zone, &routable(instances.iter().copied()), kind);
+/// The entry of the service `name`, from those of its `instances` that receive traffic.
+fn look_up_service(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: Rtype) -> Entry {
+    let healthy = service_entry(zone, name, &routable(instances.iter().copied()), kind);
     if !healthy.is_empty() {
-        return Found::Data(healthy);
+        return healthy;
     }
     let hidden = instances
         .iter()
         .copied()
         .filter(Instance::is_hidden_by_isolation);
-    match service_records(zone, &hidden.collect::<Vec<_>>(), kind).is_empty() {
-        true => Found::NoData,
-        false => Found::Isolated,
+    match service_entry(zone, name, &hidden.collect::<Vec<_>>(), kind).is_empty() {
+        true => Entry::Found(Found::NoData),
+        false => Entry::Found(Found::Isolated),
     }
 }
 
-fn service_records(zone: &Zone, instances: &[Instance<'_>], kind: Rtype) -> Vec<Data> {
-    let instances = instances.iter();
+fn service_entry(zone: &Zone, name: &DnsName, instances: &[Instance<'_>], kind: Rtype) -> Entry {
+    let located = instances
+        .iter()
+        .filter_map(|one| Some((one, locate(one, name)?)));
+    if kind == Rtype::SRV {
+        let mut seen = HashSet::new();
+        let records = located.filter_map(|(one, location)| srv_record(zone, one, location));
+        let records = records.filter(|record| seen.insert(record.clone()));
+        return Entry::Found(Found::of(records.collect()));
+    }
+    let (mut ips, mut names) = (Vec::new(), Vec::new());
+    for (_, location) in located {
+        match location {
+            Location::Member(ip) | Location::Ip(ip) => ips.push(ip),
+            Location::Name(name) => names.push(name),
+        }
+    }
     match kind {
-        Rtype::SRV => {
-            let mut seen = HashSet::new();
-            let records = instances.filter_map(|one| srv_record(zone, one));
-            records
-                .filter(|record| seen.insert(record.clone()))
-                .collect()
+        Rtype::A | Rtype::AAAA | Rtype::CNAME if ips.is_empty() => Entry::Aliases(names),
+        Rtype::A | Rtype::AAAA if names.iter().any(|name| zone.contains(name)) => {
+            Entry::Mixed(addresses(ips.into_iter(), kind), names)
         }
-        // An alias cannot be mixed with addresses, so it is used only if no instance has one.
-        Rtype::A | Rtype::AAAA | Rtype::CNAME if instances.clone().find_map(ip_of).is_none() => {
-            instances.filter_map(host_name).map(Data::Alias).collect()
-        }
-        _ => addresses(instances.filter_map(ip_of), kind),
+        _ => Entry::Found(Found::of(addresses(ips.into_iter(), kind))),
     }
 }
 
-fn srv_record(zone: &Zone, one: &Instance<'_>) -> Option<Data> {
-    let ip = ip_of(one);
-    let host = match ip {
-        Some(ip) if one.service.address.is_none() => zone.host(&one.host.member.name, ip),
-        Some(ip) => zone.address(ip),
-        None => host_name(one),
+/// As in Consul, an instance whose address is the `queried` name itself has its member's address.
+fn locate(one: &Instance<'_>, queried: &DnsName) -> Option<Location> {
+    let Some(address) = one.service.address.as_deref() else {
+        return Some(Location::Member(one.host.ip));
+    };
+    if let Some(ip) = ip_on(one.host, Some(address)) {
+        return Some(Location::Ip(ip));
+    }
+    let name = DnsName::vec_from_str(address).ok()?;
+    Some(match name == *queried {
+        true => Location::Member(one.host.ip),
+        false => Location::Name(name),
+    })
+}
+
+fn srv_record(zone: &Zone, one: &Instance<'_>, location: Location) -> Option<Data> {
+    let (host, ips) = match location {
+        Location::Member(ip) => (zone.host(&one.host.member.name, ip)?, vec![ip]),
+        Location::Ip(ip) => (zone.address(ip)?, vec![ip]),
+        Location::Name(name) => (name, Vec::new()),
     };
     Some(Data::Service {
         port: one.service.port,
         weight: one.weight(),
-        host: host?,
-        ip,
+        host,
+        ips,
     })
-}
-
-/// The instance's IP address, or `None` if it has a host name instead.
-fn ip_of(one: &Instance<'_>) -> Option<IpAddr> {
-    ip_on(one.host, one.service.address.as_deref())
 }
 
 /// The IP address of an instance on `host` that was registered with `address`.
@@ -191,10 +242,6 @@ fn ip_on(host: Host<'_>, address: Option<&str>) -> Option<IpAddr> {
         Some(address) => address.parse().ok().map(|ip: IpAddr| ip.to_canonical()),
         None => Some(host.ip),
     }
-}
-
-fn host_name(one: &Instance<'_>) -> Option<DnsName> {
-    DnsName::vec_from_str(one.service.address.as_ref()?).ok()
 }
 
 /// The name of the member with the address `ip`, or else of a service with it.
@@ -214,7 +261,7 @@ fn instance_at(catalog: Catalog<'_>, ip: IpAddr) -> Option<Instance<'_>> {
     })
 }
 
-fn resolve<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
+fn target<'a>(catalog: Catalog<'a>, labels: &[Vec<u8>]) -> Target<'a> {
     let Some((last, rest)) = labels.split_last() else {
         return Target::Apex;
     };

@@ -90,13 +90,15 @@ pub(super) fn write(
     let mut builder = builder.additional();
     // Instances on one member share a target.
     let mut targets = HashSet::new();
-    for (name, ip) in reply.data[..written]
+    'targets: for (name, ips) in reply.data[..written]
         .iter()
         .filter_map(|data| glue(zone, data))
         .filter(|(name, _)| targets.insert(name.clone()))
     {
-        if builder.push(record(&name, address(ip))).is_err() {
-            break;
+        for &ip in ips {
+            if builder.push(record(&name, address(ip))).is_err() {
+                break 'targets;
+            }
         }
     }
     builder.set_push_limit(bytes_max + 1);
@@ -123,10 +125,14 @@ fn push_answers(
     reply: &Reply,
     zone: (&Zone, u32),
 ) -> usize {
+    let mut owner = &question.name;
     for (number, data) in reply.data.iter().enumerate() {
-        let pushed = rdata(zone, data).map(|data| builder.push(record(&question.name, data)));
+        let pushed = rdata(zone, data).map(|data| builder.push(record(owner, data)));
         if !matches!(pushed, Some(Ok(()))) {
             return number;
+        }
+        if let Data::Alias(name) = data {
+            owner = name;
         }
     }
     reply.data.len()
@@ -183,11 +189,11 @@ fn authority(zone: &Zone, serial: u32) -> Option<Rdata> {
     Some(Soa::new(server, responsible, serial, refresh, retry, expire, minimum).into())
 }
 
-/// The additional address record for an SRV or NS target.
-fn glue(zone: &Zone, data: &Data) -> Option<(DnsName, IpAddr)> {
+/// An SRV or NS target, and its addresses for the additional section.
+fn glue<'a>(zone: &Zone, data: &'a Data) -> Option<(DnsName, &'a [IpAddr])> {
     match data {
-        Data::Service { host, ip, .. } => Some((host.clone(), (*ip)?)),
-        Data::NameServer(ip) => Some((zone.name_server()?, (*ip)?)),
+        Data::Service { host, ips, .. } => Some((host.clone(), ips.as_slice())),
+        Data::NameServer(ip) => Some((zone.name_server()?, ip.as_slice())),
         _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! DNS queries and responses.
 
+mod aliases;
 mod serving;
 
 use std::collections::BTreeSet;

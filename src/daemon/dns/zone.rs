@@ -83,9 +83,13 @@ impl Zone {
         &self.name
     }
 
+    pub(super) fn contains(&self, name: &DnsName) -> bool {
+        name.ends_with(&self.name)
+    }
+
     /// The labels of `name` below the zone, in lower case; `None` for names outside.
     pub(super) fn below(&self, name: &DnsName) -> Option<Vec<Vec<u8>>> {
-        if !name.ends_with(&self.name) {
+        if !self.contains(name) {
             return None;
         }
         let lower = |label: &Label| label.as_slice().to_ascii_lowercase();

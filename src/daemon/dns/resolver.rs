@@ -1,0 +1,142 @@
+//! Completes a lookup by following the host names that lie in the zone (RFC 1034 4.3.2).
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+use domain::base::iana::Rtype;
+use rand::SeedableRng;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::SliceRandom;
+
+use super::lookup::{Data, Entry, Found, look_up};
+use super::zone::{DnsName, Zone};
+use crate::daemon::services::catalog::Catalog;
+
+/// Maximum length of a chain of aliases within the zone.
+const CHAIN_MAX: usize = 8;
+/// Maximum number of host names that are looked up for one query.
+const LOOKUPS_MAX: usize = 128;
+
+/// Answers a query. Aliases come first, each naming the owner of what follows it. The other records
+/// are in an order that `seed` determines.
+pub(super) fn resolve(
+    zone: &Zone,
+    catalog: Catalog<'_>,
+    (name, kind): (&DnsName, Rtype),
+    seed: u64,
+) -> Found {
+    let mut resolver = Resolver {
+        zone,
+        catalog,
+        rng: Xoshiro256PlusPlus::seed_from_u64(seed),
+        chain: Vec::new(),
+        lookups: 0,
+        met_isolation: false,
+    };
+    match resolver.resolve(name, kind) {
+        Found::NoData if resolver.met_isolation => Found::Isolated,
+        Found::Data(data) if resolver.met_isolation && is_negative(zone, &data, kind) => {
+            Found::Isolated
+        }
+        found => found,
+    }
+}
+
+/// Whether `data` has nothing of type `kind`, and no alias that another zone could resolve.
+pub(super) fn is_negative(zone: &Zone, data: &[Data], kind: Rtype) -> bool {
+    match data.last() {
+        Some(Data::Alias(name)) => kind != Rtype::CNAME && zone.contains(name),
+        last => last.is_none(),
+    }
+}
+
+struct Resolver<'a> {
+    zone: &'a Zone,
+    catalog: Catalog<'a>,
+    rng: Xoshiro256PlusPlus,
+    /// The host names that are being followed.
+    chain: Vec<DnsName>,
+    lookups: usize,
+    /// Whether a host name lacked records only because this node is isolated.
+    met_isolation: bool,
+}
+
+impl Resolver<'_> {
+    fn resolve(&mut self, name: &DnsName, kind: Rtype) -> Found {
+        let mut data = match look_up(self.zone, self.catalog, name, kind) {
+            Entry::Found(Found::Data(data)) => data,
+            Entry::Found(other) => return other,
+            Entry::Aliases(names) => return Found::of(self.choose_alias(names, kind)),
+            Entry::Mixed(data, names) => self.with_addresses_of(data, names, kind),
+        };
+        data.shuffle(&mut self.rng);
+        for record in &mut data {
+            if let Data::Service { host, ips, .. } = record
+                && ips.is_empty()
+            {
+                ips.extend(self.addresses(host, Rtype::A));
+                ips.extend(self.addresses(host, Rtype::AAAA));
+            }
+        }
+        Found::of(data)
+    }
+
+    /// A random one of `names` with its records. A name without records is the last resort.
+    fn choose_alias(&mut self, mut names: Vec<DnsName>, kind: Rtype) -> Vec<Data> {
+        names.shuffle(&mut self.rng);
+        let mut chosen = Vec::new();
+        for name in names {
+            if let Some(records) = self.follow(&name, kind) {
+                chosen = [vec![Data::Alias(name)], records].concat();
+                if !is_negative(self.zone, &chosen, kind) {
+                    break;
+                }
+            }
+        }
+        chosen
+    }
+
+    fn with_addresses_of(
+        &mut self,
+        mut data: Vec<Data>,
+        mut names: Vec<DnsName>,
+        kind: Rtype,
+    ) -> Vec<Data> {
+        names.shuffle(&mut self.rng);
+        for name in &names {
+            data.extend(self.addresses(name, kind).into_iter().map(Data::Address));
+        }
+        let mut seen = HashSet::new();
+        data.retain(|record| seen.insert(record.clone()));
+        data
+    }
+
+    fn addresses(&mut self, name: &DnsName, kind: Rtype) -> Vec<IpAddr> {
+        let address = |record| match record {
+            Data::Address(ip) => Some(ip),
+            _ => None,
+        };
+        let records = self.follow(name, kind).into_iter().flatten();
+        records.filter_map(address).collect()
+    }
+
+    /// The records that the zone has for a host name, or `None` for a loop or beyond a limit.
+    fn follow(&mut self, name: &DnsName, kind: Rtype) -> Option<Vec<Data>> {
+        if kind == Rtype::CNAME || !self.zone.contains(name) {
+            return Some(Vec::new());
+        }
+        if self.chain.contains(name) || self.chain.len() == CHAIN_MAX || self.lookups == LOOKUPS_MAX
+        {
+            return None;
+        }
+        self.lookups += 1;
+        self.chain.push(name.clone());
+        let found = self.resolve(name, kind);
+        self.chain.pop();
+        self.met_isolation |= found == Found::Isolated;
+        Some(match found {
+            Found::Data(records) => records,
+            _ => Vec::new(),
+        })
+    }
+}
