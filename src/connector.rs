@@ -45,7 +45,8 @@ pub(crate) trait Encryption: Sync {
     ) -> Handshake<'a>;
 }
 
-type Handshake<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
+pub(crate) type Handshake<'a> =
+    Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
 
 /// A host name or IP address, and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]

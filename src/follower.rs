@@ -5,13 +5,15 @@
 //! of ten without adding protocol load.
 //!
 //! The gossip port serves the table only to members, so a follower needs access to an agent's HTTP
-//! API without TLS. This is usually the agent on the same host, over loopback.
+//! API. This is usually the agent on the same host, over loopback. [`Credentials`] holds a token
+//! and, with the feature `follower-tls`, the certificates for `https`.
 //!
 //! - If an agent exits, returns an error or is silent for 15 s, the follower tries the next one,
 //!   round robin.
 //! - An isolated agent reports all other members as dead. Its table is used only if no other agent
 //!   responds.
 //! - While no agent responds, the last table is kept and [`Follower::is_current`] returns false.
+//!   [`Follower::last_error`] gives the reason.
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,29 +22,32 @@
 //!
 //! let follower = Follower::start(["127.0.0.1:7481", "10.0.0.2:7481"])?;
 //! follower.wait_for(1).await?;
-//! for member in follower.view().alive(&Selection::all().with_service("web")) {
-//!     println!("{} at {:?}", member.name, member.service_address("web"));
+//! for found in follower.view().instances(&Selection::all().with_service("web")) {
+//!     println!("{} at {:?}", found.member, found.address());
 //! }
 //! # Ok(())
 //! # }
 //! ```
 
 mod agent;
+mod credentials;
 mod table;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 pub use agent::{Agent, AgentError};
+pub use credentials::Credentials;
 pub use table::{FollowedMember, View};
 
+use self::credentials::Access;
 use crate::member::Status;
 use crate::node::Selection;
 
@@ -73,6 +78,9 @@ pub enum FollowError {
     /// There is no tokio runtime to run on.
     #[error("no tokio runtime is running; start the follower inside one")]
     NoRuntime,
+    /// The [`Credentials`] cannot be used, for this reason.
+    #[error("{0}")]
+    Credentials(String),
 }
 
 /// The follower's task has stopped because its runtime shut down.
@@ -95,6 +103,7 @@ struct Task {
 struct Shared {
     view: ArcSwap<View>,
     current: AtomicBool,
+    error: ArcSwapOption<AgentError>,
 }
 
 impl Drop for Task {
@@ -104,13 +113,25 @@ impl Drop for Task {
 }
 
 impl Follower {
-    /// Starts following `agents`, each `host:port` or `http://host:port`, on the current tokio
-    /// runtime. The view is empty until an agent responds.
+    /// Starts following `agents`, each `host:port`, `http://host:port` or `https://host:port`, on
+    /// the current tokio runtime. The view is empty until an agent responds.
     ///
     /// # Errors
     /// The list is empty, too long or has an invalid address, or there is no runtime. Unreachable
     /// agents are not an error: they are retried indefinitely.
     pub fn start(agents: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, FollowError> {
+        Self::start_with(agents, &Credentials::default())
+    }
+
+    /// Like [`start`](Self::start), with a token or certificates for all agents.
+    ///
+    /// # Errors
+    /// Also if the credentials are malformed. If an agent rejects them, it is retried, and
+    /// [`last_error`](Self::last_error) says so.
+    pub fn start_with(
+        agents: impl IntoIterator<Item = impl AsRef<str>>,
+        credentials: &Credentials,
+    ) -> Result<Self, FollowError> {
         let agents = agents.into_iter().map(|text| Agent::parse(text.as_ref()));
         let agents: Vec<Agent> = agents.collect::<Result<_, _>>()?;
         match agents.len() {
@@ -118,14 +139,16 @@ impl Follower {
             1..=AGENTS_MAX => {}
             more => return Err(FollowError::TooManyAgents(more)),
         }
+        let access = credentials.validate(&agents)?;
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|_| FollowError::NoRuntime)?;
         let shared = Arc::new(Shared {
             view: ArcSwap::from_pointee(View::default()),
             current: AtomicBool::new(false),
+            error: ArcSwapOption::empty(),
         });
         let (changed, changes) = watch::channel(0);
-        let task = runtime.spawn(run(agents, Arc::clone(&shared), changed));
+        let task = runtime.spawn(run(agents, access, Arc::clone(&shared), changed));
         Ok(Follower(Arc::new(Task {
             shared,
             changes,
@@ -143,6 +166,12 @@ impl Follower {
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.0.shared.current.load(Ordering::Acquire)
+    }
+
+    /// The reason for the latest failure of an agent, until one is followed again.
+    #[must_use]
+    pub fn last_error(&self) -> Option<AgentError> {
+        self.0.shared.error.load().as_deref().cloned()
     }
 
     /// A counter that increases with each new view.
@@ -197,7 +226,7 @@ impl Follower {
 }
 
 /// Polls the agents round robin until cancelled.
-async fn run(agents: Vec<Agent>, shared: Arc<Shared>, changed: watch::Sender<u64>) {
+async fn run(agents: Vec<Agent>, access: Access, shared: Arc<Shared>, changed: watch::Sender<u64>) {
     let mut backoff = BACKOFF;
     // Consecutive agent failures.
     let mut failed = 0;
@@ -214,12 +243,14 @@ async fn run(agents: Vec<Agent>, shared: Arc<Shared>, changed: watch::Sender<u64
                 return Err(AgentError::Isolated);
             }
             received = true;
+            shared.error.store(None);
             shared.current.store(true, Ordering::Release);
             Ok(())
         };
-        let error = agent.follow(publish).await;
+        let error = agent.follow(&access, publish).await;
         shared.current.store(false, Ordering::Release);
         tracing::debug!(agent = agent.address(), %error, "trying the next agent");
+        shared.error.store(Some(Arc::new(error)));
         if received {
             (failed, backoff) = (0, BACKOFF);
         }

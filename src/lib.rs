@@ -81,6 +81,7 @@
 //! | `srv` | joining through DNS SRV records |
 //! | `tower` | `node::Endpoints`: a service's members as a `tower::discover::Discover` |
 //! | `follower` | `follower`: follow a cluster over HTTP without being a member |
+//! | `follower-tls` | `follower`, and HTTPS with CA and client certificates |
 //! | `serde-config` | serde for [`protocol::Config`] and names, without the runtime |
 //! | `serde` | also for keys, members and events, in the format of the HTTP API |
 //! | `metrics` | `serde`, and the agent's Prometheus metrics |

@@ -8,8 +8,9 @@ use hyper::{Request, StatusCode, header};
 use thiserror::Error;
 
 use super::FollowError;
+use super::credentials::Access;
 use super::table::{View, read};
-use crate::connector::{self, Connection, Endpoint, within};
+use crate::connector::{self, Connection, Encryption, Endpoint, within};
 
 /// Long-poll timeout.
 const WAIT: Duration = Duration::from_secs(10);
@@ -23,6 +24,7 @@ const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub struct Agent {
     address: String,
     endpoint: Endpoint,
+    pub(super) is_https: bool,
 }
 
 /// The reason for failing over to the next agent.
@@ -56,7 +58,7 @@ impl AgentError {
 }
 
 impl Agent {
-    /// Reads `host:port` or `http://host:port`.
+    /// Reads `host:port`, with or without a scheme.
     pub(super) fn parse(text: &str) -> Result<Self, FollowError> {
         let refuse = |reason| {
             Err(FollowError::Address {
@@ -64,10 +66,11 @@ impl Agent {
                 reason,
             })
         };
-        if text.starts_with("https://") {
-            return refuse("uses TLS, which followers do not support");
-        }
-        let rest = text.strip_prefix("http://").unwrap_or(text);
+        let (is_https, rest) = match text.strip_prefix("https://") {
+            Some(rest) if cfg!(feature = "follower-tls") => (true, rest),
+            Some(_) => return refuse("uses TLS, which needs the feature follower-tls"),
+            None => (false, text.strip_prefix("http://").unwrap_or(text)),
+        };
         let address = rest.trim_end_matches('/');
         let Ok(authority) = address.parse::<Authority>() else {
             return refuse("is not a valid address");
@@ -76,6 +79,7 @@ impl Agent {
             Some(port) if !address.starts_with(':') => Ok(Agent {
                 address: address.to_owned(),
                 endpoint: Endpoint::new(authority.host(), port),
+                is_https,
             }),
             _ => refuse("has no port"),
         }
@@ -90,15 +94,18 @@ impl Agent {
     /// Passes the current table and every later one to `publish`, until an error occurs.
     pub(super) async fn follow(
         &self,
+        access: &Access,
         mut publish: impl FnMut(View) -> Result<(), AgentError>,
     ) -> AgentError {
-        let mut connection = match within(TIMEOUT, Connection::open(&self.endpoint, None)).await {
+        let tls = access.tls.as_deref().filter(|_| self.is_https);
+        let tls = tls.map(|tls| tls as &dyn Encryption);
+        let mut connection = match within(TIMEOUT, Connection::open(&self.endpoint, tls)).await {
             Ok(connection) => connection,
             Err(error) => return AgentError::of(error),
         };
         let mut shown = 0;
         loop {
-            let received = match self.fetch(&mut connection, shown).await {
+            let received = match self.fetch(&mut connection, access, shown).await {
                 Ok(view) => view,
                 Err(error) => return error,
             };
@@ -114,9 +121,17 @@ impl Agent {
     }
 
     /// The table once its index is above `shown`, or as it is after [`WAIT`].
-    async fn fetch(&self, connection: &mut Connection, shown: u64) -> Result<View, AgentError> {
+    async fn fetch(
+        &self,
+        connection: &mut Connection,
+        access: &Access,
+        shown: u64,
+    ) -> Result<View, AgentError> {
         let path = format!("/v1/members?index={shown}&wait={}s", WAIT.as_secs());
-        let request = Request::get(path).header(header::HOST, self.endpoint.to_string());
+        let mut request = Request::get(path).header(header::HOST, self.endpoint.to_string());
+        if let Some(authorization) = &access.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
         let send = async { connection.send(request.body(Full::default())?).await };
         let answer = within(WAIT + TIMEOUT, send).await.map_err(AgentError::of)?;
         if answer.status() != StatusCode::OK {
@@ -149,7 +164,7 @@ mod tests {
             "n1:",
             ":7481",
             "n1:x",
-            "https://n1:1",
+            "https://n1",
             "ftp://n1:1",
             "n1:1/x",
         ] {

@@ -1,6 +1,8 @@
 //! HTTP security: tokens, certificates and slow clients.
 
 mod files;
+#[cfg(feature = "follower-tls")]
+mod follower;
 mod scopes;
 mod secrets;
 mod slow;
