@@ -1,6 +1,7 @@
-//! Consul's JSON definitions of services and checks, as found in API requests and in files.
+//! Consul's definitions of services and checks, as found in API requests and in files.
 
 mod fields;
+mod hcl;
 #[cfg(test)]
 mod tests;
 
@@ -102,7 +103,7 @@ fn check_spec(fields: &mut Fields) -> Result<CheckSpec, String> {
         status: fields.take("Status")?,
         http: fields.take("HTTP")?,
         method: fields.take("Method")?,
-        headers: fields.take("Header")?.unwrap_or_default(),
+        headers: fields.map("Header")?,
         body: fields.take("Body")?,
         disable_redirects: fields.flag("DisableRedirects")?,
         tcp: fields.take("TCP")?,
@@ -161,7 +162,7 @@ fn consul_name(field: &str) -> &str {
 }
 
 fn meta(fields: &mut Fields) -> Result<Tags, String> {
-    let meta: Tags = fields.take("Meta")?.unwrap_or_default();
+    let meta: Tags = fields.map("Meta")?;
     if meta.len() > META_ENTRIES_MAX {
         return Err(fields.error(
             "Meta",
@@ -189,7 +190,7 @@ fn meta(fields: &mut Fields) -> Result<Tags, String> {
 /// Accepts only tagged addresses that repeat the instance's address. Others would be lost.
 fn tagged_addresses(fields: &mut Fields, instance: &ServiceInstance) -> Result<(), String> {
     const NAME: &str = "TaggedAddresses";
-    let tagged: BTreeMap<String, Value> = fields.take(NAME)?.unwrap_or_default();
+    let tagged: BTreeMap<String, Value> = fields.map(NAME)?;
     for (tag, value) in tagged {
         let mut entry = fields.nested(&format!("{NAME}.{tag}"), value)?;
         if entry.take::<String>("Address")? != instance.address

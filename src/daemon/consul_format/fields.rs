@@ -1,7 +1,8 @@
 //! Reads JSON objects as leniently as Consul does.
 //!
 //! Field names ignore case and underscores. Go clients send zero values for unset fields, so `null`,
-//! `false`, `0`, `""`, `[]` and `{}` all count as absent.
+//! `false`, `0`, `""`, `[]` and `{}` all count as absent. Tools that convert HCL write each
+//! object as a list, so an object and a list of objects are interchangeable.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
+use super::hcl::{self, HclError};
 use crate::value;
 
 /// The unread fields of a JSON object. Every error starts with the path of its field.
@@ -26,6 +28,13 @@ impl Fields {
         Ok(Fields {
             prefix: String::new(),
             unread: unread.map_err(|error| format!("expected a JSON object ({error})"))?,
+        })
+    }
+
+    pub(crate) fn parse_hcl(text: &str) -> Result<Self, HclError> {
+        Ok(Fields {
+            prefix: String::new(),
+            unread: hcl::parse(text)?,
         })
     }
 
@@ -56,6 +65,13 @@ impl Fields {
             .ok_or_else(|| self.error(name, "must not be missing, empty or zero"))
     }
 
+    /// Reads an object whose keys are data.
+    pub(super) fn map<T: DeserializeOwned + Default>(&mut self, name: &str) -> Result<T, String> {
+        let map = self.object(name)?;
+        let map = map.map_or(Ok(T::default()), |map| T::deserialize(map.unread));
+        map.map_err(|error| self.error(name, error))
+    }
+
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, String> {
         Ok(self.take(name)?.unwrap_or(false))
     }
@@ -75,10 +91,19 @@ impl Fields {
         )
     }
 
+    /// Reads an object, or the union of a list of objects.
     pub(super) fn nested(&self, name: &str, value: Value) -> Result<Fields, String> {
-        let Value::Object(unread) = value else {
-            return Err(self.error(name, "expected an object"));
+        let parts = match value {
+            Value::Array(parts) => parts,
+            other => vec![other],
         };
+        let mut unread = Map::new();
+        for part in parts {
+            let Value::Object(fields) = part else {
+                return Err(self.error(name, "expected an object"));
+            };
+            unread.extend(fields);
+        }
         let prefix = format!("{}{name}.", self.prefix);
         Ok(Fields { prefix, unread })
     }
@@ -89,12 +114,19 @@ impl Fields {
             .transpose()
     }
 
-    /// Reads the object `one` and the list of objects `many`, skipping objects that set nothing.
+    /// Reads the objects under the singular and the plural name, skipping those that set nothing.
     pub(crate) fn one_and_many(&mut self, one: &str, many: &str) -> Result<Vec<Fields>, String> {
-        let mut objects = Vec::from_iter(self.object(one)?);
-        let list: Vec<Value> = self.take(many)?.unwrap_or_default();
-        for (index, value) in list.into_iter().enumerate() {
-            objects.push(self.nested(&format!("{many}[{index}]"), value)?);
+        let mut objects = Vec::new();
+        for name in [one, many] {
+            match self.remove(name) {
+                Some(Value::Array(list)) => {
+                    for (index, value) in list.into_iter().enumerate() {
+                        objects.push(self.nested(&format!("{name}[{index}]"), value)?);
+                    }
+                }
+                Some(value) => objects.push(self.nested(name, value)?),
+                None => {}
+            }
         }
         objects.retain(|object| !object.unread.values().all(is_empty));
         Ok(objects)
@@ -114,14 +146,14 @@ impl Fields {
         }
     }
 
-    /// The name of a field that has not been read.
-    pub(crate) fn first_unread(&self) -> Option<&str> {
-        self.unread.keys().next().map(String::as_str)
+    /// The names of the fields that have not been read.
+    pub(crate) fn unread(&self) -> impl Iterator<Item = &str> {
+        self.unread.keys().map(String::as_str)
     }
 
     /// Fails if a field has not been read.
     pub(crate) fn finish(self) -> Result<(), String> {
-        match self.first_unread() {
+        match self.unread().next() {
             Some(name) => Err(self.error(
                 &name.escape_debug().to_string(),
                 "unknown field; check its spelling",
@@ -137,7 +169,7 @@ fn is_empty(value: &Value) -> bool {
         Value::Bool(flag) => !flag,
         Value::Number(number) => number.as_u64() == Some(0),
         Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
+        Value::Array(items) => items.iter().all(|item| item.is_object() && is_empty(item)),
         Value::Object(fields) => fields.is_empty(),
     }
 }

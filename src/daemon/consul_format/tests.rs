@@ -39,6 +39,23 @@ fn field_names_are_lenient_but_map_keys_are_kept() {
 }
 
 #[test]
+fn objects_and_lists_of_objects_are_interchangeable() {
+    let check = |header| json!({"http": "http://localhost", "interval": "1s", "header": header});
+    let expected = parse(json!({
+        "meta": {"a": "1", "b": "2"}, "weights": {"passing": 3}, "checks": [check(json!({"x": ["y"]}))],
+    }));
+    assert!(expected.is_ok(), "{expected:?}");
+    let check = check(json!([{"x": ["y"]}]));
+    for (key, checks) in [("check", json!([check])), ("checks", check)] {
+        let listed = json!({
+            "meta": [{"a": "1"}, {"b": "2"}], "weights": [{"passing": 3}], "connect": [{}],
+            "tagged_addresses": [{"lan": [{}]}], key: checks,
+        });
+        assert_eq!(parse(listed), expected, "{key}");
+    }
+}
+
+#[test]
 fn durations_have_go_syntax() {
     for (ttl, expected) in [
         (json!("150.0s"), "2m 30s"),

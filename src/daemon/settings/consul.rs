@@ -1,4 +1,4 @@
-//! Reads Consul's JSON files of service and check definitions.
+//! Reads Consul's JSON and HCL files of service and check definitions.
 
 use std::path::Path;
 
@@ -6,19 +6,60 @@ use super::error::{Place, SettingsError};
 use super::sources::RawSettings;
 use crate::daemon::consul_format::{self, Fields, Source};
 
-/// Whether `text` starts like a JSON object, which no TOML document does.
-pub(super) fn describes(text: &str) -> bool {
+/// Whether the file is one of Consul's.
+pub(super) fn describes(path: &Path, text: &str) -> bool {
+    is_json(text) || has_hcl_name(path)
+}
+
+/// Whether `text` starts like a JSON object, which no TOML or HCL document does.
+fn is_json(text: &str) -> bool {
     text.trim_start_matches('\u{feff}')
         .trim_start()
         .starts_with('{')
 }
 
-/// Adds the definitions in `text`. Other settings are refused: ignoring one such as `encrypt` would
-/// be unsafe.
+fn has_hcl_name(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension.eq_ignore_ascii_case("hcl"))
+}
+
+/// Adds the definitions in `text`. Other settings are never dropped silently, because one such as
+/// `encrypt` matters. They are an error in JSON and a warning in HCL, because Consul's packages put
+/// a `consul.hcl` beside the definitions.
 pub(super) fn read(path: &Path, text: &str, raw: &mut RawSettings) -> Result<(), SettingsError> {
+    let mut file = if is_json(text) {
+        Fields::parse(text.as_bytes()).map_err(|error| SettingsError::file(path.into(), &error))?
+    } else {
+        Fields::parse_hcl(text).map_err(|error| {
+            SettingsError::at(&Place::Line(path.into(), error.line), error.problem)
+        })?
+    };
+    add_definitions(path, &mut file, raw)?;
+    match file.unread().collect::<Vec<_>>()[..] {
+        [] => {}
+        ref keys if has_hcl_name(path) => raw.warnings.push(format!(
+            "{}: ignored {keys:?}; an HCL file can define only services and checks, so write other \
+             settings in TOML",
+            path.display()
+        )),
+        [key, ..] => {
+            let problem = format!(
+                "unknown key {key:?}; a JSON file can define only services and checks, so write \
+                 other settings in TOML (`rumord config import` converts Serf's)"
+            );
+            return Err(SettingsError::file(path.into(), &problem));
+        }
+    }
+    Ok(())
+}
+
+fn add_definitions(
+    path: &Path,
+    file: &mut Fields,
+    raw: &mut RawSettings,
+) -> Result<(), SettingsError> {
     let invalid = |problem: String| SettingsError::file(path.into(), &problem);
     let place = || Place::Line(path.into(), 1);
-    let mut file = Fields::parse(text.as_bytes()).map_err(invalid)?;
     for fields in file.one_and_many("service", "services").map_err(invalid)? {
         let definition = consul_format::service(fields, Source::File).map_err(invalid)?;
         raw.add_service(definition, place())?;
@@ -40,11 +81,5 @@ pub(super) fn read(path: &Path, text: &str, raw: &mut RawSettings) -> Result<(),
         raw.definitions.checks.push((service, check));
         raw.last_definition = Some(place());
     }
-    match file.first_unread() {
-        None => Ok(()),
-        Some(key) => Err(invalid(format!(
-            "unknown key {key:?}; a JSON file can define only services and checks, so write other \
-             settings in TOML (`rumord config import` converts Serf's)"
-        ))),
-    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
-//! Settings from TOML files and directories of them.
+//! Settings from files and directories of them.
 
+use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Read};
 use std::ops::Range;
@@ -16,7 +17,8 @@ use super::{Phase, Profile, consul, services, suggest, targets};
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
-/// Reads and merges `paths` in order. A directory stands for its `*.toml` and `*.json` files.
+/// Reads and merges `paths` in order. A directory stands for its `*.toml`, `*.json` and `*.hcl`
+/// files.
 pub(super) fn read(
     paths: impl IntoIterator<Item = impl AsRef<Path>>,
     phase: Phase,
@@ -24,11 +26,17 @@ pub(super) fn read(
     let mut raw = RawSettings::default();
     for path in paths {
         let path = path.as_ref();
-        let files = expand(path, &[".toml", ".json"]).map_err(|error| unreadable(path, &error))?;
-        if files.is_empty() {
-            let path = path.display();
-            raw.warnings
-                .push(format!("{path}: directory has no *.toml files"));
+        let (files, skipped) =
+            expand(path, &[".toml", ".json", ".hcl"]).map_err(|error| unreadable(path, &error))?;
+        if files.is_empty() || !skipped.is_empty() {
+            let problem = match &skipped[..] {
+                [] => "directory has no files".into(),
+                names => format!("skipped {names:?}"),
+            };
+            raw.warnings.push(format!(
+                "{}: {problem}; only *.toml, *.json and *.hcl files are read",
+                path.display()
+            ));
         }
         for path in &files {
             let bytes = contents(path, phase)?;
@@ -46,22 +54,28 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<RawSettings, SettingsErro
     Ok(raw)
 }
 
-/// Lists a directory's files by name. Hidden files, such as editors' lock files, are skipped.
-pub(super) fn expand(path: &Path, suffixes: &[&str]) -> io::Result<Vec<PathBuf>> {
+/// Lists a directory's files with one of `suffixes`, and the names of its other entries, both
+/// sorted. Hidden files, such as editors' lock files, are in neither list.
+pub(super) fn expand(path: &Path, suffixes: &[&str]) -> io::Result<(Vec<PathBuf>, Vec<OsString>)> {
     if !path.is_dir() {
-        return Ok(vec![path.into()]);
+        return Ok((vec![path.into()], Vec::new()));
     }
-    let mut files = Vec::new();
+    let (mut files, mut skipped) = (Vec::new(), Vec::new());
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_ascii_lowercase();
-        let wanted = suffixes.iter().any(|suffix| name.ends_with(suffix));
-        if wanted && !name.starts_with('.') && !entry.path().is_dir() {
+        if name.starts_with('.') {
+            continue;
+        }
+        if suffixes.iter().any(|suffix| name.ends_with(suffix)) && !entry.path().is_dir() {
             files.push(entry.path());
+        } else {
+            skipped.push(entry.file_name());
         }
     }
     files.sort();
-    Ok(files)
+    skipped.sort();
+    Ok((files, skipped))
 }
 
 /// On reload, a pipe is already drained and a file may be empty because it is being rewritten.
@@ -136,7 +150,7 @@ struct File<'a> {
 impl File<'_> {
     /// Validates the values in line order and merges them into those of earlier files.
     fn merge_into(&self, raw: &mut RawSettings) -> Result<(), SettingsError> {
-        if consul::describes(self.text) {
+        if consul::describes(self.path, self.text) {
             return consul::read(self.path, self.text, raw);
         }
         let table = DeTable::parse(self.text).map_err(|error| self.syntax_error(&error))?;

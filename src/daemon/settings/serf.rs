@@ -28,7 +28,7 @@ impl Import {
     pub(crate) fn read(paths: &[PathBuf]) -> Result<Self, SettingsError> {
         let mut options = BTreeMap::new();
         for path in paths {
-            let files =
+            let (files, _) =
                 file::expand(path, &[".json"]).map_err(|error| file::unreadable(path, &error))?;
             if files.is_empty() {
                 let problem = "directory has no *.json files; check the path";

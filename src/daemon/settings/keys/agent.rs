@@ -25,8 +25,8 @@ pub(super) static KEYS: &[Key] = &[
         name: "config",
         value_name: "PATH",
         heading: NODE,
-        help: "TOML configuration file, or a directory of *.toml files. Repeat to merge several \
-               in order",
+        help: "TOML configuration file, or a directory of *.toml files and Consul definitions. \
+               Repeat to merge several in order",
         kind: Kind::OutsideFiles,
         example: "/etc/rumord/rumord.toml",
         default: |_| None,

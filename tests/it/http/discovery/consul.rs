@@ -3,6 +3,7 @@
 mod backend;
 mod clients;
 mod comparison;
+mod files;
 mod proxies;
 mod registration;
 mod watches;

@@ -18,7 +18,7 @@ use crate::http::discovery::programs::Program;
 const IGNORED: [&str; 4] = ["CreateIndex", "ModifyIndex", "ContentHash", "consul"];
 
 /// The HTTP and DNS addresses of one of the two agents.
-struct Server {
+pub(super) struct Server {
     http: String,
     dns: String,
 }
@@ -67,7 +67,43 @@ fn normalise(value: &mut Value, sets: bool) {
     }
 }
 
-fn start_consul(program: &Path, address: SocketAddr, dir: &Dir) -> (Program, Server) {
+/// A Consul agent and a rumord agent with the same name and address.
+pub(super) struct Pair {
+    pub(super) servers: [Server; 2],
+    address: SocketAddr,
+    _processes: (Program, Agent),
+    _dir: Dir,
+}
+
+impl Pair {
+    /// Starts both with the files in `definitions`.
+    pub(super) fn start(program: &Path, definitions: &Dir) -> Self {
+        let (address, dir, definitions) = (own_address(), Dir::new(), definitions.path(""));
+        let (process, consul) = start_consul(program, address, &dir, &definitions);
+        let flags = format!(
+            "--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address} --config"
+        );
+        let flags: Vec<_> = flags.split(' ').chain([definitions.as_str()]).collect();
+        let agent = Agent::start("n1", &flags);
+        let rumord = Server {
+            http: agent.http.clone(),
+            dns: agent.dns.clone(),
+        };
+        Pair {
+            servers: [consul, rumord],
+            address,
+            _processes: (process, agent),
+            _dir: dir,
+        }
+    }
+}
+
+fn start_consul(
+    program: &Path,
+    address: SocketAddr,
+    dir: &Dir,
+    definitions: &str,
+) -> (Program, Server) {
     let reserve = || {
         let tcp = TcpListener::bind(address).ok()?;
         Some((UdpSocket::bind(tcp.local_addr().ok()?).ok()?, tcp))
@@ -83,7 +119,15 @@ fn start_consul(program: &Path, address: SocketAddr, dir: &Dir) -> (Program, Ser
         },
     });
     let file = dir.write("consul.json", &settings.to_string());
-    let arguments = ["agent", "-dev", "-config-file", &file].map(str::to_owned);
+    let arguments = [
+        "agent",
+        "-dev",
+        "-config-file",
+        &file,
+        "-config-dir",
+        definitions,
+    ]
+    .map(str::to_owned);
     let mut consul = Program::start(program, &arguments, dir);
     poll("Consul's first sync", || {
         consul.must_run();
@@ -116,7 +160,7 @@ fn agree<T: PartialEq + Debug>(
     }
 }
 
-fn compare(line: &str, servers: &[Server; 2]) {
+pub(super) fn compare(line: &str, servers: &[Server; 2]) {
     match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
         ["DNS", count, question] => {
             let records = agree(line, servers, |server| server.resolve(question));
@@ -145,21 +189,13 @@ fn answers_match_a_real_consul_agent() {
     let Some(program) = find("consul").filter(|_| has("dig", "bind9-dnsutils")) else {
         return;
     };
-    let (address, dir) = (own_address(), Dir::new());
-    let (_process, consul) = start_consul(&program, address, &dir);
-    let flags =
-        format!("--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address}");
-    let agent = Agent::start("n1", &flags.split(' ').collect::<Vec<_>>());
-    let rumord = Server {
-        http: agent.http.clone(),
-        dns: agent.dns.clone(),
-    };
-    let servers = [consul, rumord];
-    let requests = include_str!("requests.txt").replace("IP", &address.ip().to_string());
+    let definitions = Dir::new();
+    let pair = Pair::start(&program, &definitions);
+    let requests = include_str!("requests.txt").replace("IP", &pair.address.ip().to_string());
     for line in requests
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
-        compare(line, &servers);
+        compare(line, &pair.servers);
     }
 }
