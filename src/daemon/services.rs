@@ -34,11 +34,12 @@ pub(crate) mod table;
 mod tests;
 mod views;
 
+pub(crate) use self::directory::Scope;
 pub(crate) use self::views::{View, Views};
 #[cfg(feature = "daemon")]
 pub(crate) use self::{
     definition::{Definition, Definitions, ServiceSpec, TagsSpec},
-    directory::{Directory, Scope},
+    directory::Directory,
     error::RegistryError,
     registry::{Registration, Registry, Restored},
     saved::FILE_NAME,

@@ -91,25 +91,30 @@ pub(in crate::daemon) fn router<S>(
         router = router.route(prefix, get(Redirect::temporary(&format!("./{last}/"))));
     }
     let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
+    let views = Arc::new(Views::new(false, node.services.clone()));
     router.with_state(App {
         node: Arc::new(node.clone()),
         store: Arc::clone(store),
         metrics: Arc::clone(metrics),
         dns: None,
-        views: Arc::new(Views::new(false, node.services.clone())),
+        views: Arc::clone(&views),
         tables: Arc::default(),
         permits: Arc::new(permits),
-        stop: closed_when_stopped(node),
+        stop: follow(node.clone(), views),
     })
 }
 
-fn closed_when_stopped(node: &Node) -> watch::Receiver<()> {
+/// Keeps `views` current, and closes the returned channel when the node stops.
+fn follow(node: Node, views: Arc<Views>) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
-    // A clone of the handle would keep the node running.
     let mut changes = node.changes();
     tokio::spawn(async move {
-        while changes.changed().await.is_ok() {}
-        drop(sender);
+        tokio::select! {
+            () = views.follow(|| node.snapshot(), || node.changes()) => {}
+            () = async { while changes.changed().await.is_ok() {} } => {}
+            // The handle keeps the node running, so it must not outlive the router.
+            () = sender.closed() => {}
+        }
     });
     receiver
 }

@@ -5,11 +5,11 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use super::directory::Directory;
 pub(crate) use super::directory::versions::Versions;
+use super::directory::{Directory, Scope};
 use super::table::ServiceTable;
 pub(crate) use super::table::{Host, Instance, routable};
-use crate::member::{Health, NodeName, PackedInstance, Tags};
+use crate::member::{NodeName, PackedInstance, Tags};
 use crate::node::MemberView;
 
 /// A view of the members in a snapshot that have not left.
@@ -36,6 +36,13 @@ impl Directory {
         let mut directory = Self::default();
         directory.update(members, 0);
         directory
+    }
+}
+
+impl Scope {
+    /// The scope of the host with this name or full name.
+    pub(crate) fn host(name: &str) -> Self {
+        NodeName::shorten(name).map_or(Scope::Hosts, |name| Scope::Host(name.hash()))
     }
 }
 
@@ -139,13 +146,6 @@ impl<'a> Instance<'a> {
     /// The versions of its own checks.
     pub(crate) fn check_versions(self) -> &'a [u64] {
         self.host.versions().of_checks(self.packed)
-    }
-
-    /// Whether the instance is unhealthy only because this node is isolated and cannot reach it.
-    pub(crate) fn is_hidden_by_isolation(&self) -> bool {
-        self.host.member.isolated_verdict
-            && !self.host.is_in_maintenance()
-            && self.check_health() != Health::Critical
     }
 }
 

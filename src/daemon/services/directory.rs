@@ -32,6 +32,8 @@ pub(crate) struct Directory {
     indexes: HashMap<Scope, u64>,
     /// The scopes that are not in `indexes` have not changed since this index.
     floor: u64,
+    /// The index of the table at the last update.
+    table_index: u64,
 }
 
 impl Directory {
@@ -136,7 +138,10 @@ impl Directory {
     }
 
     fn record(&mut self, changed: &BTreeSet<Scope>, index: u64) {
-        // A maintenance window can end just before the table's index advances.
+        // A maintenance window can end just before the table's index advances. The change must
+        // still come after any index that clients have.
+        let is_ahead = std::mem::replace(&mut self.table_index, index) == index;
+        let index = index.saturating_add(is_ahead.into());
         let index = index.max(self.index(Scope::All).saturating_add(1));
         let limit = self.rows.len() + self.providers.len() + REMOVED_SCOPES_MAX;
         if self.floor == 0 || self.indexes.len() > limit {

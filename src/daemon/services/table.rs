@@ -132,6 +132,13 @@ impl Instance<'_> {
         }
     }
 
+    /// Whether the instance is unhealthy only because this node is isolated and cannot reach it.
+    pub(crate) fn is_hidden_by_isolation(&self) -> bool {
+        self.host.member.isolated_verdict
+            && !self.host.is_in_maintenance()
+            && self.check_health() != Health::Critical
+    }
+
     fn availability(&self) -> Availability {
         Availability::of(
             self.host.status,

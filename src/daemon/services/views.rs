@@ -1,6 +1,5 @@
 //! Keeps the directory in step with the node's snapshots, and wakes the watchers of what changed.
 
-#[cfg(feature = "daemon")]
 mod watcher;
 
 use std::collections::HashMap;

@@ -4,8 +4,10 @@ mod consul;
 mod dig;
 mod haproxy;
 mod isolation;
+mod native;
 mod programs;
 mod prometheus;
+mod python;
 mod settings;
 mod victoria_metrics;
 

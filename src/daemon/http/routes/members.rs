@@ -39,11 +39,7 @@ pub(crate) async fn list(
     query.allow(&[status, tag, service, name, "index", "wait"])?;
     let filter = Filter::from_query(&query)?;
     let after = query.integer("index")?.unwrap_or(0);
-    let wait = query
-        .duration("wait")?
-        .unwrap_or(WAIT_DEFAULT)
-        .min(WAIT_MAX);
-    let snapshot = newer(&app, after, wait).await?;
+    let snapshot = newer(&app, after, wait_of(&query)?).await?;
     // Only a service filter needs the directory.
     let view = filter.service().map(|_| app.view());
     let snapshot = view
@@ -63,7 +59,7 @@ pub(crate) async fn list(
 }
 
 pub(crate) fn list_doc() -> Operation {
-    Operation::new("listMembers", "List members, or wait for a change")
+    let operation = Operation::new("listMembers", "List members, or wait for a change")
         .query_list::<schema::Status>(
             "status",
             "Only members with one of these statuses, ignoring case. `failed` means `dead`.",
@@ -88,12 +84,8 @@ pub(crate) fn list_doc() -> Operation {
             "index",
             integer(0),
             "Block while the table's index has this value. 0 returns immediately.",
-        )
-        .query(
-            "wait",
-            json!({"type": "string", "default": "5m"}),
-            "The longest time to block, capped at 10m. The current state is then returned.",
-        )
+        );
+    wait_parameter(operation)
         .request_header(
             "If-None-Match",
             string(),
@@ -104,6 +96,20 @@ pub(crate) fn list_doc() -> Operation {
         .header(&[200, 304], headers::INDEX)
         .header(&[200, 304], headers::TABLE_ETAG)
         .error(503, "There are too many blocking queries.")
+}
+
+/// The longest time for which a query blocks.
+pub(super) fn wait_of(query: &Parameters) -> Result<Duration, Problem> {
+    let wait = query.duration("wait")?;
+    Ok(wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX))
+}
+
+pub(super) fn wait_parameter(operation: Operation) -> Operation {
+    operation.query(
+        "wait",
+        json!({"type": "string", "default": "5m"}),
+        "The longest time to block, capped at 10m. The current state is then returned.",
+    )
 }
 
 pub(crate) async fn one(

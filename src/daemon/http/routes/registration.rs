@@ -143,8 +143,8 @@ pub(crate) fn put_doc() -> Operation {
     .path("name", string(), ID_HELP)
     .request_header(
         "If-None-Match",
-        json!({"const": "*"}),
-        "Fail if the instance already exists.",
+        json!({"type": "string", "pattern": r"^\*$"}),
+        "`*` fails the request if the instance already exists.",
     )
     .body::<ServiceBody>()
     .json::<api::LocalService<'_>>(200, "The instance was replaced.")

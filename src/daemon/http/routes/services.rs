@@ -1,70 +1,218 @@
-//! `GET /v1/services`: the service instances of the cluster, with their health.
+//! `GET /v1/services`: the service instances of the cluster, with filters and blocking.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::members::INDEX_HEADER;
+use super::health::not_ready;
+use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::openapi::{Operation, headers, string, strings};
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
+use crate::daemon::http::permits::Pool;
+use crate::daemon::http::problem::{Problem, too_many_blocked};
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::daemon::services::table::{Instance, ServiceTable, routable};
+use crate::daemon::services::{Scope, View};
 use crate::member::{Check, Health};
 
+const PARAMETERS: [&str; 8] = [
+    "service",
+    "instance_tag",
+    "passing",
+    "failing",
+    "name",
+    "tag",
+    "index",
+    "wait",
+];
+
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
-    query.allow(&["service", "name", "tag", "failing"])?;
-    let (filter, failing) = (Filter::from_query(&query)?, query.flag("failing")?);
-    let view = app.view();
-    let table = ServiceTable::of(&view);
-    let mut instances = Vec::new();
-    for name in table.names().filter(|name| filter.matches_service(name)) {
-        let all = || {
-            table
-                .instances(name)
-                .filter(|one| filter.matches_member(one.host.member))
-        };
-        let key = |one: &Instance<'_>| std::ptr::from_ref(one.service);
-        let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
-        let shown = all().filter(|one| !failing || one.health() != Health::Passing);
-        instances
-            .extend(shown.map(|one| api::ServiceInstance::new(one, chosen.contains(&key(&one)))));
+    query.allow(&PARAMETERS)?;
+    let (selection, wait) = (Selection::from_query(&query)?, wait_of(&query)?);
+    if let Some(after) = query.integer("index")? {
+        block(&app, &selection, after, wait).await?;
     }
+    let view = app.view();
+    let body = api::ServiceInstances {
+        index: index_of(&view),
+        complete: view.is_complete() && !view.snapshot.node.isolated,
+        instances: selection.instances(&view)?.collect(),
+    };
     let head = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        (INDEX_HEADER, HeaderValue::from(view.snapshot.index)),
+        (INDEX_HEADER, HeaderValue::from(body.index)),
     ];
-    let complete = view.is_complete() && !view.snapshot.node.isolated;
-    Ok((
-        head,
-        Json(api::ServiceInstances {
-            index: view.snapshot.index,
-            complete,
-            instances,
-        }),
-    )
-        .into_response())
+    Ok((head, Json(body)).into_response())
 }
 
 pub(crate) fn list_doc() -> Operation {
-    Operation::new("listServices", "List the cluster's service instances")
-        .description("To wait for a change, pass the index to `GET /v1/members`.")
-        .query("service", string(), "Only this service, ignoring case.")
-        .query("name", strings(), "Only the instances on these members.")
-        .query(
-            "tag",
-            strings(),
-            "Only members with this tag: KEY=VALUE, or KEY for any value.",
-        )
-        .flag("failing", "Only instances that are not passing.")
+    let operation = Operation::new(
+        "listServices",
+        "List service instances, or wait for a change",
+    )
+    .description(
+        "`service` and `instance_tag` select instances. `name` and `tag` select the members \
+             that run them, as in `GET /v1/members`.",
+    )
+    .query("service", string(), "Only this service, ignoring case.")
+    .query(
+        "instance_tag",
+        strings(),
+        "Only instances with this tag of their own, ignoring case: the whole tag, or KEY for \
+             KEY=VALUE with any value. Repeat to require several.",
+    )
+    .flag(
+        "passing",
+        "Only instances that should receive traffic, as in DNS. That includes those with a \
+             warning, and those on suspect members if no others match.",
+    )
+    .flag("failing", "Only instances that are not passing.")
+    .query(
+        "name",
+        strings(),
+        "Only members with these names. For the name of a service, use `service`.",
+    )
+    .query(
+        "tag",
+        strings(),
+        "Only members with this tag: KEY=VALUE, or KEY for any value. For the tags of an \
+             instance, use `instance_tag`.",
+    )
+    .query(
+        "index",
+        integer(0),
+        "The index of the previous response. Blocks until the selected instances change.",
+    );
+    wait_parameter(operation)
         .json::<api::ServiceInstances<'_>>(200, "The instances.")
         .header(&[200], headers::INDEX)
+        .error(
+            503,
+            "The query has `passing` and this node's view is incomplete, or there are too many \
+             blocking queries.",
+        )
+}
+
+/// The table's index, unless the catalog has changed ahead of it.
+fn index_of(view: &View) -> u64 {
+    view.snapshot.index.max(view.index(Scope::All))
+}
+
+/// Blocks while the selected instances are as they were at the index `after`. An index that this
+/// node has not given out returns immediately.
+async fn block(
+    app: &App,
+    selection: &Selection,
+    after: u64,
+    wait: Duration,
+) -> Result<(), Problem> {
+    let scope = selection
+        .filter
+        .service()
+        .map_or(Scope::All, Scope::service);
+    let mut watcher = app.views.watch(scope);
+    let known = {
+        let view = app.view();
+        if !(view.index(scope)..=index_of(&view)).contains(&after) {
+            return Ok(());
+        }
+        selection.fingerprint(&view)?
+    };
+    let permit = app.permits.take(Pool::Blocked);
+    let _permit = permit.ok_or_else(|| too_many_blocked("index"))?;
+    let changed = async {
+        while watcher.changed().await && selection.fingerprint(&app.view())? == known {}
+        Ok(())
+    };
+    tokio::select! {
+        result = changed => result,
+        () = tokio::time::sleep(wait) => Ok(()),
+        () = app.stopping() => Ok(()),
+    }
+}
+
+/// The instances that a query asks for.
+struct Selection {
+    filter: Filter,
+    instance_tags: Vec<String>,
+    passing: bool,
+    failing: bool,
+}
+
+impl Selection {
+    fn from_query(query: &Parameters) -> Result<Self, Problem> {
+        let instance_tags: Vec<_> = query.all("instance_tag").map(str::to_owned).collect();
+        if instance_tags.iter().any(String::is_empty) {
+            let remedy = "expected a tag, such as primary or v=2";
+            return Err(Problem::parameter("instance_tag", remedy));
+        }
+        Ok(Selection {
+            filter: Filter::from_query(query)?,
+            instance_tags,
+            passing: query.flag("passing")?,
+            failing: query.flag("failing")?,
+        })
+    }
+
+    fn matches(&self, one: &Instance<'_>) -> bool {
+        let has = |wanted: &String| {
+            let keys = one.service.tag_pairs().map(|(key, _)| key);
+            let tags = one.service.tags.iter().map(String::as_str);
+            tags.chain(keys).any(|tag| tag.eq_ignore_ascii_case(wanted))
+        };
+        self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
+    }
+
+    fn instances<'a>(
+        &self,
+        view: &'a View,
+    ) -> Result<impl Iterator<Item = api::ServiceInstance<'a>>, Problem> {
+        if self.passing && !view.is_complete() {
+            return Err(not_ready(&view.snapshot));
+        }
+        let table = ServiceTable::of(view);
+        let mut selected = Vec::new();
+        for name in table.names().filter(|it| self.filter.matches_service(it)) {
+            let matching = || table.instances(name).filter(|one| self.matches(one));
+            if self.passing {
+                let chosen = routable(matching());
+                if chosen.is_empty() && matching().any(|one| one.is_hidden_by_isolation()) {
+                    return Err(isolated(name));
+                }
+                selected.extend(chosen.into_iter().map(|one| (one, true)));
+            } else {
+                let key = |one: &Instance<'_>| std::ptr::from_ref(one.service);
+                let chosen: BTreeSet<_> = routable(table.instances(name)).iter().map(key).collect();
+                selected.extend(matching().map(|one| (one, chosen.contains(&key(&one)))));
+            }
+        }
+        selected.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
+        let selected = selected.into_iter();
+        Ok(selected.map(|(one, routable)| api::ServiceInstance::new(one, routable)))
+    }
+
+    /// Changes with the selected instances, so that a blocked query need not keep them.
+    fn fingerprint(&self, view: &View) -> Result<u64, Problem> {
+        let mut hasher = DefaultHasher::new();
+        self.instances(view)?.for_each(|one| one.hash(&mut hasher));
+        Ok(hasher.finish())
+    }
+}
+
+fn isolated(service: &str) -> Problem {
+    let detail = format!(
+        "this node is isolated, so it cannot tell whether the instances of {service:?} are up; \
+         keep the previous result, or ask another agent"
+    );
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
 impl<'a> api::ServiceInstance<'a> {

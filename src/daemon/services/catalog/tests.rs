@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use super::*;
 use crate::daemon::http::tests::snapshot;
 use crate::daemon::services::{View, Views};
-use crate::member::{Attribute, Lease, Metadata, Service, Status};
+use crate::member::{Attribute, Health, Lease, Metadata, Service, Status};
 use crate::node::{Readiness, Snapshot};
 
 /// A service for tests.

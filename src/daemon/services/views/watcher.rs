@@ -5,7 +5,6 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::{Scope, View, Views};
-use crate::member::NodeName;
 use crate::node::Snapshot;
 
 /// A subscription to the changes of one scope.
@@ -85,12 +84,5 @@ impl View {
     /// An index since which `scope` has not changed. It increases with every change of the scope.
     pub(crate) fn index(&self, scope: Scope) -> u64 {
         self.directory.index(scope)
-    }
-}
-
-impl Scope {
-    /// The scope of the host with this name or full name.
-    pub(crate) fn host(name: &str) -> Self {
-        NodeName::shorten(name).map_or(Scope::Hosts, |name| Scope::Host(name.hash()))
     }
 }

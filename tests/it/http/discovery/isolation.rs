@@ -16,6 +16,13 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
     let passing = "/v1/health/service/web?passing&tag=green";
     agent.wait_for_status(passing, 503);
     agent.wait_for_status("/v1/sd/prometheus", 503);
+    let routable = "/v1/services?passing&instance_tag=green";
+    agent.wait_for_status(routable, 503);
+    let own = agent.json("/v1/services?passing");
+    assert_eq!(
+        (&own["complete"], &own["instances"][0]["member"]),
+        (&false.into(), &"n1".into())
+    );
     if has("dig", "bind9-dnsutils") {
         let (ip, port) = agent.dns.rsplit_once(':').unwrap();
         let query = [&format!("@{ip}"), "-p", port, "green.web.service.rumord."];
@@ -25,5 +32,6 @@ fn an_isolated_agent_returns_errors_until_it_reaches_a_peer() {
 
     let _peer = offer("n4", Some(&agent.gossip), &[]);
     agent.wait_for_status(passing, 200);
+    agent.wait_for_status(routable, 200);
     agent.wait_for_status("/v1/sd/prometheus", 200);
 }
