@@ -118,11 +118,15 @@ impl Dns {
 
     /// Sends the query and counts the answer's records.
     pub fn answers(&self) -> u16 {
+        self.try_answers().expect("the query does not fail")
+    }
+
+    /// Like `answers`, but `None` for SERVFAIL.
+    pub fn try_answers(&self) -> Option<u16> {
         let mut buffer = [0; 512];
         self.socket.send(&self.query).expect("the query is sent");
         let length = self.socket.recv(&mut buffer).expect("the agent answers");
         let message = Message::from_slice(&buffer[..length]).expect("a DNS message");
-        assert_ne!(message.header().rcode(), Rcode::SERVFAIL);
-        message.header_counts().ancount()
+        (message.header().rcode() != Rcode::SERVFAIL).then(|| message.header_counts().ancount())
     }
 }

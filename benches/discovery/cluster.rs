@@ -1,8 +1,9 @@
 //! Starts agents of either program on fixed loopback ports.
 
 use std::io::PipeWriter;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use support::{Dir, key_file};
 
 use crate::clients::{DNS_PORT, HTTP_PORT, Http, address};
@@ -53,8 +54,7 @@ impl Cluster {
     /// Adds agents until there are `size`, and waits until each lists them all.
     pub fn grow(&mut self, size: usize) {
         for index in self.agents.len()..size {
-            let child = self.command(index).stdin(Stdio::null()).spawn();
-            self.agents.push(child.expect("the agent starts"));
+            self.agents.push(self.spawn(index));
             Http::new(0).await_list("/v1/catalog/nodes", index + 1);
         }
         for index in 0..self.agents.len() {
@@ -62,7 +62,27 @@ impl Cluster {
         }
     }
 
-    fn command(&self, index: usize) -> Command {
+    pub fn signal(&self, index: usize, signal: Signal) {
+        kill_process(Pid::from_child(&self.agents[index]), signal).expect("the agent runs");
+    }
+
+    /// Restarts an agent with an announcement, or with SIGTERM if its program has none.
+    pub fn restart(&mut self, index: usize) {
+        if let Program::Rumord(_) = self.program {
+            let mut command = self.program.command(0);
+            command.args(["restart", "--http", &address(HTTP_PORT + index)]);
+            command.stdout(Stdio::null());
+            if command.status().expect("the command starts").success() {
+                return;
+            }
+            eprintln!("{} did not announce the restart", self.program);
+        }
+        self.signal(index, Signal::TERM);
+        self.agents[index].wait().expect("the agent exits");
+        self.agents[index] = self.spawn(index);
+    }
+
+    fn spawn(&self, index: usize) -> Child {
         let mut command = match &self.setup {
             Setup::Plain => {
                 let mut command = self.program.command(0);
@@ -78,11 +98,12 @@ impl Cluster {
         };
         command
             .current_dir(&self.dir)
-            .args(self.arguments(index).split(' '));
-        command
+            .args(self.arguments(index).split(' '))
+            .stdin(Stdio::null());
+        command.spawn().expect("the agent starts")
     }
 
-    fn host(&self, index: usize) -> String {
+    pub fn host(&self, index: usize) -> String {
         match self.setup {
             Setup::Plain => "127.0.0.1".into(),
             Setup::Production(_) => format!("127.1.{}.{}", index / 250, index % 250 + 1),

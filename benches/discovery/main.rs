@@ -15,11 +15,15 @@
 //! | `--busy-instances` | 50 | Its instances per agent |
 //! | `--busy-rate` | 10 | Its failed checks per second |
 //! | `--busy-seconds` | 15 | How long checks keep failing |
+//! | `--outages` | | Measures only frozen hosts and restarts, with HAProxy and Traefik if installed |
+//! | `--outage-agents` | 100 | Cluster size for the time that a frozen host stays in discovery |
+//! | `--outage-trials` | 9 | Hosts to freeze for that, within 25 s; up to three for the proxies |
 //! | `--programs` | `rumord,consul` | What to measure; any other entry is the path of a rumord binary |
 
 mod busy;
 mod clients;
 mod cluster;
+mod outages;
 mod program;
 mod verdicts;
 
@@ -44,8 +48,14 @@ const IDLE: Duration = Duration::from_secs(8);
 
 fn main() {
     let flags = Flags::given();
+    if let Some(address) = flags.value(outages::backend::FLAG) {
+        return outages::backend::serve(address.into());
+    }
     namespace::enter(&flags);
     let programs = Program::selected(&flags);
+    if flags.has("--outages") {
+        return outages::compare(&programs, &flags);
+    }
     if !flags.has("--busy") {
         quiet_clusters(&programs, &flags);
     }

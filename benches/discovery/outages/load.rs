@@ -1,0 +1,67 @@
+//! Requests at a steady rate, however long earlier ones take.
+
+use std::ops::AddAssign;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use support::BOUND;
+
+use super::proxy::Proxy;
+
+/// The time between the requests of one stream.
+const INTERVAL: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Copy, Default)]
+pub struct Tally {
+    pub failed: usize,
+    pub sent: usize,
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.failed += other.failed;
+        self.sent += other.sent;
+    }
+}
+
+/// Sends each of `streams` through each proxy while `outage` runs. A stream takes turns among its
+/// services.
+pub fn during<const N: usize>(
+    proxies: &[Proxy],
+    streams: [&[&str]; N],
+    outage: impl FnOnce(),
+) -> [Vec<Tally>; N] {
+    let done = &AtomicBool::new(false);
+    thread::scope(|scope| {
+        let threads = streams.map(|services| {
+            let start = |proxy| scope.spawn(move || send(proxy, services, done));
+            proxies.iter().map(start).collect::<Vec<_>>()
+        });
+        outage();
+        done.store(true, Ordering::Relaxed);
+        threads.map(|threads| {
+            let tallies = threads.into_iter().map(|thread| thread.join());
+            tallies.map(|it| it.expect("the stream ends")).collect()
+        })
+    })
+}
+
+fn send(proxy: &Proxy, services: &[&str], done: &AtomicBool) -> Tally {
+    let start = Instant::now();
+    thread::scope(|scope| {
+        let mut requests = Vec::new();
+        for (service, number) in services.iter().cycle().zip(0..) {
+            thread::sleep((INTERVAL * number).saturating_sub(start.elapsed()));
+            // An outage that panics never sets `done`.
+            if done.load(Ordering::Relaxed) || start.elapsed() > 2 * BOUND {
+                break;
+            }
+            requests.push(scope.spawn(move || proxy.request(service)));
+        }
+        let sent = requests.len();
+        let answers = requests.into_iter().filter_map(|it| it.join().ok()?);
+        let failed = sent - answers.count();
+        Tally { failed, sent }
+    })
+}
