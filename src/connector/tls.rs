@@ -1,16 +1,18 @@
 //! TLS for outgoing connections.
 
+mod verifier;
+
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, ClientConfig, Error, PeerIncompatible, crypto};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use self::verifier::{AnyServer, TrustStore};
 use super::{Encryption, Handshake, Stream};
 
 /// How long the system's CA certificates are cached. They can change while the agent runs.
@@ -39,38 +41,36 @@ impl Encryption for Tls {
             let mut config = self.config().await?;
             config.alpn_protocols = vec![protocol.into()];
             let stream = TlsConnector::from(Arc::new(config)).connect(name, stream);
-            Ok(Box::new(stream.await?) as Box<dyn Stream>)
+            Ok(Box::new(stream.await.map_err(explain)?) as Box<dyn Stream>)
         })
     }
 }
 
 impl Tls {
     async fn config(&self) -> io::Result<ClientConfig> {
-        let provider = crypto::ring::default_provider();
-        let algorithms = provider.signature_verification_algorithms;
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?;
-        let builder = if self.skip_verify {
-            let verifier = Arc::new(AnyCertificate(algorithms));
-            builder
-                .dangerous()
-                .with_custom_certificate_verifier(verifier)
+        let verifier: Arc<dyn ServerCertVerifier> = if self.skip_verify {
+            Arc::new(AnyServer)
         } else {
-            builder.with_root_certificates(tokio::task::spawn_blocking(system_roots).await??)
+            tokio::task::spawn_blocking(system_roots).await??
         };
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+                .with_safe_default_protocol_versions()
+                .map_err(io::Error::other)?;
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
         Ok(builder.with_no_client_auth())
     }
 }
 
 /// Loads the system's CA certificates, or those in `SSL_CERT_FILE`.
-fn system_roots() -> io::Result<Arc<RootCertStore>> {
-    static CACHE: Mutex<Option<(Instant, Arc<RootCertStore>)>> = Mutex::new(None);
+fn system_roots() -> io::Result<Arc<TrustStore>> {
+    static CACHE: Mutex<Option<(Instant, Arc<TrustStore>)>> = Mutex::new(None);
     let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     cache.take_if(|(loaded, roots)| loaded.elapsed() > ROOTS_LIFETIME || roots.is_empty());
     let (_, roots) = cache.get_or_insert_with(|| {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let roots = TrustStore::new(rustls_native_certs::load_native_certs().certs);
         (Instant::now(), Arc::new(roots))
     });
     if roots.is_empty() {
@@ -80,41 +80,20 @@ fn system_roots() -> io::Result<Arc<RootCertStore>> {
     Ok(Arc::clone(roots))
 }
 
-/// Implements [`Tls::skip_verify`]. Handshake signatures are still verified.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _certificate: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
+/// Says what is unsupported, where TLS reports only that the handshake failed.
+fn explain(error: io::Error) -> io::Error {
+    let problem = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(Error::General(problem)) => problem.as_str(),
+        Some(Error::AlertReceived(AlertDescription::HandshakeFailure)) => {
+            "the server needs a client certificate or an unsupported algorithm, such as P-521, \
+             Ed448, DSA or a CBC cipher; use an RSA, P-256, P-384 or Ed25519 key, and ECDHE with \
+             AES-GCM or ChaCha20"
+        }
+        Some(
+            Error::AlertReceived(AlertDescription::ProtocolVersion)
+            | Error::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13),
+        ) => "versions before TLS 1.2 are not supported; enable a later one on the server",
+        _ => return error,
+    };
+    io::Error::other(problem.to_owned())
 }

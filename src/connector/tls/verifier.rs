@@ -1,0 +1,257 @@
+//! Verifies the certificates of servers.
+//!
+//! The Web PKI's rules reject what `openssl` makes by default: a self-signed certificate is marked
+//! as a CA, may have no alternative names, and may be of version 1. A certificate that is itself in
+//! the trust store therefore needs only to be current and to name the server.
+
+use std::collections::BTreeSet;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use sha2::{Digest, Sha256};
+use webpki::RawPublicKeyEntity;
+use x509_cert::der::oid::ObjectIdentifier;
+use x509_cert::der::oid::db::{DB, rfc5280, rfc5912};
+use x509_cert::der::{Decode, Encode, SliceReader};
+use x509_cert::{Certificate, Version};
+
+/// The encoding of a 2,048-bit modulus alone has this length.
+const RSA_KEY_BYTES_MIN: usize = 256;
+
+/// Accepts the certificates in a trust store, and those that they have issued.
+#[derive(Debug)]
+pub(super) struct TrustStore {
+    roots: RootCertStore,
+    fingerprints: BTreeSet<[u8; 32]>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl TrustStore {
+    pub(super) fn new(certificates: Vec<CertificateDer<'_>>) -> Self {
+        let mut store = TrustStore {
+            roots: RootCertStore::empty(),
+            fingerprints: certificates.iter().map(fingerprint).collect(),
+            algorithms: algorithms(),
+        };
+        store.roots.add_parsable_certificates(certificates);
+        store
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.roots.is_empty()
+    }
+}
+
+impl ServerCertVerifier for TrustStore {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.fingerprints.contains(&fingerprint(der))
+            && let Ok(certificate) = Certificate::from_der(der)
+        {
+            verify_trusted(&certificate, der, name, now)?;
+            return Ok(ServerCertVerified::assertion());
+        }
+        let (roots, all) = (&self.roots, self.algorithms.all);
+        let chained = ParsedCertificate::try_from(der).and_then(|leaf| {
+            verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, all)?;
+            Ok(leaf)
+        });
+        let leaf =
+            chained.map_err(|error| explain_chain(&error, der).map_or(error, Error::General))?;
+        verify_server_name(&leaf, name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = public_key(der)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        // In TLS 1.2, a scheme does not determine the curve.
+        let mapping = self.algorithms.mapping.iter();
+        let mut candidates = mapping
+            .filter(|(scheme, _)| *scheme == signed.scheme)
+            .flat_map(|(_, algorithms)| algorithms.iter());
+        if candidates.any(|&it| {
+            key.verify_signature(it, message, signed.signature())
+                .is_ok()
+        }) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(explain_signature(der, signed))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = public_key(der)?;
+        crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+            .map_err(|_| explain_signature(der, signed))
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    crypto::ring::default_provider().signature_verification_algorithms
+}
+
+fn fingerprint(der: &CertificateDer<'_>) -> [u8; 32] {
+    Sha256::digest(der).into()
+}
+
+/// Verifies a certificate that is in the trust store. Its common name counts only if it has no
+/// alternative names.
+fn verify_trusted(
+    certificate: &Certificate,
+    der: &CertificateDer<'_>,
+    name: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let fields = certificate.tbs_certificate();
+    let (not_before, not_after) = (fields.validity().not_before, fields.validity().not_after);
+    let period = not_before.to_unix_duration().as_secs()..=not_after.to_unix_duration().as_secs();
+    if !period.contains(&now.as_secs()) {
+        return Err(Error::General(format!(
+            "the certificate is valid only from {not_before} to {not_after}; renew it"
+        )));
+    }
+    let mut extensions = fields.extensions().into_iter().flatten();
+    if extensions.any(|extension| extension.extn_id == rfc5280::ID_CE_SUBJECT_ALT_NAME) {
+        return verify_server_name(&ParsedCertificate::try_from(der)?, name);
+    }
+    let common_name = fields.subject().common_name().ok().flatten();
+    let (common_name, name) = (
+        common_name.map(String::from).unwrap_or_default(),
+        name.to_str(),
+    );
+    let wildcard = name
+        .split_once('.')
+        .map(|(_, parent)| format!("*.{parent}"));
+    let mut patterns = [Some(&*name), wildcard.as_deref()].into_iter().flatten();
+    if patterns.any(|pattern| pattern.eq_ignore_ascii_case(&common_name)) {
+        return Ok(());
+    }
+    Err(Error::General(format!(
+        "the certificate is for {common_name:?}, not {name:?}; reissue it or use its name"
+    )))
+}
+
+fn public_key(der: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
+    let parsed = ParsedCertificate::try_from(der).map(|leaf| leaf.subject_public_key_info());
+    // That parser refuses version 1.
+    parsed.or_else(|error| {
+        let certificate = Certificate::from_der(der);
+        let key =
+            certificate.and_then(|it| it.tbs_certificate().subject_public_key_info().to_der());
+        key.map(Into::into).map_err(|_| error)
+    })
+}
+
+/// The cause and remedy for the common reasons why a certificate has no valid chain.
+fn explain_chain(error: &Error, der: &CertificateDer<'_>) -> Option<String> {
+    let certificate = Certificate::from_der(der).ok()?;
+    let fields = certificate.tbs_certificate();
+    if fields.issuer() == fields.subject() {
+        return Some("the certificate is self-signed; add it to the agent's trust store".into());
+    }
+    if fields.version() == Version::V1 {
+        return Some("the certificate is X.509 version 1; reissue it with a subjectAltName".into());
+    }
+    let Error::InvalidCertificate(
+        CertificateError::UnsupportedSignatureAlgorithmContext {
+            signature_algorithm_id: id,
+            ..
+        }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext {
+            signature_algorithm_id: id,
+            ..
+        },
+    ) = error
+    else {
+        return None;
+    };
+    let oid = ObjectIdentifier::decode(&mut SliceReader::new(id).ok()?).ok()?;
+    let algorithm = DB.by_oid(&oid).map_or(oid.to_string(), str::to_owned);
+    Some(format!(
+        "a certificate is signed with {algorithm}, which is not supported with its issuer's key; \
+         use SHA-256 with RSA or P-256"
+    ))
+}
+
+fn explain_signature(der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Error {
+    let is_weak = Certificate::from_der(der).is_ok_and(|certificate| {
+        let key = certificate.tbs_certificate().subject_public_key_info();
+        key.algorithm.oid == rfc5912::RSA_ENCRYPTION
+            && key.subject_public_key.raw_bytes().len() < RSA_KEY_BYTES_MIN
+    });
+    Error::General(match is_weak {
+        true => "RSA keys of under 2048 bits are not supported; use a longer key".into(),
+        false => format!(
+            "the server's {:?} signature does not match its certificate",
+            signed.scheme
+        ),
+    })
+}
+
+/// Accepts any server. Its signature would prove nothing, so any type of key will do.
+#[derive(Debug)]
+pub(super) struct AnyServer;
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _der: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _message: &[u8],
+        _der: &CertificateDer<'_>,
+        _signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _message: &[u8],
+        _der: &CertificateDer<'_>,
+        _signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = algorithms().supported_schemes();
+        schemes.extend([
+            SignatureScheme::ECDSA_NISTP521_SHA512,
+            SignatureScheme::ED448,
+        ]);
+        schemes
+    }
+}
