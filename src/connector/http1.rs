@@ -16,6 +16,8 @@ use super::{Encryption, Endpoint, Error, Stream};
 
 /// Maximum number of headers in a response.
 const HEADERS_MAX: usize = 128;
+/// Maximum size of the read buffer, and so of a response's head.
+const BUFFER_BYTES_MAX: usize = 64 * 1024;
 
 /// A connection for one request at a time. It must be kept until a response's body has been read.
 pub(crate) struct Connection {
@@ -33,7 +35,10 @@ impl Connection {
             stream: endpoint.open(tls, "http/1.1").await?,
             request: Progress::Unsent,
         });
-        let handshake = Builder::new().max_headers(HEADERS_MAX).handshake(stream);
+        let handshake = Builder::new()
+            .max_headers(HEADERS_MAX)
+            .max_buf_size(BUFFER_BYTES_MAX)
+            .handshake(stream);
         let (sender, connection) = handshake.await?;
         let mut _driver = JoinSet::new();
         _driver.spawn(connection);

@@ -9,6 +9,9 @@ use super::tls::Tls;
 use super::url::Url;
 use super::{Connection, Encryption, Error};
 
+/// An upper bound on the headers that hyper adds to a request.
+const HYPER_HEADERS: usize = 8;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) method: Method,
@@ -47,7 +50,11 @@ impl Request {
             request = request.header(CONTENT_LENGTH, self.body.len());
         }
         let mut request = request.body(Full::new(self.body.clone()))?;
-        request.headers_mut().extend(self.headers.clone());
+        // A full map would panic, here or when hyper adds its own headers.
+        let headers = request.headers_mut();
+        let reserved = headers.try_reserve(self.headers.keys_len() + HYPER_HEADERS);
+        reserved.map_err(|_| Error::Protocol("the request has too many headers".into()))?;
+        headers.extend(self.headers.clone());
 
         let tls = self.url.is_https().then_some(&self.tls as &dyn Encryption);
         let mut connection = Connection::open(self.url.endpoint(), tls).await?;

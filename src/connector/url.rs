@@ -84,7 +84,7 @@ impl Url {
         self.uri.scheme_str() == Some("https")
     }
 
-    pub(super) fn endpoint(&self) -> &Endpoint {
+    pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 

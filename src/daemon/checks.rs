@@ -8,34 +8,50 @@ mod definition;
 mod grpc;
 mod http;
 mod outcome;
+mod size;
+mod slots;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use self::definition::{Check, CheckSpec, InvalidField, Kind, Target};
 pub(crate) use self::outcome::{Outcome, Status};
+pub(crate) use self::slots::{Demand, History, Slots};
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::connector;
+use crate::connector::within;
+
+/// A command holds only two descriptors, but its processes take memory.
+const COMMAND_COST: u32 = 8;
 
 impl Target {
+    /// The number of [`Slots`] that a run takes. Two addresses of a host name are tried at once.
+    pub(crate) fn cost(&self) -> u32 {
+        let endpoint = match self {
+            Target::Http(check) => check.endpoint(),
+            Target::Grpc(check) => &check.endpoint,
+            Target::Tcp(endpoint) => endpoint,
+            Target::Command(_) => return COMMAND_COST,
+        };
+        let is_name = endpoint.to_string().parse::<SocketAddr>().is_err();
+        1 + u32::from(is_name)
+    }
+
     /// Runs the check once. An error or a timeout gives a critical outcome.
     pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
-        let run = async {
-            match self {
-                Target::Http(check) => check.run().await,
-                Target::Grpc(check) => check.run().await,
-                Target::Command(words) => {
-                    let result = command::run(words).await;
-                    Ok(result.unwrap_or_else(|error| (Status::Critical, error)))
-                }
-                Target::Tcp(endpoint) => {
-                    let connected = endpoint.connect().await;
-                    connected.map(|_| (Status::Passing, "Success".to_owned()))
-                }
+        let result = match self {
+            Target::Http(check) => check.run(timeout).await,
+            Target::Grpc(check) => within(timeout, check.run()).await,
+            Target::Command(words) => {
+                let result = within(timeout, async { Ok(command::run(words).await) }).await;
+                result.map(|result| result.unwrap_or_else(|error| (Status::Critical, error)))
+            }
+            Target::Tcp(endpoint) => {
+                let connected = within(timeout, endpoint.connect()).await;
+                connected.map(|_| (Status::Passing, "Success".to_owned()))
             }
         };
-        let result = connector::within(timeout, run).await;
         let (status, detail) = result.unwrap_or_else(|error| (Status::Critical, error.to_string()));
         let output = match self {
             Target::Http(check) => format!("HTTP {check}: {detail}"),

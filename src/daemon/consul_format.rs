@@ -149,6 +149,7 @@ fn consul_name(field: &str) -> &str {
         "http" => "HTTP",
         "method" => "Method",
         "headers" => "Header",
+        "body" => "Body",
         "tcp" => "TCP",
         "grpc" => "GRPC",
         "tls_server_name" => "TLSServerName",

@@ -22,6 +22,8 @@ mod error;
 #[cfg(feature = "daemon")]
 mod files;
 #[cfg(feature = "daemon")]
+mod overflow;
+#[cfg(feature = "daemon")]
 mod registry;
 #[cfg(feature = "daemon")]
 mod saved;

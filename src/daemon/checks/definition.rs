@@ -50,7 +50,8 @@ pub(crate) struct CheckSpec {
     pub(crate) name: Option<String>,
     /// Free text for operators.
     pub(crate) notes: Option<String>,
-    /// The state before the first result. The default is critical.
+    /// The initial state, which `rise` and `fall` then apply to. By default the check is critical
+    /// until its first result.
     pub(crate) status: Option<Status>,
     /// A URL to request. 2xx is passing, 429 is warning and anything else is critical.
     pub(crate) http: Option<String>,
@@ -100,6 +101,8 @@ pub(crate) struct Check {
     /// At least 1.
     pub(crate) fall: u32,
     pub(crate) deregister_after: Option<Duration>,
+    /// The bytes that it counts for in the agent's budget.
+    pub(crate) size: usize,
 }
 
 /// The source of a check's results.
@@ -140,18 +143,28 @@ impl Kind {
 }
 
 impl CheckSpec {
-    /// Validates a definition from the API or the store. Commands are refused.
+    /// Validates a definition from the API. Commands are refused.
     pub(crate) fn validate(self) -> Result<Check, InvalidField> {
-        if self.command.is_some() {
-            let problem = "command checks cannot be registered over HTTP; \
-                           define the check in a settings file";
-            return Err(InvalidField::new("command", problem));
-        }
+        self.refuse_command()?;
         self.validate_allowing_commands()
     }
 
     /// Validates a definition from a settings file.
     pub(crate) fn validate_allowing_commands(self) -> Result<Check, InvalidField> {
+        self.validate_sizes()?;
+        self.parse()
+    }
+
+    fn refuse_command(&self) -> Result<(), InvalidField> {
+        if self.command.is_some() {
+            let problem = "command checks cannot be registered over HTTP; \
+                           define the check in a settings file";
+            return Err(InvalidField::new("command", problem));
+        }
+        Ok(())
+    }
+
+    fn parse(self) -> Result<Check, InvalidField> {
         self.validate_texts()?;
         let deregister_after = self.deregister_after.as_deref();
         Ok(Check {
@@ -160,6 +173,7 @@ impl CheckSpec {
             rise: count("rise", self.rise)?,
             fall: count("fall", self.fall)?,
             deregister_after: duration("deregister_after", deregister_after, DURATION_MIN)?,
+            size: self.size(),
             spec: self,
         })
     }
@@ -248,11 +262,13 @@ impl fmt::Debug for Check {
     }
 }
 
+/// Reads a saved check. Earlier releases saved checks that exceed the limits on size.
 impl TryFrom<CheckSpec> for Check {
     type Error = InvalidField;
 
     fn try_from(spec: CheckSpec) -> Result<Self, InvalidField> {
-        spec.validate()
+        spec.refuse_command()?;
+        spec.parse()
     }
 }
 

@@ -31,7 +31,7 @@ const PREFIX_BYTES: usize = 5;
 /// A gRPC server and the service to ask about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GrpcCheck {
-    endpoint: Endpoint,
+    pub(super) endpoint: Endpoint,
     /// Empty for the server as a whole.
     service: String,
     tls: Option<Tls>,

@@ -1,18 +1,22 @@
 //! HTTP and HTTPS checks.
 
 use std::fmt;
+use std::time::Duration;
 
 use hyper::header::{HeaderName, HeaderValue, LOCATION};
 use hyper::{HeaderMap, Method, StatusCode};
+use tokio::time::{Instant, timeout};
 
 use super::outcome::OUTPUT_BYTES_MAX;
 use super::{CheckSpec, InvalidField, Status};
-use crate::connector::Error;
-use crate::connector::request::Request;
+use crate::connector::request::{Request, Response};
 use crate::connector::url::Url;
+use crate::connector::{Endpoint, Error, within};
 use crate::daemon::credentials::redact::{Echoes, header_name};
 
 const REDIRECTS_MAX: usize = 10;
+/// How long to wait for the body, which only provides the output.
+const BODY_TIMEOUT: Duration = Duration::from_millis(200);
 const DEFAULT_HEADERS: [(&str, &str); 3] = [
     ("accept", "text/plain, text/*, */*"),
     ("connection", "close"),
@@ -60,36 +64,44 @@ impl HttpCheck {
         })
     }
 
-    pub(super) async fn run(&self) -> Result<(Status, String), Error> {
+    pub(super) fn endpoint(&self) -> &Endpoint {
+        self.request.url.endpoint()
+    }
+
+    pub(super) async fn run(&self, limit: Duration) -> Result<(Status, String), Error> {
+        let started = Instant::now();
+        let response = within(limit, self.final_response()).await?;
+        let code = response.status;
+        let status = match code {
+            _ if code.is_success() => Status::Passing,
+            StatusCode::TOO_MANY_REQUESTS => Status::Warning,
+            _ => Status::Critical,
+        };
+        // The status decides, even if the body is slow or breaks off.
+        let mut body = Vec::new();
+        let limit = BODY_TIMEOUT.min(limit.saturating_sub(started.elapsed()));
+        let _ = timeout(limit, response.read(&mut body, OUTPUT_BYTES_MAX)).await;
+        body.truncate(OUTPUT_BYTES_MAX);
+        Echoes::of(&self.request).mask(&mut body);
+        let body = String::from_utf8_lossy(&body);
+        Ok((status, format!("{code} Output: {body}")))
+    }
+
+    async fn final_response(&self) -> Result<Response, Error> {
+        let failure = |problem: String| Error::Protocol(problem.into());
         let mut request = self.request.clone();
         for _ in 0..=REDIRECTS_MAX {
             let response = request.send(&DEFAULT_HEADERS).await?;
             let code = response.status;
-            if let Some(location) = response.headers.get(LOCATION)
-                && code.is_redirection()
-                && self.follow_redirects
-            {
-                let Some(url) = request.url.join(location.as_bytes()) else {
-                    return Ok((Status::Critical, format!("{code} with an invalid Location")));
-                };
-                redirect(&mut request, code, url);
-                continue;
-            }
-            let status = match code {
-                _ if code.is_success() => Status::Passing,
-                StatusCode::TOO_MANY_REQUESTS => Status::Warning,
-                _ => Status::Critical,
+            let is_followed = code.is_redirection() && self.follow_redirects;
+            let Some(location) = response.headers.get(LOCATION).filter(|_| is_followed) else {
+                return Ok(response);
             };
-            // The status decides, even if the body breaks off.
-            let mut body = Vec::new();
-            let _ = response.read(&mut body, OUTPUT_BYTES_MAX).await;
-            body.truncate(OUTPUT_BYTES_MAX);
-            Echoes::of(&self.request).mask(&mut body);
-            let body = String::from_utf8_lossy(&body);
-            return Ok((status, format!("{code} Output: {body}")));
+            let url = request.url.join(location.as_bytes());
+            let url = url.ok_or_else(|| failure(format!("{code} with an invalid Location")))?;
+            redirect(&mut request, code, url);
         }
-        let output = format!("stopped after {REDIRECTS_MAX} redirects");
-        Ok((Status::Critical, output))
+        Err(failure(format!("stopped after {REDIRECTS_MAX} redirects")))
     }
 }
 

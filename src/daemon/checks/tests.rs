@@ -264,3 +264,32 @@ fn validation_names_the_invalid_field() {
         assert_eq!(error.field, field, "{definition}: {error}");
     }
 }
+
+#[test]
+fn every_text_of_a_definition_is_bounded() {
+    let long = "1".repeat(300_000);
+    let fields = serde_json::to_value(CheckSpec::default()).expect("serialisable");
+    for field in fields.as_object().expect("an object").keys() {
+        for value in [json!(long), json!([long]), json!({"a": [long]})] {
+            let definition = json!({"ttl": "1s", field: value});
+            if let Ok(spec) = serde_json::from_value::<CheckSpec>(definition) {
+                let error = spec.validate_allowing_commands().expect_err(field);
+                assert_eq!(error.field, field);
+                assert!(error.problem.len() < 100, "{field}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_saved_check_with_too_many_headers_loads_and_fails() {
+    let headers = (0..24_575).map(|number| (format!("h{number}"), json!([""])));
+    let url = format!("http://{}/200", listen(serve_http).await);
+    let saved = json!({"http": url, "headers": Value::from_iter(headers)});
+    let check: Check = serde_json::from_value(saved).expect("a saved check");
+    let Kind::Periodic { target, .. } = check.kind else {
+        panic!("an HTTP check is periodic");
+    };
+    let outcome = target.run(Duration::from_secs(60)).await;
+    assert_outcome(outcome, Critical, "too many headers");
+}

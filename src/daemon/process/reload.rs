@@ -75,7 +75,7 @@ impl Reloader {
     async fn apply(&mut self, settings: &mut AgentConfig, read: AgentConfig) {
         read.log_warnings();
         let differing = settings.differing(&read);
-        let (changed, restart): (Vec<&str>, Vec<&str>) = differing
+        let (mut changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
             .partition(|key| RELOADABLE.contains(key));
         let targets = settings.targets != read.targets || settings.signing != read.signing;
@@ -93,6 +93,10 @@ impl Reloader {
             self.callers.serve_signed(&read.targets, &read.signing);
             settings.signing.clone_from(&read.signing);
             settings.targets.clone_from(&read.targets);
+        }
+        // Unchanged services are applied too, which restores those that were deregistered.
+        if !changed.contains(&"service") {
+            changed.push("service");
         }
         for key in changed {
             let result = match key {

@@ -14,9 +14,10 @@ const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_DOUBLINGS_MAX: usize = 4;
 
 /// The recent results of one check.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct Damper {
-    has_result: bool,
+    /// Whether the current state comes from a result or from the definition, and is not a default.
+    is_established: bool,
     streak: Option<Streak>,
     /// The recent times at which the state got worse.
     failures: Vec<Instant>,
@@ -31,8 +32,17 @@ struct Streak {
 }
 
 impl Damper {
-    /// Returns the state after `result`. The first result always applies. Damping delays only
-    /// recoveries, so a flapping instance stays out of traffic.
+    /// Unless the check has an explicit initial status, its first result applies at once.
+    pub(super) fn new(has_initial_status: bool) -> Self {
+        Damper {
+            is_established: has_initial_status,
+            streak: None,
+            failures: Vec::new(),
+        }
+    }
+
+    /// Returns the state after `result`. Damping delays only recoveries, so a flapping instance
+    /// stays out of traffic.
     pub(super) fn next(
         &mut self,
         current: Health,
@@ -40,7 +50,7 @@ impl Damper {
         (rise, fall): (u32, u32),
         now: Instant,
     ) -> Health {
-        let is_first = !std::mem::replace(&mut self.has_result, true);
+        let is_first = !std::mem::replace(&mut self.is_established, true);
         let worse = result > current;
         let streak = self.streak.take().filter(|streak| streak.worse == worse);
         if is_first || result == current {
@@ -79,7 +89,7 @@ mod tests {
     /// Feeds one result per second. Each letter is the initial of a state.
     fn states(counts: (u32, u32), results: &str) -> String {
         let (mut damper, mut state, mut now) =
-            (Damper::default(), Health::Critical, Instant::now());
+            (Damper::new(false), Health::Critical, Instant::now());
         let next = |letter| {
             let result = Health::ALL
                 .into_iter()

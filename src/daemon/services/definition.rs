@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::daemon::checks::{Check, CheckSpec, InvalidField};
 use crate::member::tags::join_tag;
-use crate::member::{ServiceInstance, Tags};
+use crate::member::{CHECKS_MAX, ServiceError, ServiceInstance, Tags};
 
 /// An instance and the checks that the agent runs for it.
 #[derive(Clone, Debug, PartialEq)]
@@ -98,6 +98,17 @@ impl From<ServiceInstance> for Definition {
 }
 
 impl Definition {
+    /// Refuses more checks than a whole member can have.
+    pub(crate) fn validate_count(count: usize) -> Result<(), ServiceError> {
+        (count <= CHECKS_MAX)
+            .then_some(())
+            .ok_or(ServiceError::Limit {
+                what: "health checks",
+                count,
+                limit: CHECKS_MAX,
+            })
+    }
+
     /// The checks with their IDs, which default to `service:ID`, or `service:ID:N` for several.
     pub(super) fn identified_checks(&self) -> impl Iterator<Item = (String, &Check)> {
         self.checks.iter().zip(1..).map(|(check, number)| {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use thiserror::Error;
 
@@ -22,6 +23,11 @@ pub(crate) enum RegistryError {
     DuplicateCheck(String),
     #[error("cannot write {} ({source}); check the disk space and permissions", path.display())]
     Save { path: PathBuf, source: io::Error },
+    #[error("the disk of the data directory is not responding; check it and register again")]
+    DiskTimeout,
+    /// The failure of a write that several edits shared.
+    #[error(transparent)]
+    Unsaved(Arc<RegistryError>),
     #[error(transparent)]
     Forbidden(#[from] MissingScope),
     #[error(transparent)]

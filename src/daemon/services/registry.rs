@@ -1,29 +1,27 @@
 //! The registry of this node's service instances and checks.
 //!
-//! A registration is applied, published and saved, and is reverted unless all three succeed. A check
-//! result cannot be refused, so it is published even if the disk is full.
+//! A persistent registration is applied, published and saved, and is reverted unless all three
+//! succeed. Any other change takes effect at once, even if the disk is full or hangs, so that an
+//! instance can always be drained.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, oneshot};
-use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::sync::oneshot;
 
 use super::commit::{Committer, Edit, Publication};
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
 use super::files::Files;
+use super::overflow;
 use super::state::{Origin, Output, State};
 use crate::daemon::checks::{Check, Outcome};
 use crate::daemon::credentials::scope::Scopes;
 use crate::member::{self, Attribute, Metadata, ServiceChange, ServiceSet, Tags};
 use crate::node::{Described, Expected, RegisterError, Stopped};
 
-/// The delay before a TTL renewal is saved, which batches the writes.
-const RENEWAL_SAVE_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for the final write at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -32,8 +30,6 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Registry {
     pub(super) committer: Arc<Committer>,
     is_persistent: bool,
-    /// Tells the scheduler that checks or deadlines have changed.
-    pub(super) changed: Arc<Notify>,
     /// Limits the instances and checks that this handle may change.
     scopes: Scopes,
 }
@@ -66,8 +62,10 @@ impl Restored {
             .configure(&Definitions::default(), definitions)
             .map_err(io::Error::other)?;
         let files = data_dir.map(Files::open).transpose()?;
-        if let Some(files) = &files {
+        if let Some((files, data_dir)) = files.as_ref().zip(data_dir) {
+            let configured = state.clone();
             files.contents().restore(&mut state);
+            state = overflow::fit(state, configured, data_dir)?;
         }
         let metadata =
             member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped));
@@ -86,7 +84,6 @@ impl Registry {
         Registry {
             is_persistent: files.is_some(),
             committer: Arc::new(Committer::new(state, files, Box::new(publish))),
-            changed: Arc::default(),
             scopes: Scopes::all(),
         }
     }
@@ -110,19 +107,19 @@ impl Registry {
         live.state.service_set(Output::Latest)
     }
 
-    /// Adds or replaces an instance. Checks that exist already keep their state.
+    /// Adds or replaces an instance. Checks that exist already keep their state, and restart.
     pub(crate) async fn register(
         &self,
         definition: Definition,
         options: Registration,
     ) -> Result<Described, RegistryError> {
         let subject = Some((definition.instance.id.clone(), options.expected));
-        let scopes = self.scopes.clone();
-        self.transact(subject, move |state| {
+        let (origin, scopes) = (options.origin, self.scopes.clone());
+        let edit = Edit::new(move |state| {
             state.may_register(&scopes, &definition)?;
-            state.register(&definition, options.origin, options.keep_checks)
-        })
-        .await
+            state.register(&definition, origin, options.keep_checks)
+        });
+        self.add(origin, Edit { subject, ..edit }).await
     }
 
     /// Removes an instance and its checks. The outcome is `Absent` if there was none.
@@ -132,12 +129,13 @@ impl Registry {
         expected: Expected,
     ) -> Result<Described, RegistryError> {
         let (id, scopes) = (id.to_owned(), self.scopes.clone());
-        self.transact(Some((id.clone(), expected)), move |state| {
+        let subject = Some((id.clone(), expected));
+        let edit = Edit::new(move |state| {
             state.may_change(&scopes, Some(&id))?;
             state.deregister(&id);
             Ok(())
-        })
-        .await
+        });
+        self.force(Edit { subject, ..edit }).await
     }
 
     /// Adds or replaces a check of the instance `service`, or of the node. Its ID defaults to its name.
@@ -148,11 +146,11 @@ impl Registry {
         origin: Origin,
     ) -> Result<(), RegistryError> {
         let scopes = self.scopes.clone();
-        self.edit(move |state| {
+        let edit = Edit::new(move |state| {
             state.may_put_check(&scopes, service.as_deref(), &check)?;
             state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
-        })
-        .await
+        });
+        self.add(origin, edit).await.map(drop)
     }
 
     /// Removes a check, if it exists.
@@ -185,11 +183,11 @@ impl Registry {
     }
 
     /// Sets the state of a TTL check and restarts its TTL. A change is published first, and saved
-    /// before this returns.
+    /// before this returns if the disk works.
     pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
         let (committer, id) = (Arc::clone(&self.committer), id.to_owned());
         let scopes = self.scopes.clone();
-        let task = self.spawn(async move {
+        let task = tokio::spawn(async move {
             let mut live = committer.live.lock().await;
             live.state.may_change_check(&scopes, &id)?;
             let changed = match live.state.checks.get(&id) {
@@ -197,13 +195,12 @@ impl Registry {
                 Some(_) => return Err(RegistryError::NotTtl(id)),
                 None => return Err(RegistryError::UnknownCheck(id)),
             };
+            live.schedule_save();
+            committer.changed.notify_one();
             if changed {
                 live.publish(None).await?;
                 drop(live);
-                committer.save().await;
-            } else {
-                live.save_at
-                    .get_or_insert(Instant::now() + RENEWAL_SAVE_DELAY);
+                committer.save_before_reply().await;
             }
             Ok(())
         });
@@ -212,13 +209,13 @@ impl Registry {
 
     /// Writes the whole state to `services.json`, where earlier releases also find it.
     pub(crate) async fn flush(&self) {
-        let saved = tokio::time::timeout(FLUSH_TIMEOUT, self.committer.save_whole()).await;
-        if saved.is_err() {
+        let save = Arc::clone(&self.committer).save_whole();
+        if tokio::time::timeout(FLUSH_TIMEOUT, save).await.is_err() {
             tracing::warn!("timed out saving the state of services at shutdown");
         }
     }
 
-    /// Applies the differences between the `old` and `new` settings.
+    /// Applies the differences between the `old` and `new` settings, and restores what is missing.
     pub(crate) async fn reload(
         &self,
         old: Definitions,
@@ -229,7 +226,7 @@ impl Registry {
 
     /// Saves the differences between `tags` and the configured tags for the next start.
     pub(crate) async fn save_tags(&self, tags: Tags) -> Result<(), RegistryError> {
-        self.edit(move |state| {
+        let edit = Edit::new(move |state| {
             let configured = &state.configured_tags;
             state.tag_overrides = (tags.keys().chain(configured.keys()))
                 .filter(|key| {
@@ -238,8 +235,8 @@ impl Registry {
                 .map(|key| (key.clone(), tags.get(key).cloned()))
                 .collect();
             Ok(())
-        })
-        .await
+        });
+        self.add(Origin::Persistent, edit).await.map(drop)
     }
 
     /// Records the reloaded tags. A tag that has changed in the settings loses its saved value.
@@ -258,36 +255,24 @@ impl Registry {
         &self,
         edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Result<(), RegistryError> {
-        self.transact(None, edit).await.map(drop)
+        self.force(Edit::new(edit)).await.map(drop)
     }
 
-    /// `subject` is the ID of the instance that the request is about, with its precondition.
-    async fn transact(
-        &self,
-        subject: Option<(String, Expected)>,
-        edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
-    ) -> Result<Described, RegistryError> {
+    /// Applies `edit` whatever the state of the disk. Every edit runs in its own task, so that a
+    /// client that disconnects cannot leave it half done.
+    async fn force(&self, edit: Edit) -> Result<Described, RegistryError> {
+        let task = tokio::spawn(Arc::clone(&self.committer).force(edit));
+        task.await.map_err(|_| RegisterError::from(Stopped))?
+    }
+
+    /// Applies an edit that adds something. If that is persistent, it must be saved too.
+    async fn add(&self, origin: Origin, edit: Edit) -> Result<Described, RegistryError> {
+        if origin != Origin::Persistent {
+            return self.force(edit).await;
+        }
         let (reply, result) = oneshot::channel();
-        let edit = Edit {
-            subject,
-            apply: Box::new(edit),
-            reply,
-        };
         let committer = Arc::clone(&self.committer);
-        self.spawn(async move { committer.commit(edit).await });
+        tokio::spawn(async move { committer.commit(edit, reply).await });
         result.await.map_err(|_| RegisterError::from(Stopped))?
-    }
-
-    /// Runs `work` in its own task, so that a client that disconnects cannot leave it half done.
-    fn spawn<T: Send + 'static>(
-        &self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
-        let changed = Arc::clone(&self.changed);
-        tokio::spawn(async move {
-            let result = work.await;
-            changed.notify_one();
-            result
-        })
     }
 }

@@ -9,10 +9,12 @@ use super::damping::Damper;
 use super::definition::{Definition, Definitions};
 use super::error::RegistryError;
 use crate::daemon::checks::{Check, Kind, Outcome};
-use crate::member::{self, Health, ServiceChange, ServiceInstance, ServiceSet, Tags};
+use crate::member::{self, Health, ServiceChange, ServiceError, ServiceInstance, ServiceSet, Tags};
 
 pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
 pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+/// The budget for the definitions of all checks that are registered over the API.
+const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 
 /// The source of a registration, which determines how long it lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +37,8 @@ pub(super) struct State {
     pub(super) configured_tags: Tags,
     /// Saved differences from those tags. `None` removes a tag.
     pub(super) tag_overrides: BTreeMap<String, Option<String>>,
+    /// The keys of saved instances that are not gossiped, because they do not fit.
+    pub(super) withheld: BTreeSet<String>,
     /// The keys of the instances that may have changed since they were published. `None` stands for
     /// the node checks.
     unpublished: BTreeSet<Option<String>>,
@@ -60,8 +64,10 @@ pub(super) struct LocalCheck {
     /// The first output in the current state. Only this is gossiped, since outputs may differ on
     /// every run.
     reason: String,
-    /// The start of the current state.
+    /// The start of the current state, or the latest registration if that is later.
     since: Instant,
+    /// Changes whenever the check or its instance is registered again.
+    pub(super) registrations: u64,
     /// The end of the TTL, unless it has passed.
     pub(super) expires: Option<Instant>,
     damper: Damper,
@@ -82,7 +88,7 @@ impl State {
         }
     }
 
-    /// Adds or replaces an instance. Checks that exist already keep their state.
+    /// Adds or replaces an instance. Checks that exist already keep their state, and restart.
     pub(super) fn register(
         &mut self,
         definition: &Definition,
@@ -90,6 +96,7 @@ impl State {
         keep_checks: bool,
     ) -> Result<(), RegistryError> {
         definition.instance.validate()?;
+        Definition::validate_count(definition.checks.len())?;
         let key = definition.instance.id.to_ascii_lowercase();
         let instance = LocalInstance {
             instance: Arc::new(definition.instance.clone()),
@@ -97,7 +104,7 @@ impl State {
             maintenance: self.instances.remove(&key).and_then(|old| old.maintenance),
         };
         self.instances.insert(key.clone(), instance);
-        self.unpublished.insert(Some(key.clone()));
+        self.stop_withholding(&key);
         let mut ids = BTreeSet::new();
         for (id, check) in definition.identified_checks() {
             let existing = self.checks.get(&id);
@@ -108,6 +115,10 @@ impl State {
         }
         self.checks
             .retain(|id, check| keep_checks || !check.belongs_to(&key) || ids.contains(id));
+        let checks = self.checks.values_mut();
+        checks
+            .filter(|check| check.belongs_to(&key))
+            .for_each(LocalCheck::restart);
         Ok(())
     }
 
@@ -116,7 +127,32 @@ impl State {
         let key = id.to_ascii_lowercase();
         self.instances.remove(&key);
         self.checks.retain(|_, check| !check.belongs_to(&key));
-        self.unpublished.insert(Some(key));
+        self.stop_withholding(&key);
+    }
+
+    /// Makes the next publication include the instance with this key, or its removal.
+    pub(super) fn stop_withholding(&mut self, key: &str) {
+        self.withheld.remove(key);
+        self.unpublished.insert(Some(key.to_owned()));
+    }
+
+    /// Refuses growth beyond the budget. Files of earlier releases may exceed it already.
+    pub(super) fn check_budget(&self, before: &State) -> Result<(), ServiceError> {
+        let count = self.definitions_bytes();
+        if count <= DEFINITIONS_BYTES_MAX || count <= before.definitions_bytes() {
+            return Ok(());
+        }
+        Err(ServiceError::Limit {
+            what: "bytes of check definitions",
+            count,
+            limit: DEFINITIONS_BYTES_MAX,
+        })
+    }
+
+    fn definitions_bytes(&self) -> usize {
+        let checks = self.checks.values();
+        let registered = checks.filter(|check| check.origin != Origin::Settings);
+        registered.map(|check| check.definition.size).sum()
     }
 
     pub(super) fn put_check(
@@ -144,8 +180,9 @@ impl State {
         local.origin = origin;
         if *local.definition != *check {
             local.definition = Arc::new(check.clone());
-            local.expires = expiry(check);
         }
+        local.expires = expiry(check);
+        local.restart();
         Ok(())
     }
 
@@ -211,8 +248,8 @@ impl State {
             .extend(keys.cloned().map(Some).chain([None]));
     }
 
-    /// Applies the differences between two versions of the settings, so that unrelated changes made
-    /// over the API are preserved.
+    /// Applies the differences between two versions of the settings, and restores the instances and
+    /// checks that were removed over the API. Other changes made over the API are preserved.
     pub(super) fn configure(
         &mut self,
         old: &Definitions,
@@ -232,17 +269,21 @@ impl State {
             }
         }
         for definition in &new.services {
-            if old.service(&definition.instance.id) != Some(definition) {
+            let key = definition.instance.id.to_ascii_lowercase();
+            let is_missing = self.instances.get(&key).is_none_or(|local| {
+                let mut checks = definition.identified_checks();
+                local.origin == Origin::Settings
+                    && checks.any(|(id, _)| !self.checks.contains_key(&id))
+            });
+            if is_missing || old.service(&key) != Some(definition) {
                 self.register(definition, Origin::Settings, true)?;
             }
         }
-        for (service, check) in new
-            .checks
-            .iter()
-            .filter(|check| !old.checks.contains(check))
-        {
+        for entry @ (service, check) in &new.checks {
             let id = super::definition::standalone_id(check);
-            self.put_check(id, service.as_deref(), check, Origin::Settings)?;
+            if !self.checks.contains_key(&id) || !old.checks.contains(entry) {
+                self.put_check(id, service.as_deref(), check, Origin::Settings)?;
+            }
         }
         Ok(())
     }
@@ -296,7 +337,9 @@ impl State {
     /// The changes that bring the node's metadata up to date, removals first.
     pub(super) fn unpublished_changes(&self) -> Vec<ServiceChange> {
         let keys = || self.unpublished.iter().flatten();
-        let removed = keys().filter(|key| !self.instances.contains_key(*key));
+        let is_gone =
+            |key: &&String| !self.instances.contains_key(*key) || self.withheld.contains(*key);
+        let removed = keys().filter(is_gone);
         let present = keys().filter_map(|key| self.instances.get_key_value(key));
         let (instances, node_checks) = self.describe(present, Output::Gossiped);
         let mut changes: Vec<_> = removed.cloned().map(ServiceChange::Remove).collect();
@@ -324,6 +367,9 @@ impl State {
     ) -> (Vec<ServiceInstance>, Vec<member::Check>) {
         let mut instances = BTreeMap::new();
         for (key, local) in selected {
+            if matches!(output, Output::Gossiped) && self.withheld.contains(key) {
+                continue;
+            }
             let mut instance = ServiceInstance::clone(&local.instance);
             if let Some(reason) = &local.maintenance {
                 let id = format!("{SERVICE_MAINTENANCE}{}", instance.id);
@@ -371,9 +417,16 @@ impl LocalCheck {
             output: String::new(),
             reason: String::new(),
             since: Instant::now(),
+            registrations: 0,
             expires: expiry(check),
-            damper: Damper::default(),
+            damper: Damper::new(check.spec.status.is_some()),
         }
+    }
+
+    /// Restarts the time until deregistration, and tells the scheduler.
+    fn restart(&mut self) {
+        self.since = Instant::now();
+        self.registrations += 1;
     }
 
     fn belongs_to(&self, key: &str) -> bool {

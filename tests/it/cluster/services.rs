@@ -1,5 +1,8 @@
 //! Service instances and health checks on real agents.
 
+mod capacity;
+mod disk;
+
 use std::fs;
 use std::net::TcpListener;
 

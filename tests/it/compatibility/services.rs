@@ -62,3 +62,27 @@ fn released_agents_list_the_services_they_can_represent_and_relay_the_rest() {
     assert_eq!(instances[1]["checks"][0]["status"], "critical");
     assert_eq!(get_json(&new, "/v1/members/n1")["tags"], json!({key: "a"}));
 }
+
+#[test]
+fn saved_checks_that_exceed_the_current_limits_open_whole() {
+    let Some(released) = Release::V0_2.program() else {
+        return;
+    };
+    let dir = Dir::new();
+    let flags = ["--data-dir", &dir.path("data")];
+    let register = |agent: &Agent, id: usize, bytes: usize| {
+        let check = json!({"ttl": "1h", "body": "x".repeat(bytes)});
+        let body = json!({"port": 1, "checks": [check]}).to_string();
+        let path = format!("/v1/self/services/s{id}?persist");
+        agent.put(&path, &body).unwrap().status
+    };
+    let mut old = Starting::spawn_program(&[&released], "n1", &flags).ready();
+    for id in 0..10 {
+        assert_eq!(register(&old, id, 500_000), 201);
+    }
+    old.kill();
+    let agent = Agent::start("n1", &flags);
+    assert_eq!(agent.json("/v1/self/checks").as_array().unwrap().len(), 10);
+    assert_eq!(register(&agent, 10, 0), 413);
+    assert_eq!(register(&agent, 0, 0), 200);
+}

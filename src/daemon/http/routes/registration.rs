@@ -1,11 +1,13 @@
 //! `/v1/self/services` and `/v1/self/checks`: this node's service instances and health checks.
 
+use std::fmt;
+
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use serde::de::Error as _;
+use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -23,9 +25,13 @@ use crate::daemon::http::extract::values;
 use crate::daemon::http::middleware::scope::Scoped;
 use crate::daemon::http::openapi::{Operation, headers, string};
 use crate::daemon::http::problem::Problem;
-use crate::daemon::services::{Origin, Registration, RegistryError, ServiceSpec, TagsSpec};
+use crate::daemon::services::{
+    Definition, Origin, Registration, RegistryError, ServiceSpec, TagsSpec,
+};
 use crate::member::tags::is_tag_key;
-use crate::member::{Health, MetadataError, NodeName, ServiceError, ServiceInstance, Tags};
+use crate::member::{
+    CHECKS_MAX, Health, MetadataError, NodeName, ServiceError, ServiceInstance, Tags,
+};
 use crate::node::RegisterError;
 use crate::protocol::MetadataOutcome;
 
@@ -57,7 +63,16 @@ pub(crate) struct ServiceBody {
     #[schema(value_type = schema::Tags)]
     meta: Option<Tags>,
     /// Replaces the instance's checks. If omitted, they are kept.
-    checks: Option<Vec<CheckSpec>>,
+    #[schema(value_type = Option<Vec<CheckSpec>>)]
+    checks: Option<CheckList>,
+}
+
+/// The checks of a request. Those beyond the limit are only counted, because a short text can
+/// expand to many large values.
+#[derive(Default)]
+struct CheckList {
+    specs: Vec<CheckSpec>,
+    count: usize,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -293,6 +308,8 @@ impl ServiceBody {
             .filter(|name| !name.eq_ignore_ascii_case(&id))
             .unwrap_or_else(|| id.clone());
         check_name(&name)?;
+        let checks = self.checks.unwrap_or_default();
+        Definition::validate_count(checks.count).map_err(RegistryError::from)?;
         Ok(ServiceSpec {
             name,
             id: Some(id),
@@ -301,7 +318,7 @@ impl ServiceBody {
             weight: self.weight,
             tags: self.tags,
             meta: self.meta,
-            checks: self.checks.unwrap_or_default(),
+            checks: checks.specs,
         })
     }
 }
@@ -321,6 +338,30 @@ impl<'a> api::LocalService<'a> {
             tags: instance.tag_pairs().collect(),
             meta: Some(&instance.meta).filter(|meta| **meta != default_meta),
         }
+    }
+}
+
+impl<'de> Deserialize<'de> for CheckList {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(CheckList::default())
+    }
+}
+
+impl<'de> Visitor<'de> for CheckList {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of checks")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while let Some(spec) = items.next_element()? {
+            self.count += 1;
+            if self.count <= CHECKS_MAX {
+                self.specs.push(spec);
+            }
+        }
+        Ok(self)
     }
 }
 
@@ -372,7 +413,9 @@ impl From<RegistryError> for Problem {
             RegistryError::UnknownService(_) | RegistryError::UnknownCheck(_) => {
                 StatusCode::NOT_FOUND
             }
-            RegistryError::Save { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            RegistryError::Save { .. } | RegistryError::DiskTimeout | RegistryError::Unsaved(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             RegistryError::Node(_)
             | RegistryError::NotTtl(_)
             | RegistryError::DuplicateCheck(_) => StatusCode::BAD_REQUEST,

@@ -1,7 +1,7 @@
 //! Applies reloaded tags and services.
 //!
 //! Only the differences between the old and new settings are applied, so that changes made over the
-//! API are preserved.
+//! API are preserved. The exception is that deregistered services and checks return.
 
 use crate::daemon::services::Registry;
 use crate::daemon::settings::{AgentConfig, Settings};

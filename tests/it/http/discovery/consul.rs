@@ -1,6 +1,7 @@
 //! Consul's API, exercised by real clients and compared with a real Consul agent.
 
 mod backend;
+mod checks;
 mod clients;
 mod comparison;
 mod files;

@@ -19,7 +19,7 @@ const IGNORED: [&str; 4] = ["CreateIndex", "ModifyIndex", "ContentHash", "consul
 
 /// The HTTP and DNS addresses of one of the two agents.
 pub(super) struct Server {
-    http: String,
+    pub(super) http: String,
     dns: String,
 }
 

@@ -1,0 +1,179 @@
+//! The tasks that run periodic checks, and their timing.
+//!
+//! Checks often share a backend, so they must not all run at once. Each runs at its own phase of its
+//! interval. A new check does not wait for that phase: it also queues for an early run, and those
+//! are made one after another.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Notify, mpsc};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+
+use crate::daemon::checks::{Check, Demand, History, Kind, Outcome, Slots, Status};
+use crate::daemon::services::state::{LocalCheck, State};
+
+/// The longest time for which one early run delays the next.
+const TURN: Duration = Duration::from_millis(250);
+/// Steps of the golden ratio spread any number of consecutive phases evenly.
+const PHASE_STEP: f64 = 0.618_033_988_749_895;
+
+/// The result of one run, with the definition that produced it.
+pub(super) struct Run {
+    pub(super) id: String,
+    pub(super) definition: Arc<Check>,
+    pub(super) outcome: Outcome,
+}
+
+/// A task for each periodic check. Dropping this stops them.
+pub(super) struct Runners {
+    tasks: JoinSet<()>,
+    running: BTreeMap<String, Runner>,
+    shared: Arc<Shared>,
+    /// The phase of the newest check, as a fraction of its interval.
+    phase: f64,
+}
+
+struct Runner {
+    definition: Arc<Check>,
+    registrations: u64,
+    /// Requests an early run.
+    early: Arc<Notify>,
+    task: AbortHandle,
+}
+
+struct Shared {
+    slots: Slots,
+    /// Held by the early run whose turn it is.
+    turn: Mutex<()>,
+    results: mpsc::Sender<Run>,
+}
+
+impl Runners {
+    pub(super) fn new(slots: Slots, results: mpsc::Sender<Run>) -> Self {
+        let shared = Shared {
+            slots,
+            turn: Mutex::new(()),
+            results,
+        };
+        Runners {
+            tasks: JoinSet::new(),
+            running: BTreeMap::new(),
+            shared: Arc::new(shared),
+            phase: 0.0,
+        }
+    }
+
+    /// Starts and stops tasks to match the checks in `state`.
+    pub(super) fn update(&mut self, state: &State) {
+        self.running.retain(|id, runner| {
+            let check = state.checks.get(id);
+            let current = check.filter(|check| Arc::ptr_eq(&check.definition, &runner.definition));
+            let Some(check) = current else {
+                runner.task.abort();
+                return false;
+            };
+            // A passing check keeps its schedule: services often register just before they listen.
+            if check.registrations != runner.registrations && check.status != Status::Passing {
+                runner.early.notify_one();
+            }
+            runner.registrations = check.registrations;
+            true
+        });
+        while self.tasks.try_join_next().is_some() {}
+        for (id, check) in &state.checks {
+            if !check.is_ttl() && !self.running.contains_key(id) {
+                self.start(id, check);
+            }
+        }
+    }
+
+    fn start(&mut self, id: &str, check: &LocalCheck) {
+        self.phase = (self.phase + PHASE_STEP).fract();
+        let early = Arc::new(Notify::new());
+        early.notify_one();
+        let task = Task {
+            id: id.to_owned(),
+            definition: Arc::clone(&check.definition),
+            early: Arc::clone(&early),
+            shared: Arc::clone(&self.shared),
+        };
+        let runner = Runner {
+            definition: Arc::clone(&check.definition),
+            registrations: check.registrations,
+            early,
+            task: self.tasks.spawn(task.repeat(self.phase, check.status)),
+        };
+        self.running.insert(id.to_owned(), runner);
+    }
+}
+
+struct Task {
+    id: String,
+    definition: Arc<Check>,
+    early: Arc<Notify>,
+    shared: Arc<Shared>,
+}
+
+impl Task {
+    /// Runs the check once per interval and on request. Runs never overlap.
+    async fn repeat(self, phase: f64, initial: Status) {
+        let Kind::Periodic {
+            ref target,
+            interval,
+            timeout: limit,
+        } = self.definition.kind
+        else {
+            return;
+        };
+        let mut demand = Demand {
+            cost: target.cost(),
+            interval,
+            timeout: limit,
+            is_critical: initial == Status::Critical,
+            history: History::Unknown,
+        };
+        let mut failures: u32 = 0;
+        let mut ticks = interval_at(Instant::now() + interval.mul_f64(phase), interval);
+        // The phase is kept after a delay.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            let early = async {
+                self.early.notified().await;
+                self.shared.turn.lock().await
+            };
+            let turn = tokio::select! {
+                _ = ticks.tick() => None,
+                turn = early => Some(turn),
+            };
+            // A run is a large future, which a waiting check should not have to store.
+            let start = || Box::pin(target.run(limit));
+            let outcome = {
+                let mut run = std::pin::pin!(self.shared.slots.run(&mut demand, start));
+                let within_turn = timeout(TURN, &mut run).await;
+                drop(turn);
+                match within_turn {
+                    Ok(outcome) => outcome,
+                    Err(_) => run.await,
+                }
+            };
+            let failed = outcome.status == Status::Critical;
+            failures = if failed {
+                failures.saturating_add(1)
+            } else {
+                0
+            };
+            demand.is_critical = failed && (demand.is_critical || failures >= self.definition.fall);
+            let run = Run {
+                id: self.id.clone(),
+                definition: Arc::clone(&self.definition),
+                outcome,
+            };
+            if self.shared.results.send(run).await.is_err() {
+                return;
+            }
+        }
+    }
+}

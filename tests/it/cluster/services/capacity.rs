@@ -1,0 +1,102 @@
+//! Saved registrations that reach or exceed the limits.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use serde_json::{Value, json};
+use support::{Agent, Dir, poll};
+
+use super::{get, put, run};
+
+/// Text that does not compress well.
+fn noise(seed: usize, words: usize) -> String {
+    let word = |number| {
+        let mut hasher = DefaultHasher::new();
+        (seed, number).hash(&mut hasher);
+        format!("{:016x}", hasher.finish())
+    };
+    (0..words).map(word).collect()
+}
+
+/// Registers `s0`, `s1` and so on until one is too large. Returns their number and the error.
+fn fill(agent: &Agent, service: impl Fn(usize) -> Value) -> (usize, String) {
+    let refused = (0..200).find_map(|number| {
+        match put(
+            agent,
+            &format!("services/s{number}?persist"),
+            &service(number),
+        ) {
+            (201, _) => None,
+            (413, error) => Some((number, error)),
+            other => panic!("{other:?}"),
+        }
+    });
+    refused.expect("there is a limit")
+}
+
+fn published(agent: &Agent) -> usize {
+    get(agent, "/v1/services")["instances"]
+        .as_array()
+        .unwrap()
+        .len()
+}
+
+#[test]
+fn saved_instances_that_no_longer_fit_are_withheld_until_there_is_room() {
+    let dir = Dir::new();
+    let start =
+        |flags: &[&str]| Agent::start("n1", &[&["--data-dir", &dir.path("n1")], flags].concat());
+    let mut agent = start(&[]);
+    let service = |seed| json!({"port": 1, "tags": [noise(seed, 60), noise(seed + 999, 60)]});
+    let (count, _) = fill(&agent, service);
+    agent.kill();
+
+    let tag = format!("--tag=new={}", "x".repeat(4000));
+    let mut agent = start(&[&tag]);
+    assert!(get(&agent, "/v1/self/tags")["new"].is_string());
+    assert!((count - 5..count).contains(&published(&agent)));
+    // The last instance in the order of IDs is among those withheld.
+    run(&agent, "service remove s9");
+    agent.kill();
+
+    let agent = start(&[&tag]);
+    assert!(published(&agent) < count - 1);
+    run(&agent, "tags unset new");
+    agent.signal(rustix::process::Signal::HUP);
+    poll("all instances", || {
+        (published(&agent) == count - 1).then_some(())
+    });
+}
+
+#[test]
+fn saved_tags_that_no_longer_fit_are_set_aside() {
+    let dir = Dir::new();
+    let data = ["--data-dir", &dir.path("n1")];
+    let mut agent = Agent::start("n1", &data);
+    run(&agent, "service add web --port 1 --persist");
+    let tags = json!({"saved": "x".repeat(63_000)});
+    assert_eq!(put(&agent, "tags?persist", &tags).0, 200);
+    agent.kill();
+    let tag = format!("--tag=new={}", "x".repeat(4000));
+    let agent = Agent::start("n1", &[&data[..], &[&tag]].concat());
+    assert_eq!(published(&agent), 1);
+    let copy = fs::read_to_string(dir.path("n1/services.json.oversized"));
+    assert!(copy.unwrap().contains("\"saved\""));
+}
+
+#[test]
+fn check_definitions_share_a_budget() {
+    let agent_dir = Dir::new();
+    let agent = Agent::start("n1", &["--data-dir", &agent_dir.path("n1")]);
+    let service = json!({"port": 1, "checks": [{"ttl": "1h", "body": "x".repeat(250_000)}]});
+    let (count, error) = fill(&agent, |_| service.clone());
+    assert!(
+        error.contains("check definitions exceed the limit"),
+        "{error}"
+    );
+    assert_eq!((count, published(&agent)), (16, 16));
+    assert_eq!(put(&agent, "services/transient", &service).0, 413);
+    assert_eq!(put(&agent, "services/s0?persist", &service).0, 200);
+    run(&agent, "service remove s0");
+    assert_eq!(put(&agent, "services/other?persist", &service).0, 201);
+}
