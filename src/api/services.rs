@@ -19,7 +19,7 @@ pub(crate) struct ServiceInstances<'a> {
 }
 
 /// One instance of a service.
-#[derive(Serialize, Deserialize, Debug, Hash, ToSchema)]
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct ServiceInstance<'a> {
     pub(crate) service: Cow<'a, str>,
     pub(crate) id: Cow<'a, str>,
@@ -46,7 +46,7 @@ pub(crate) struct ServiceInstance<'a> {
 }
 
 /// The state of a health check.
-#[derive(Serialize, Deserialize, Debug, Hash, ToSchema)]
+#[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct CheckState<'a> {
     pub(crate) id: Cow<'a, str>,
     pub(crate) name: Cow<'a, str>,

@@ -27,6 +27,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for plain reads, which the agent answers immediately.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often, and after what pause, a read is repeated if the agent asks for that.
+const BUSY_RETRIES: usize = 3;
+const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// Added to the wait time of a blocking query to get its timeout.
 const BLOCKING_MARGIN: Duration = Duration::from_secs(5);
 /// Enough for a table of several hundred thousand members.
@@ -212,15 +215,26 @@ impl Client {
         query: &[(&str, String)],
         timeout: Duration,
     ) -> Result<T, Failure> {
-        let request = self.authorized(self.agent.get(self.url(path)));
-        let request = query
-            .iter()
-            .fold(request, |request, (name, value)| request.query(name, value));
-        let request = request
-            .config()
-            .timeout_recv_response(Some(timeout))
-            .build();
-        let answer = self.read(request.call())?.done()?;
+        let call = || {
+            let request = self.authorized(self.agent.get(self.url(path)));
+            let request = query
+                .iter()
+                .fold(request, |request, (name, value)| request.query(name, value));
+            let config = request.config().timeout_recv_response(Some(timeout));
+            config.build().call()
+        };
+        let is_busy = |response: &Response<Body>| {
+            response.status() == 503 && response.headers().contains_key("Retry-After")
+        };
+        let mut response = call();
+        for _ in 0..BUSY_RETRIES {
+            if !response.as_ref().is_ok_and(is_busy) {
+                break;
+            }
+            std::thread::sleep(BUSY_PAUSE);
+            response = call();
+        }
+        let answer = self.read(response)?.done()?;
         serde_json::from_value(answer.body).map_err(|error| self.unexpected(&error.to_string()))
     }
 

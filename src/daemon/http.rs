@@ -6,25 +6,33 @@
 //! A request passes through `server` (connections and TLS), `router` and `middleware` to a handler
 //! in `routes`, `compat` or `page`. Handlers parse it with `extract`, reach the node through
 //! `state` or `agent`, and report errors with `problem`.
+//!
+//! All requests share the budgets in `permits`. A response whose size or cost depends on the
+//! cluster or the request goes through `render`, which runs it with `work`.
 
 #[cfg(feature = "daemon")]
 mod access;
 #[cfg(feature = "daemon")]
 mod agent;
+mod blocking;
 #[cfg(feature = "daemon")]
 mod compat;
 mod extract;
 #[cfg(feature = "daemon")]
 mod fuzz;
+#[cfg(feature = "daemon")]
+mod held;
 #[cfg(feature = "locks")]
 mod locks;
 #[cfg(feature = "daemon")]
 mod middleware;
 mod openapi;
 mod page;
+#[cfg(feature = "daemon")]
+mod pattern;
 mod permits;
 mod problem;
-#[cfg(feature = "daemon")]
+mod render;
 mod response_cache;
 #[cfg(feature = "daemon")]
 mod route;
@@ -38,6 +46,7 @@ mod server;
 mod state;
 pub(super) mod status;
 mod table;
+mod work;
 
 #[cfg(test)]
 pub(in crate::daemon) mod tests;

@@ -7,7 +7,6 @@ use axum::extract::FromRef;
 use tokio::sync::RwLock;
 
 use super::access::Hosts;
-use super::response_cache::ResponseCache;
 use super::state::{App, Writes};
 use crate::daemon::credentials::Credentials;
 use crate::daemon::locks::Gateway;
@@ -25,7 +24,6 @@ pub(crate) struct Agent {
     pub(crate) hosts: Hosts,
     pub(crate) registry: Registry,
     pub(crate) locks: Locks,
-    pub(crate) responses: Arc<ResponseCache>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
 }

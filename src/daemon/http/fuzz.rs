@@ -1,5 +1,7 @@
 //! The fuzzing entry point: runs the request parsers on one input.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
@@ -17,9 +19,10 @@ use super::routes::events::publish::{EventBody, payload};
 use super::routes::lifecycle::{self, JoinBody};
 use super::routes::maintenance::{self, MaintenanceBody};
 use super::routes::metadata::{TagsBody, expected};
-use super::routes::queries::QueryBody;
+use super::routes::queries::{QueryBody, matching};
 use super::routes::registration::ServiceBody;
 use super::table::filter::Filter;
+use super::work::Meter;
 use crate::daemon::checks::CheckSpec;
 use crate::daemon::consul_format::{self, Fields, Source};
 
@@ -85,7 +88,7 @@ fn read_query(request: &Request) -> Vec<Result<(), Problem>> {
         query.allow(&Filter::PARAMETERS),
         Filter::from_query(&query).map(|filter| _ = filter.hash()),
         EventFilter::from_query(&query).map(drop),
-        ConsulQuery::read(&query).map(drop),
+        ConsulQuery::read(&query).and_then(|query| query.selector(&meter()).map(drop)),
         query.integer("after").map(|_| ()),
         query.duration("wait").map(|_| ()),
     ]
@@ -100,7 +103,9 @@ fn read_body(body: &[u8]) -> Vec<Result<(), Problem>> {
     vec![
         parse::<TagsBody>(body).map(drop),
         parse(body).and_then(service).map(drop),
-        parse::<QueryBody>(body).and_then(|body| body.into_query(true).map(drop)),
+        parse::<QueryBody>(body)
+            .and_then(|body| body.into_query(true))
+            .and_then(|(_, patterns)| matching(&[], &patterns, &meter()).map(drop)),
         parse::<EventBody>(body).and_then(event),
         parse::<JoinBody>(body).and_then(|body| lifecycle::check(&body.addresses)),
         parse::<MaintenanceBody>(body)
@@ -112,6 +117,10 @@ fn read_consul_body(body: &[u8]) -> [Result<(), Problem>; 2] {
     let service = Fields::parse(body).and_then(|it| consul_format::service(it, Source::Api));
     let check = Fields::parse(body).and_then(|it| consul_format::separate_check(it, Source::Api));
     [service.map(drop), check.map(drop)].map(|result| result.map_err(invalid))
+}
+
+fn meter() -> Meter {
+    Meter::new(Duration::from_secs(1))
 }
 
 fn invalid(detail: String) -> Problem {

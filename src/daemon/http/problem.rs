@@ -92,5 +92,5 @@ impl IntoResponse for Problem {
 pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
     let detail =
         format!("too many blocking queries; retry later or omit the {parameter} parameter");
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
 }

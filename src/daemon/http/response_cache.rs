@@ -1,130 +1,279 @@
-//! Remembers the result of each catalog query and the index at which it last changed.
+//! Remembers the result of each read and the index at which it last changed.
 //!
-//! A result is rendered again only after its scope has changed, and once for all equal queries. If
-//! it comes out the same, it keeps its index, so the clients that hold that index stay blocked.
-//! Forgetting a result is safe: the query then gets the index of its scope, which is no lower.
+//! A result is rendered again only after its data has changed, and once for all equal reads. If it
+//! comes out the same, it keeps its index, so the clients that hold that index stay blocked.
+//! Forgetting a result is safe: the read then gets the index of its data, which is no lower.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use axum::body::Bytes;
+use axum::response::Response;
+use tokio::sync::Notify;
 
-use crate::member::keyed_hash;
+use super::permits::{Permits, Pool};
+use super::problem::Problem;
+use super::render::{Content, Output, Render, Renderer};
+use super::work::Cause;
+use crate::node::Snapshot;
 
 /// The bodies are dropped when they would exceed this size. Their indexes are kept.
-const BODY_BYTES_MAX: usize = 8 << 20;
+const BODY_BYTES_MAX: usize = 6 << 20;
 /// The entries that were not used while this many bytes of new ones were added are dropped.
 const ENTRY_BYTES_MAX: usize = 2 << 20;
 /// The size charged for each entry in addition to its key.
 const ENTRY_BYTES: usize = 192;
-/// Domain separator for the keyed hash.
-const BODY_HASH_DOMAIN: u64 = 0x636f_6e73;
 
-/// Results by query.
-#[derive(Default)]
+/// Results by request.
 pub(crate) struct ResponseCache {
+    permits: Arc<Permits>,
+    renderer: Arc<Renderer>,
     entries: Mutex<Entries>,
     body_bytes: Arc<AtomicUsize>,
+    /// The latest snapshot that was numbered, and its number.
+    snapshot: Mutex<(Weak<Snapshot>, u64)>,
 }
 
 #[derive(Default)]
 struct Entries {
     /// Each entry, and whether it was requested since the last sweep.
-    by_key: HashMap<String, (Entry, bool)>,
+    by_key: HashMap<String, (Arc<Entry>, bool)>,
     /// The bytes added since the last sweep.
     added: usize,
 }
 
-/// The result of one query. Equal queries wait for its lock while one of them renders it.
-pub(crate) type Entry = Arc<tokio::sync::Mutex<Rendered>>;
-
-/// The latest rendering of a query.
+/// The result of one read.
 #[derive(Default)]
-pub(crate) struct Rendered {
-    /// The index of the result's last change.
-    index: u64,
-    /// The index of the scope when it was rendered.
-    scope_index: u64,
-    hash: Option<u64>,
-    body: Option<CountedBody>,
+struct Entry {
+    rendered: Mutex<Rendered>,
+    /// Wakes the equal reads that wait while one of them renders it.
+    done: Notify,
 }
 
-/// A body that counts towards a total while it exists.
-struct CountedBody(Bytes, Arc<AtomicUsize>);
+/// The exclusive right to render an entry, until dropped.
+struct Claim<'a>(&'a Entry);
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.rendered).is_claimed = false;
+        self.0.done.notify_waiters();
+    }
+}
+
+/// Identifies the data that a rendering shows.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Stamp {
+    /// Increases whenever the result may have changed.
+    pub(crate) version: u64,
+    /// The index that clients see.
+    pub(crate) index: u64,
+}
+
+impl Stamp {
+    /// For data whose index serves as its version.
+    pub(crate) fn at(index: u64) -> Self {
+        let version = index;
+        Stamp { version, index }
+    }
+}
+
+/// The latest rendering of a read.
+#[derive(Default)]
+struct Rendered {
+    /// Its index is that of the result's last change.
+    stamp: Option<Stamp>,
+    hash: Option<u64>,
+    body: Option<CountedBody>,
+    is_claimed: bool,
+}
+
+/// A body that counts towards a total while it is cached.
+struct CountedBody(Content, Arc<AtomicUsize>);
 
 impl Drop for CountedBody {
     fn drop(&mut self) {
-        self.1.fetch_sub(self.0.len(), Ordering::Relaxed);
+        self.1.fetch_sub(size(&self.0), Ordering::Relaxed);
     }
 }
 
+fn size(content: &Content) -> usize {
+    match content {
+        Content::Buffered(buffer) => buffer.len(),
+        Content::Oversized => 0,
+    }
+}
+
+/// A read. Its entry stays in the cache at least while this exists.
+pub(crate) struct CachedRead<'a> {
+    cache: &'a ResponseCache,
+    entry: Arc<Entry>,
+    render: Render<Stamp>,
+}
+
 impl ResponseCache {
-    /// The entry for `key`. It stays in the cache at least while the caller holds it.
-    pub(crate) fn entry(&self, key: &str) -> Entry {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((entry, used)) = entries.by_key.get_mut(key) {
-            *used = true;
-            return Arc::clone(entry);
+    pub(crate) fn new(permits: Arc<Permits>, renderer: Arc<Renderer>) -> Self {
+        ResponseCache {
+            permits,
+            renderer,
+            entries: Mutex::default(),
+            body_bytes: Arc::default(),
+            snapshot: Mutex::default(),
         }
-        entries.added += ENTRY_BYTES + key.len();
-        if entries.added > ENTRY_BYTES_MAX {
-            entries.sweep();
-        }
-        let entry = Entry::default();
-        entries
-            .by_key
-            .insert(key.to_owned(), (Arc::clone(&entry), true));
-        entry
     }
 
-    /// Returns the index and body of a result whose scope has `scope_index`, which must never
-    /// decrease for one entry.
-    pub(crate) fn refresh<E>(
+    /// The read that `key` identifies. `render` must load the latest data each time it runs.
+    pub(crate) fn read(
         &self,
-        rendered: &mut Rendered,
-        scope_index: u64,
-        render: impl FnOnce() -> Result<Bytes, E>,
-    ) -> Result<(u64, Bytes), E> {
-        if let Some(body) = rendered
-            .body
-            .as_ref()
-            .filter(|_| rendered.scope_index == scope_index)
-        {
-            return Ok((rendered.index, body.0.clone()));
+        key: &str,
+        render: impl Fn(&mut Output<'_>) -> Result<Stamp, Problem> + Send + Sync + 'static,
+    ) -> CachedRead<'_> {
+        CachedRead {
+            cache: self,
+            entry: lock(&self.entries).get(key),
+            render: Arc::new(move |output: &mut Output<'_>| {
+                output.enable_hash();
+                render(output)
+            }),
         }
-        rendered.body = None;
-        let body = render()?;
-        let hash = Some(hash(&body));
-        let index = if hash == rendered.hash {
-            rendered.index
-        } else {
-            scope_index
-        };
-        *rendered = Rendered {
-            index,
-            scope_index,
-            hash,
-            body: Some(self.count(body.clone())),
-        };
-        Ok((index, body))
     }
 
-    /// Accounts for `body`, and drops the other bodies if there is no room for it.
-    fn count(&self, body: Bytes) -> CountedBody {
-        if self.body_bytes.fetch_add(body.len(), Ordering::Relaxed) + body.len() > BODY_BYTES_MAX {
-            let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
-            for (entry, _) in entries.by_key.values() {
-                if let Ok(mut rendered) = entry.try_lock() {
-                    rendered.body = None;
-                }
+    /// A version for results that show any part of the snapshot from `load`. The snapshot's own
+    /// index does not cover its samples.
+    pub(crate) fn version_of(&self, load: impl FnOnce() -> Arc<Snapshot>) -> u64 {
+        let mut held = lock(&self.snapshot);
+        let snapshot = load();
+        if !std::ptr::eq(held.0.as_ptr(), Arc::as_ptr(&snapshot)) {
+            *held = (Arc::downgrade(&snapshot), held.1 + 1);
+        }
+        held.1
+    }
+
+    /// Accounts for `content`, and drops the other bodies if there is no room for it.
+    fn count(&self, content: Content) -> CountedBody {
+        let size = size(&content);
+        if self.body_bytes.fetch_add(size, Ordering::Relaxed) + size > BODY_BYTES_MAX {
+            for (entry, _) in lock(&self.entries).by_key.values() {
+                lock(&entry.rendered).body = None;
             }
         }
-        CountedBody(body, Arc::clone(&self.body_bytes))
+        CountedBody(content, Arc::clone(&self.body_bytes))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl CachedRead<'_> {
+    /// The index of the result as of `version` or later, and its content if that is still cached.
+    pub(crate) async fn peek(
+        &self,
+        cause: Cause,
+        version: u64,
+    ) -> Result<(u64, Option<Content>), Problem> {
+        match self.find(cause, |rendered| rendered.since(version)).await? {
+            Ok(found) => Ok(found),
+            Err(claim) => {
+                let (index, content) = Box::pin(self.refresh(cause, claim)).await?;
+                Ok((index, Some(content)))
+            }
+        }
+    }
+
+    /// The index and the response as of `version` or later.
+    pub(crate) async fn get(&self, version: u64) -> Result<(u64, Response), Problem> {
+        let whole = |rendered: &Rendered| {
+            let (index, content) = rendered.since(version)?;
+            Some((index, content?))
+        };
+        let (index, content) = match self.find(Cause::Request, whole).await? {
+            Ok(found) => found,
+            Err(claim) => Box::pin(self.refresh(Cause::Request, claim)).await?,
+        };
+        Ok((index, self.respond(content).await?))
+    }
+
+    /// Sends the `content` from [`peek`](Self::peek).
+    pub(crate) async fn respond(&self, content: Content) -> Result<Response, Problem> {
+        // The boxes keep these states out of the futures of blocked requests.
+        Box::pin(self.cache.renderer.respond(content, &self.render)).await
+    }
+
+    /// What `pick` finds in the entry, or else the claim to render it.
+    async fn find<T>(
+        &self,
+        cause: Cause,
+        pick: impl Fn(&Rendered) -> Option<T>,
+    ) -> Result<Result<T, Claim<'_>>, Problem> {
+        let attempt = || {
+            let mut rendered = lock(&self.entry.rendered);
+            match pick(&rendered) {
+                Some(found) => Some(Ok(found)),
+                None if std::mem::replace(&mut rendered.is_claimed, true) => None,
+                None => Some(Err(Claim(&self.entry))),
+            }
+        };
+        if let Some(outcome) = attempt() {
+            return Ok(outcome);
+        }
+        let turn = Box::pin(async {
+            loop {
+                let done = self.entry.done.notified();
+                if let Some(outcome) = attempt() {
+                    return outcome;
+                }
+                done.await;
+            }
+        });
+        match cause {
+            Cause::Request => Box::pin(self.cache.permits.queue(Pool::ShortWork, turn)).await,
+            Cause::Change => Ok(turn.await),
+        }
+    }
+
+    async fn refresh(&self, cause: Cause, _claim: Claim<'_>) -> Result<(u64, Content), Problem> {
+        lock(&self.entry.rendered).body = None;
+        let (mut stamp, content) = self.cache.renderer.render(cause, &self.render).await?;
+        let hash = match &content {
+            Content::Buffered(buffer) => buffer.hash,
+            Content::Oversized => None,
+        };
+        let body = Some(self.cache.count(content.clone()));
+        let mut rendered = lock(&self.entry.rendered);
+        if let Some(old) = rendered.stamp
+            && hash.is_some()
+            && hash == rendered.hash
+        {
+            stamp.index = old.index;
+        }
+        (rendered.stamp, rendered.hash, rendered.body) = (Some(stamp), hash, body);
+        Ok((stamp.index, content))
+    }
+}
+
+impl Rendered {
+    fn since(&self, version: u64) -> Option<(u64, Option<Content>)> {
+        let stamp = self.stamp.filter(|stamp| stamp.version >= version)?;
+        Some((stamp.index, self.body.as_ref().map(|body| body.0.clone())))
     }
 }
 
 impl Entries {
+    fn get(&mut self, key: &str) -> Arc<Entry> {
+        if let Some((entry, used)) = self.by_key.get_mut(key) {
+            *used = true;
+            return Arc::clone(entry);
+        }
+        self.added += ENTRY_BYTES + key.len();
+        if self.added > ENTRY_BYTES_MAX {
+            self.sweep();
+        }
+        let entry = Arc::<Entry>::default();
+        self.by_key
+            .insert(key.to_owned(), (Arc::clone(&entry), true));
+        entry
+    }
+
     /// Keeps the entries that are held, and a bounded amount of recently requested ones.
     fn sweep(&mut self) {
         let mut room = ENTRY_BYTES_MAX;
@@ -141,46 +290,73 @@ impl Entries {
     }
 }
 
-pub(crate) fn hash(body: &[u8]) -> u64 {
-    keyed_hash(BODY_HASH_DOMAIN, body)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::daemon::http::tests::snapshot;
 
-    /// The index and length of the result, if rendering gives `length` bytes.
-    fn get(cache: &ResponseCache, key: &str, scope_index: u64, length: usize) -> (u64, usize) {
-        let entry = cache.entry(key);
-        let render = || Ok::<_, ()>(vec![0; length].into());
-        let (index, body) = cache
-            .refresh(&mut entry.try_lock().unwrap(), scope_index, render)
-            .unwrap();
-        (index, body.len())
+    fn cache() -> ResponseCache {
+        let permits = Arc::new(Permits::new(8, 1, Arc::default()));
+        ResponseCache::new(Arc::clone(&permits), Arc::new(Renderer::new(permits)))
     }
 
-    #[test]
-    fn a_result_is_rendered_once_per_change_and_keeps_its_index_while_it_is_equal() {
-        let cache = ResponseCache::default();
-        assert_eq!(get(&cache, "a", 1, 1), (1, 1));
-        assert_eq!(get(&cache, "b", 1, 2), (1, 2));
-        assert_eq!(get(&cache, "a", 1, 9), (1, 1), "it is not rendered again");
-        assert_eq!(get(&cache, "a", 2, 1), (1, 1));
-        assert_eq!(get(&cache, "a", 3, 4), (3, 4));
+    /// A read that renders `length` bytes.
+    fn read<'a>(cache: &'a ResponseCache, key: &str, index: u64, length: usize) -> CachedRead<'a> {
+        cache.read(key, move |output| {
+            output.text(&"x".repeat(length))?;
+            Ok(Stamp::at(index))
+        })
     }
 
-    #[test]
-    fn memory_is_bounded_and_held_entries_keep_their_index() {
-        let cache = ResponseCache::default();
-        let _held = cache.entry("held");
-        get(&cache, "held", 1, 1);
-        get(&cache, "idle", 1, 1);
-        for number in 0..4 * ENTRY_BYTES_MAX / 1024 {
-            get(&cache, &format!("{number:01024}"), 1, 4096);
-            assert!(cache.body_bytes.load(Ordering::Relaxed) <= BODY_BYTES_MAX);
-            assert!(cache.entries.lock().unwrap().by_key.len() <= 2 * ENTRY_BYTES_MAX / 1024);
+    /// The index and length of the result.
+    async fn get(cache: &ResponseCache, key: &str, version: u64, length: usize) -> (u64, usize) {
+        let read = read(cache, key, version, length);
+        let (index, response) = read.get(version).await.unwrap();
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX);
+        (index, body.await.unwrap().len())
+    }
+
+    #[tokio::test]
+    async fn a_result_is_rendered_once_per_change_and_keeps_its_index_while_it_is_equal() {
+        let cache = cache();
+        assert_eq!(get(&cache, "a", 1, 1).await, (1, 1));
+        assert_eq!(get(&cache, "b", 1, 2).await, (1, 2));
+        assert_eq!(get(&cache, "a", 1, 9).await, (1, 1), "it is cached");
+        assert_eq!(get(&cache, "a", 2, 1).await, (1, 1));
+        assert_eq!(get(&cache, "a", 3, 4).await, (3, 4));
+        assert_eq!(get(&cache, "a", 2, 9).await, (3, 4), "a later one serves");
+    }
+
+    #[tokio::test]
+    async fn results_of_any_size_arrive_whole() {
+        let cache = cache();
+        for limit in [16 << 10, 64 << 10, 128 << 10, 6 << 20] {
+            for length in limit - 1..=limit + 1 {
+                let key = length.to_string();
+                assert_eq!(get(&cache, &key, 1, length).await, (1, length));
+            }
         }
-        assert_eq!(get(&cache, "held", 2, 1), (1, 1));
-        assert_eq!(get(&cache, "idle", 2, 1), (2, 1));
+    }
+
+    #[tokio::test]
+    async fn memory_is_bounded_and_held_entries_keep_their_index() {
+        let cache = cache();
+        let _held = read(&cache, "held", 1, 1);
+        get(&cache, "held", 1, 1).await;
+        get(&cache, "idle", 1, 1).await;
+        for number in 0..4 * ENTRY_BYTES_MAX / 1024 {
+            get(&cache, &format!("{number:01024}"), 1, 4096).await;
+            assert!(cache.body_bytes.load(Ordering::Relaxed) <= BODY_BYTES_MAX);
+            assert!(lock(&cache.entries).by_key.len() <= 2 * ENTRY_BYTES_MAX / 1024);
+        }
+        assert_eq!(get(&cache, "held", 2, 1).await, (1, 1));
+        assert_eq!(get(&cache, "idle", 2, 1).await, (2, 1));
+    }
+
+    #[test]
+    fn each_snapshot_gets_a_higher_version() {
+        let (cache, first, second) = (cache(), Arc::new(snapshot()), Arc::new(snapshot()));
+        let versions = [&first, &first, &second].map(|it| cache.version_of(|| Arc::clone(it)));
+        assert_eq!(versions, [1, 1, 2]);
     }
 }

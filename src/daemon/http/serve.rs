@@ -11,6 +11,8 @@ use tokio::task::JoinSet;
 use super::access::Hosts;
 use super::agent::{Agent, Locks};
 use super::permits::Permits;
+use super::render::Renderer;
+use super::response_cache::ResponseCache;
 use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
@@ -108,25 +110,34 @@ pub(super) async fn serve_on(
 }
 
 async fn run(
-    listener: Listener,
+    mut listener: Listener,
     state: State,
     subsystems: Subsystems,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) {
+    if state.credentials.tls().is_some() {
+        listener.limit_for_tls();
+    }
     let (stopper, stop) = watch::channel(());
     let permits = Permits::new(
         listener.blocked_reads_max(),
         STREAMS_MAX,
         Arc::clone(&state.metrics),
     );
+    let permits = Arc::new(permits);
+    let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
     let app = App {
         node: state.node,
         store: state.store,
         metrics: state.metrics,
         dns: state.dns,
         views: subsystems.views,
-        tables: Arc::default(),
-        permits: Arc::new(permits),
+        responses: Arc::new(ResponseCache::new(
+            Arc::clone(&permits),
+            Arc::clone(&renderer),
+        )),
+        renderer,
+        permits,
         stop,
     };
     let drain_deadline = drain_deadline(app.clone());
@@ -140,7 +151,6 @@ async fn run(
             .map_or(Hosts::Loopback, Hosts::of),
         registry: subsystems.registry,
         locks: subsystems.locks,
-        responses: Arc::default(),
         working: Arc::default(),
     };
     let working = Arc::clone(&agent.working);

@@ -1,7 +1,10 @@
 //! Accepts connections and serves the routes on them, until told to stop.
 
 pub(crate) mod connection;
+mod exchange;
 mod parse_errors;
+mod rewind;
+mod session;
 pub(crate) mod slots;
 
 use std::net::IpAddr;
@@ -10,19 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use self::connection::{Connection, Listener};
-use self::parse_errors::WithErrorBodies;
+use self::session::Sessions;
 use self::slots::{Admission, ConnectionState, Slot, Slots};
 use super::agent::Agent;
 use crate::daemon::credentials::identity::principal_of;
@@ -31,14 +29,13 @@ use crate::node::Refusals;
 
 /// The TLS handshake timeout.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a request's headers. Also limits each connection's buffers.
-const HEAD_BYTES_MAX: usize = 32 * 1024;
+/// The encrypted bytes that a connection may hold for a slow reader.
+const TLS_BUFFER_BYTES: usize = 32 * 1024;
 
 /// State shared by the connection tasks.
 struct Server {
     app: Agent,
-    router: TowerToHyperService<Router>,
-    protocol: http1::Builder,
+    sessions: Sessions,
     idle_timeout: Duration,
 }
 
@@ -81,16 +78,9 @@ pub(crate) async fn run(
 
 impl Server {
     fn new(app: Agent, router: Router, idle_timeout: Duration) -> Self {
-        let mut protocol = http1::Builder::new();
-        protocol
-            .timer(TokioTimer::new())
-            .header_read_timeout(idle_timeout)
-            .max_header_size(HEAD_BYTES_MAX)
-            .max_buf_size(HEAD_BYTES_MAX);
         Server {
+            sessions: Sessions::new(app.app.clone(), router, idle_timeout),
             app,
-            router: TowerToHyperService::new(router),
-            protocol,
             idle_timeout,
         }
     }
@@ -113,57 +103,36 @@ impl Server {
     /// Serves one connection to its end.
     async fn serve_connection(self: Arc<Self>, stream: TcpStream, slot: Slot) {
         let state = Arc::clone(slot.state());
-        let connection = Connection::new(
-            stream,
-            slot,
-            self.idle_timeout,
-            Arc::clone(&self.app.metrics),
-        );
-        match self.app.credentials.tls() {
-            // The box keeps the large TLS state out of the tasks of plain connections.
-            Some(config) => Box::pin(self.serve_tls(config.into(), connection, state)).await,
-            None => self.serve(connection, state).await,
+        let mut connection = Connection::new(stream, slot, self.idle_timeout, &self.app);
+        let Some(config) = self.app.credentials.tls() else {
+            return self.sessions.serve(&mut connection, &state).await;
+        };
+        // The boxes keep the large TLS state out of the task.
+        if let Some(mut stream) = Box::pin(self.handshake(config.into(), connection, &state)).await
+        {
+            self.sessions.serve(&mut *stream, &state).await;
         }
     }
 
-    async fn serve_tls(
+    async fn handshake(
         &self,
         acceptor: TlsAcceptor,
         connection: Connection,
-        state: Arc<ConnectionState>,
-    ) {
+        state: &ConnectionState,
+    ) -> Option<Box<TlsStream<Connection>>> {
         match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
-            Ok(Ok(stream)) => {
-                let chain = stream.get_ref().1.peer_certificates();
-                if let Some(certificate) = chain.and_then(<[_]>::first) {
+            Ok(Ok(mut stream)) => {
+                let tls = stream.get_mut().1;
+                tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
+                if let Some(certificate) = tls.peer_certificates().and_then(<[_]>::first) {
                     state.identify(principal_of(certificate));
                 }
-                self.serve(stream, state).await;
+                return Some(Box::new(stream));
             }
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "a TLS handshake failed");
-                self.app.metrics.counter(Refusal::Handshake).increment(1);
-            }
-            Err(_) => self.app.metrics.counter(Refusal::Handshake).increment(1),
+            Ok(Err(error)) => tracing::debug!(%error, "a TLS handshake failed"),
+            Err(_) => {}
         }
-    }
-
-    async fn serve<S>(&self, stream: S, state: Arc<ConnectionState>)
-    where
-        S: AsyncRead + AsyncWrite + Unpin,
-    {
-        let routes = service_fn(|mut request: hyper::Request<Incoming>| {
-            request.extensions_mut().insert(Arc::clone(&state));
-            self.router.call(request)
-        });
-        let stream = TokioIo::new(WithErrorBodies::new(stream));
-        let served = self.protocol.serve_connection(stream, routes);
-        let mut served = pin!(served);
-        tokio::select! {
-            // Connection errors affect only their client.
-            _ = served.as_mut() => return,
-            () = self.app.stopping() => served.as_mut().graceful_shutdown(),
-        }
-        let _ = served.await;
+        self.app.metrics.counter(Refusal::Handshake).increment(1);
+        None
     }
 }

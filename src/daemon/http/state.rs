@@ -5,10 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::response::Response;
 use tokio::sync::watch;
 
 use super::permits::Permits;
-use super::table::cache::TableCache;
+use super::problem::Problem;
+use super::render::{Output, Renderer};
+use super::response_cache::{ResponseCache, Stamp};
 use crate::daemon::services::{View, Views};
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -234,8 +237,9 @@ pub(crate) struct App {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) views: Arc<Views>,
-    pub(crate) tables: Arc<TableCache>,
     pub(crate) permits: Arc<Permits>,
+    pub(crate) renderer: Arc<Renderer>,
+    pub(crate) responses: Arc<ResponseCache>,
     /// Closed when the server stops.
     pub(crate) stop: watch::Receiver<()>,
 }
@@ -251,6 +255,36 @@ impl App {
     pub(crate) async fn sampled(&self) -> Arc<Snapshot> {
         let _guard = self.node.samples().await;
         self.node.snapshot()
+    }
+
+    /// Responds with what `write` makes of the latest snapshot, whose index it returns. Requests
+    /// with the same `key` share one rendering per snapshot.
+    pub(crate) async fn read_snapshot(
+        &self,
+        key: &str,
+        write: impl Fn(&App, &mut Output<'_>) -> Result<u64, Problem> + Send + Sync + 'static,
+    ) -> Result<(u64, Response), Problem> {
+        let version = |app: &App| app.responses.version_of(|| app.node.snapshot());
+        let app = self.clone();
+        let read = self.responses.read(key, move |output| {
+            let version = version(&app);
+            let index = write(&app, output)?;
+            Ok(Stamp { version, index })
+        });
+        read.get(version(self)).await
+    }
+
+    /// Like [`read_snapshot`](Self::read_snapshot), with the decoded services.
+    pub(crate) async fn read_view(
+        &self,
+        key: &str,
+        write: impl Fn(&View, &mut Output<'_>) -> Result<(), Problem> + Send + Sync + 'static,
+    ) -> Result<(u64, Response), Problem> {
+        let read = self.read_snapshot(key, move |app, output| {
+            let view = app.view();
+            write(&view, output).map(|()| view.snapshot.index)
+        });
+        read.await
     }
 
     /// Waits until the server stops.

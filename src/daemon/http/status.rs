@@ -13,6 +13,8 @@ use super::openapi::{Operation, document};
 use super::page;
 use super::permits::Permits;
 use super::problem::Problem;
+use super::render::Renderer;
+use super::response_cache::ResponseCache;
 use super::routes::events::stream::STREAMS_MAX;
 use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
@@ -92,14 +94,20 @@ pub(in crate::daemon) fn router<S>(
     }
     let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
     let views = Arc::new(Views::new(false, node.services.clone()));
+    let permits = Arc::new(permits);
+    let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
     router.with_state(App {
         node: Arc::new(node.clone()),
         store: Arc::clone(store),
         metrics: Arc::clone(metrics),
         dns: None,
         views: Arc::clone(&views),
-        tables: Arc::default(),
-        permits: Arc::new(permits),
+        responses: Arc::new(ResponseCache::new(
+            Arc::clone(&permits),
+            Arc::clone(&renderer),
+        )),
+        renderer,
+        permits,
         stop: follow(node.clone(), views),
     })
 }

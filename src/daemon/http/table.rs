@@ -1,5 +1,4 @@
-//! The member table as JSON: representation, filtering and caching.
+//! The member table as JSON: representation and filtering.
 
-pub(super) mod cache;
 pub(super) mod filter;
 pub(super) mod json;

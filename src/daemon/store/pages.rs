@@ -10,8 +10,8 @@ use super::event_rows::{self, Budget, Order};
 use super::{SqliteStore, TIMEOUT};
 use crate::node::{EventLog, LogEntry, Lookup, Page, Reset};
 
-/// Payload bytes in one page of the log.
-const PAGE_BYTES_MAX: usize = 4 << 20;
+/// Payload bytes in one read of the database.
+const PAGE_BYTES_MAX: usize = 256 << 10;
 
 /// The database failed or did not answer in time.
 #[derive(Debug)]
@@ -22,6 +22,11 @@ impl SqliteStore {
     pub(in crate::daemon) fn oldest_id(&self, log: &EventLog) -> u64 {
         let stored = self.shared.progress().oldest;
         stored.unwrap_or(u64::MAX).min(log.oldest())
+    }
+
+    /// Whether the entries after the cursor `after` may have to be copied from the database.
+    pub(in crate::daemon) fn needs_database(&self, log: &EventLog, after: u64) -> bool {
+        !self.evicted_after(log, after, log.head()).is_empty()
     }
 
     /// Like [`EventLog::read`], but includes the entries that only the database holds.
@@ -69,11 +74,10 @@ impl SqliteStore {
         let Page {
             mut entries, head, ..
         } = log.read_across_gaps(after, wanted);
-        let evicted = self.evicted_ids(log);
-        let from = evicted.start.max(if after > head { 0 } else { after + 1 });
-        if from < evicted.end {
+        let evicted = self.evicted_after(log, after, head);
+        if !evicted.is_empty() {
             let (stored, read_upto) = self
-                .read_entries(from, head.min(evicted.end - 1), wanted)
+                .read_entries(evicted.start, head.min(evicted.end - 1), wanted)
                 .await?;
             entries.retain(|entry| read_upto.is_none_or(|last| entry.id <= last));
             entries.extend(stored);
@@ -87,6 +91,12 @@ impl SqliteStore {
     fn evicted_ids(&self, log: &EventLog) -> Range<u64> {
         let oldest = self.shared.progress().oldest;
         oldest.unwrap_or(u64::MAX)..log.complete_from()
+    }
+
+    /// The part of [`Self::evicted_ids`] that follows the cursor `after`.
+    fn evicted_after(&self, log: &EventLog, after: u64, head: u64) -> Range<u64> {
+        let evicted = self.evicted_ids(log);
+        evicted.start.max(if after > head { 0 } else { after + 1 })..evicted.end
     }
 
     /// Like [`EventLog::get`], but includes the entries that only the database holds.

@@ -73,6 +73,10 @@ counters! {
         Scope = "missing-scope",
         /// Too many requests of this kind are in progress.
         Busy = "busy",
+        /// The memory for requests or responses is in use.
+        Memory = "memory",
+        /// The request needs more processor time than is left for it.
+        Cpu = "cpu",
     }
 
     keys(

@@ -33,8 +33,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon::http",
-        "permits problem response_cache extract openapi table page state access agent server \
-         middleware route routes status compat locks fuzz router serve",
+        "problem permits held work pattern render response_cache extract openapi table page state \
+         blocking access agent server middleware route routes status compat locks fuzz router serve",
     ),
 ];
 

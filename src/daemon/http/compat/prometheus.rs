@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -16,6 +15,7 @@ use utoipa::ToSchema;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, strings};
 use crate::daemon::http::problem::{Problem, isolated};
+use crate::daemon::http::render::Output;
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
@@ -45,8 +45,9 @@ pub(crate) async fn targets(
     query.allow(&["service", "tag"])?;
     let filter = Filter::from_query(&query)?;
     let head = [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
-    let groups = groups(&app.view(), &filter)?;
-    Ok((head, Json(groups)).into_response())
+    let key = format!("targets {filter:?}");
+    let read = app.read_view(&key, move |view, output| write(view, &filter, output));
+    Ok((head, read.await?.1).into_response())
 }
 
 pub(crate) fn targets_doc() -> Operation {
@@ -78,12 +79,15 @@ pub(crate) fn targets_doc() -> Operation {
     )
 }
 
-fn groups(view: &View, filter: &Filter) -> Result<Vec<Group>, Problem> {
+fn write(view: &View, filter: &Filter, output: &mut Output<'_>) -> Result<(), Problem> {
     let catalog = Catalog::of(view).ok_or_else(|| not_ready(&view.snapshot))?;
     let wanted =
         |one: &Instance<'_>| one.service.port != 0 && filter.matches_member(one.host.member);
     let mut targets = Vec::new();
     for name in catalog.names().filter(|name| filter.matches_service(name)) {
+        output
+            .meter
+            .spend(catalog.instances(name).count() * filter.steps())?;
         let candidates = || catalog.instances(name).filter(wanted);
         if candidates().any(|one| one.is_hidden_by_isolation()) {
             return Err(isolated());
@@ -91,10 +95,7 @@ fn groups(view: &View, filter: &Filter) -> Result<Vec<Group>, Problem> {
         targets.extend(routable(candidates()));
     }
     targets.sort_by_key(|one| &one.host.member.name);
-    Ok(targets
-        .into_iter()
-        .map(|one| Group::new(&catalog, one))
-        .collect())
+    output.list(targets.into_iter().map(|one| Ok(Group::new(&catalog, one))))
 }
 
 impl Group {

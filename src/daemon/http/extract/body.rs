@@ -20,7 +20,7 @@ pub(crate) const METADATA_BODY_BYTES_MAX: usize = 512 * 1024;
 /// The limit for events, with the same allowance for escaping.
 pub(crate) const EVENT_BODY_BYTES_MAX: usize = 512 * 1024;
 /// How long a client may take to send its body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The body of a request that has no fields.
 #[derive(Deserialize, ToSchema)]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::components::Components;
-use super::headers::Header;
+use super::headers::{Header, RETRY_AFTER};
 use crate::api;
 use crate::daemon::http::problem;
 
@@ -40,6 +40,8 @@ impl Operation {
         operation
             .error(400, "The request is invalid.")
             .error(403, "The Host header is not allowed.")
+            .error(503, "The memory or processor time for requests is in use.")
+            .header(&[503], RETRY_AFTER)
     }
 
     pub(crate) fn description(mut self, text: &str) -> Self {

@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-use self::filter::EventFilter;
+use self::filter::{EventFilter, HeldPage};
 use self::stream::reason;
 use crate::api;
 use crate::daemon::http::extract::path::path_id;
@@ -33,6 +33,9 @@ const LIMIT_DEFAULT: u64 = 100;
 const LIMIT_MAX: u64 = 1000;
 /// Upper limit for the `wait` parameter.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// The cost of preparing an entry for encoding, in steps of the meter.
+const STEPS_PER_ENTRY: usize = 64;
 
 /// The header with which an SSE client resumes.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -64,10 +67,17 @@ pub(crate) async fn list(
         let after = last_event_id(&headers)?.or(after).unwrap_or(0);
         return stream::serve(&app, after, filter);
     }
+    // They would keep the connection's read buffer alive during the wait.
+    drop(headers);
     let limit = limit.min(LIMIT_MAX) as usize;
-    let page = wait_for_page(&app, after.unwrap_or(0), limit, &filter, wait).await?;
+    let held = wait_for_page(&app, after.unwrap_or(0), limit, &filter, wait).await?;
+    let response = app.renderer.json(move |output| {
+        let page = held.page();
+        output.meter.spend(page.entries.len() * STEPS_PER_ENTRY)?;
+        output.json(&api::Events::new(page))
+    });
     let fresh = [(header::CACHE_CONTROL, "no-store")];
-    Ok((fresh, Json(api::Events::new(&page))).into_response())
+    Ok((fresh, Box::pin(response).await?).into_response())
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -87,7 +97,8 @@ pub(crate) fn list_doc() -> Operation {
         .query(
             "limit",
             json!({"type": "integer", "minimum": 0, "default": LIMIT_DEFAULT}),
-            "The page size, capped at 1000. Ignored for streams.",
+            "The page size, capped at 1000. A page also ends at 1 MiB of payloads. Ignored for \
+             streams.",
         )
         .query(
             "kind",
@@ -235,32 +246,33 @@ async fn wait_for_page(
     limit: usize,
     filter: &EventFilter,
     wait: Duration,
-) -> Result<Page, Problem> {
-    let log = app.node.events();
-    let mut page = filter.read(app, after, limit).await?;
-    if is_ready(&page, limit) || wait.is_zero() {
-        return Ok(page);
+) -> Result<HeldPage, Problem> {
+    let read = |after| Box::pin(filter.read(app, after, limit));
+    let mut held = read(after).await?;
+    if is_ready(held.page(), limit) || wait.is_zero() {
+        return Ok(held);
     }
     let _permit = app
         .permits
         .take(Pool::Blocked)
         .ok_or_else(|| too_many_blocked("wait"))?;
     let grown = async {
-        let mut changes = log.changes();
-        while !is_ready(&page, limit) {
-            let seen = page.next;
+        let mut changes = app.node.events().changes();
+        while !is_ready(held.page(), limit) {
+            held.release();
+            let seen = held.page().next;
             // The log outlives this read, so the wait cannot fail.
             let _ = changes.wait_for(|&head| head != seen).await;
-            page = filter.read(app, seen, limit).await?;
+            held = read(seen).await?;
         }
-        Ok::<(), Unreadable>(())
+        Ok::<(), Problem>(())
     };
     tokio::select! {
         result = grown => result?,
         () = tokio::time::sleep(wait) => {}
         () = app.stopping() => {}
     }
-    Ok(page)
+    Ok(held)
 }
 
 /// Whether `page` ends a blocking read.

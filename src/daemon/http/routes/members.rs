@@ -1,6 +1,5 @@
 //! `GET /v1/members` and `GET /v1/members/{name}`: the member table, with filters and blocking.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -17,6 +16,7 @@ use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::render::Output;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
 use crate::member::NodeName;
@@ -26,9 +26,10 @@ use crate::node::{MemberView, Snapshot};
 const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
 /// The upper limit for `wait`.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
+/// The cost of preparing a member for encoding, in steps of the meter.
+const STEPS_PER_MEMBER: usize = 64;
 /// Carries the snapshot's index.
 pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("x-rumord-index");
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 pub(crate) async fn list(
     State(app): State<App>,
@@ -39,23 +40,59 @@ pub(crate) async fn list(
     query.allow(&[status, tag, service, name, "index", "wait"])?;
     let filter = Filter::from_query(&query)?;
     let after = query.integer("index")?.unwrap_or(0);
-    let snapshot = newer(&app, after, wait_of(&query)?).await?;
-    // Only a service filter needs the directory.
-    let view = filter.service().map(|_| app.view());
-    let snapshot = view
-        .as_ref()
-        .map_or(snapshot, |view| Arc::clone(&view.snapshot));
-    let tag = entity_tag(&snapshot, &filter);
+    let wait = wait_of(&query)?;
+    let held = conditions(headers);
+    wait_for_change(&app, after, wait).await?;
+    let filter_hash = filter.hash();
+    let index = app.sampled().await.index;
+    let (index, response) = match is_not_modified(&held, &entity_tag(index, filter_hash)) {
+        true => (index, StatusCode::NOT_MODIFIED.into_response()),
+        false => table(&app, filter).await?,
+    };
     let head = [
-        (header::ETAG, text(&tag)),
+        (header::ETAG, text(&entity_tag(index, filter_hash))),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
-        (INDEX_HEADER, HeaderValue::from(snapshot.index)),
+        (INDEX_HEADER, HeaderValue::from(index)),
     ];
-    if is_not_modified(&headers, &tag) {
-        return Ok((StatusCode::NOT_MODIFIED, head).into_response());
+    Ok((head, response).into_response())
+}
+
+/// Copies `If-None-Match`. The original headers would keep the connection's read buffer alive.
+fn conditions(headers: HeaderMap) -> HeaderMap {
+    let values = headers.get_all(header::IF_NONE_MATCH).iter();
+    let copies = values.filter_map(|value| HeaderValue::from_bytes(value.as_bytes()).ok());
+    copies.map(|copy| (header::IF_NONE_MATCH, copy)).collect()
+}
+
+/// The index and the matching members of the latest snapshot.
+async fn table(app: &App, filter: Filter) -> Result<(u64, Response), Problem> {
+    let key = format!("members {filter:?}");
+    // Only a service filter needs the directory.
+    if filter.service().is_some() {
+        let read = app.read_view(&key, move |view, output| {
+            let members = filter.select(view).map(|(member, ..)| member);
+            write(&view.snapshot, &filter, members, output)
+        });
+        return read.await;
     }
-    let body = app.tables.body(&snapshot, view.as_ref(), filter)?;
-    Ok((head, [(header::CONTENT_TYPE, JSON)], body).into_response())
+    let read = app.read_snapshot(&key, move |app, output| {
+        let snapshot = app.node.snapshot();
+        let members = snapshot.members.iter().filter(|it| filter.matches(it));
+        write(&snapshot, &filter, members, output)?;
+        Ok(snapshot.index)
+    });
+    read.await
+}
+
+fn write<'a>(
+    snapshot: &'a Snapshot,
+    filter: &Filter,
+    members: impl Iterator<Item = &'a MemberView>,
+    output: &mut Output<'_>,
+) -> Result<(), Problem> {
+    let steps = snapshot.members.len() * (filter.steps() + STEPS_PER_MEMBER);
+    output.meter.spend(steps)?;
+    output.json(&api::Table::new(snapshot, members))
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -157,9 +194,9 @@ pub(crate) fn unknown(name: &str, snapshot: &Snapshot) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, detail)
 }
 
-/// Returns a snapshot once its index differs from `after`, `wait` elapses, or the node or server
-/// stops. An index of 0 never blocks.
-async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, Problem> {
+/// Returns once the index differs from `after`, `wait` elapses, or the node or server stops. An
+/// index of 0 never blocks.
+async fn wait_for_change(app: &App, after: u64, wait: Duration) -> Result<(), Problem> {
     if after > 0 && app.node.snapshot().index == after {
         let _permit = app
             .permits
@@ -175,12 +212,12 @@ async fn newer(app: &App, after: u64, wait: Duration) -> Result<Arc<Snapshot>, P
             () = app.stopping() => {}
         }
     }
-    Ok(app.sampled().await)
+    Ok(())
 }
 
 /// A weak ETag, because phi and round-trip times change without changing it.
-fn entity_tag(snapshot: &Snapshot, filter: &Filter) -> String {
-    format!("W/\"{:x}-{:x}\"", snapshot.index, filter.hash())
+fn entity_tag(index: u64, filter_hash: u64) -> String {
+    format!("W/\"{index:x}-{filter_hash:x}\"")
 }
 
 fn text(tag: &str) -> HeaderValue {

@@ -1,14 +1,14 @@
 //! `POST /v1/queries`: sends a query and streams the replies.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
-use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -21,20 +21,27 @@ use crate::api;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
+use crate::daemon::http::held::hold;
 use crate::daemon::http::middleware::idempotency::key_of;
 use crate::daemon::http::openapi::{Operation, string};
-use crate::daemon::http::permits::Pool;
+use crate::daemon::http::pattern::{Dialect, Pattern};
+use crate::daemon::http::permits::{Permits, Pool};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
+use crate::daemon::http::work::{Cause, Meter};
 use crate::daemon::json::thousandths;
-use crate::member::Tags;
-use crate::node::{Query, QueryError, QueryOutcome, QueryReplies, QueryReply, Selection};
+use crate::member::{NameHash, Tags};
+use crate::node::{
+    MemberView, Query, QueryError, QueryOutcome, QueryReplies, QueryReply, Selection,
+};
 use crate::value;
 
 /// Limits on tag filters: their number, and the size of each as text and when compiled.
 const PATTERNS_MAX: usize = 16;
 const PATTERN_BYTES_MAX: usize = 1024;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// A reply up to this size is sent even if memory is short.
+const SMALL_REPLY_BYTES: usize = 1024;
 /// The maximum timeout with an idempotency key. The claim on a key lapses after a minute, and a
 /// retry would then repeat the query.
 const KEYED_TIMEOUT_MAX: Duration = Duration::from_secs(50);
@@ -96,12 +103,19 @@ pub(crate) async fn send(
     RequiredBody(body): RequiredBody<QueryBody>,
 ) -> Result<Response, Problem> {
     parameters.allow(&[])?;
-    let query = body.into_query(key_of(&headers)?.is_some())?;
+    let (mut query, patterns) = body.into_query(key_of(&headers)?.is_some())?;
+    if !patterns.is_empty() {
+        let node = app.node.clone();
+        let job = move |meter: &Meter| matching(&node.snapshot().members, &patterns, meter);
+        let matching = app.renderer.workers.run(Cause::Request, job).await?;
+        query = query.with_filter(move |member| matching.contains(&member.name.hash()));
+    }
     let permit = app.permits.take(Pool::Blocked).ok_or_else(|| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "too many requests are waiting; retry later",
         )
+        .with_retry_after(1)
     })?;
     let replies = app.node.query(query).await.map_err(refusal)?;
     let framing = if accepts(&headers, LINES.media_type) {
@@ -109,11 +123,12 @@ pub(crate) async fn send(
     } else {
         &DOCUMENT
     };
-    let (chunks, body) = mpsc::channel(1);
+    // With room for every chunk, unread replies wait here, where they are charged.
+    let (chunks, body) = mpsc::channel(replies.pending().len() + 3);
     // The replies end when the node stops, so this does not delay a shutdown.
     tokio::spawn(async move {
         // An error means that the client has gone.
-        let _ = write(replies, framing, chunks).await;
+        let _ = write(replies, framing, &app.permits, chunks).await;
         drop(permit);
     });
     let head = [
@@ -140,26 +155,50 @@ pub(crate) fn send_doc() -> Operation {
 async fn write(
     mut replies: QueryReplies,
     framing: &Framing,
-    chunks: mpsc::Sender<String>,
-) -> Result<(), mpsc::error::SendError<String>> {
+    permits: &Permits,
+    chunks: mpsc::Sender<Bytes>,
+) -> Result<(), mpsc::error::SendError<Bytes>> {
     chunks.send(framing.start.into()).await?;
     let mut separator = "";
     loop {
         match timeout(KEEP_ALIVE, replies.next()).await {
             Ok(Some(reply)) => {
-                // Plain fields always serialize, on one line.
-                let json = serde_json::to_string(&api::QueryReply::from(reply)).unwrap_or_default();
-                chunks.send(format!("{separator}{json}\n")).await?;
+                chunks.send(encode(reply, separator, permits)).await?;
                 separator = framing.separator;
             }
             Ok(None) => return chunks.send(framing.end.into()).await,
+            Err(_) if chunks.capacity() < chunks.max_capacity() => {}
             Err(_) => chunks.send("\n".into()).await?,
         }
     }
 }
 
+/// A reply as a line, or its failure if there is no memory to hold it until it is read.
+fn encode(reply: QueryReply, separator: &str, permits: &Permits) -> Bytes {
+    let line = |json: &api::QueryReply| {
+        // Plain fields always serialize, on one line.
+        let json = serde_json::to_string(json).unwrap_or_default();
+        Bytes::from([separator, &json, "\n"].concat())
+    };
+    let mut json = api::QueryReply::from(reply);
+    let whole = line(&json);
+    match permits.try_take(Pool::ResponseBytes, whole.len()) {
+        Some(permit) => hold(whole, permit),
+        None if whole.len() <= SMALL_REPLY_BYTES => whole,
+        None => {
+            drop(permits.refuse(Pool::ResponseBytes));
+            let reason = "the response was discarded because too many are unread; read faster";
+            json.status = QueryOutcome::Failed(String::new()).as_str().into();
+            (json.payload, json.payload_base64) = (None, None);
+            json.error = Some(reason.into());
+            line(&json)
+        }
+    }
+}
+
 impl QueryBody {
-    pub(crate) fn into_query(self, is_keyed: bool) -> Result<Query, Problem> {
+    /// The query, and the tag patterns that [`matching`] has yet to apply.
+    pub(crate) fn into_query(self, is_keyed: bool) -> Result<(Query, Tags), Problem> {
         let query = Query::new(self.name).with_payload(payload(self.payload, self.payload_base64)?);
         let mut query = self.nodes.into_iter().fold(query, Query::with_node);
         if let Some(text) = self.timeout {
@@ -173,19 +212,7 @@ impl QueryBody {
                 "a query may filter by at most {PATTERNS_MAX} tags"
             )));
         }
-        for (key, pattern) in self.tags {
-            let pattern = compile(&pattern).map_err(|reason| {
-                invalid(format!(
-                    "invalid regular expression for tag {key:?}: {reason}"
-                ))
-            })?;
-            query = query.with_filter(move |member| {
-                member
-                    .tag(&key)
-                    .is_some_and(|value| pattern.is_match(value))
-            });
-        }
-        Ok(query)
+        Ok((query, self.tags))
     }
 }
 
@@ -201,23 +228,33 @@ fn parse_timeout(text: &str, is_keyed: bool) -> Result<Duration, Problem> {
     }
 }
 
-/// Compiles a pattern that must match a whole value.
-fn compile(pattern: &str) -> Result<Regex, String> {
-    if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(format!("the limit is {PATTERN_BYTES_MAX} bytes"));
+/// The members whose tags match all `patterns`.
+pub(crate) fn matching(
+    members: &[MemberView],
+    patterns: &Tags,
+    meter: &Meter,
+) -> Result<BTreeSet<NameHash>, Problem> {
+    let mut matching: BTreeSet<_> = members.iter().map(|member| member.name.hash()).collect();
+    for (key, text) in patterns {
+        let pattern = match text.len() {
+            ..=PATTERN_BYTES_MAX => {
+                Pattern::new(text, Dialect::WholeText, COMPILED_BYTES_MAX, meter)
+            }
+            _ => Err(format!("the limit is {PATTERN_BYTES_MAX} bytes")),
+        };
+        let pattern = pattern.map_err(|reason| {
+            invalid(format!(
+                "invalid regular expression for tag {key:?}: {reason}"
+            ))
+        })?;
+        for member in members {
+            let is_match = member.tag(key).map(|value| pattern.is_match(value, meter));
+            if is_match.transpose()? != Some(true) {
+                matching.remove(&member.name.hash());
+            }
+        }
     }
-    let build = |text: &str| {
-        RegexBuilder::new(text)
-            .size_limit(COMPILED_BYTES_MAX)
-            .build()
-    };
-    // The first pass rejects unbalanced parentheses, which could escape the anchors.
-    build(pattern)
-        .and_then(|_| build(&format!("^(?s:{pattern})$")))
-        .map_err(|error| {
-            let text = error.to_string();
-            text.rsplit("error: ").next().unwrap_or_default().to_owned()
-        })
+    Ok(matching)
 }
 
 fn invalid(detail: String) -> Problem {

@@ -2,10 +2,9 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -13,12 +12,15 @@ use axum::response::{IntoResponse, Response};
 use super::health::not_ready;
 use super::members::{INDEX_HEADER, wait_of, wait_parameter};
 use crate::api;
+use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
-use crate::daemon::http::permits::Pool;
-use crate::daemon::http::problem::{Problem, too_many_blocked};
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::render::Output;
+use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::state::App;
 use crate::daemon::http::table::filter::Filter;
+use crate::daemon::http::work::Cause;
 use crate::daemon::services::table::{Instance, ServiceTable, routable};
 use crate::daemon::services::{Scope, View};
 use crate::member::{Check, Health};
@@ -36,21 +38,29 @@ const PARAMETERS: [&str; 8] = [
 
 pub(crate) async fn list(State(app): State<App>, query: Parameters) -> Result<Response, Problem> {
     query.allow(&PARAMETERS)?;
-    let (selection, wait) = (Selection::from_query(&query)?, wait_of(&query)?);
+    let (selection, wait) = (Arc::new(Selection::from_query(&query)?), wait_of(&query)?);
     if let Some(after) = query.integer("index")? {
-        block(&app, &selection, after, wait).await?;
+        block(&app, Arc::clone(&selection), after, wait).await?;
     }
-    let view = app.view();
-    let body = api::ServiceInstances {
-        index: index_of(&view),
-        complete: view.is_complete() && !view.snapshot.node.isolated,
-        instances: selection.instances(&view)?.collect(),
-    };
+    let key = format!("services {selection:?}");
+    let read = app.read_snapshot(&key, move |app, output| {
+        let view = app.view();
+        let index = latest_index(&view);
+        let complete = view.is_complete() && !view.snapshot.node.isolated;
+        // This is `api::ServiceInstances`, without holding all instances at once.
+        output.text(&format!(
+            r#"{{"index":{index},"complete":{complete},"instances":"#
+        ))?;
+        selection.write(&view, output)?;
+        output.text("}")?;
+        Ok(index)
+    });
+    let (index, response) = read.await?;
     let head = [
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        (INDEX_HEADER, HeaderValue::from(body.index)),
+        (INDEX_HEADER, HeaderValue::from(index)),
     ];
-    Ok((head, Json(body)).into_response())
+    Ok((head, response).into_response())
 }
 
 pub(crate) fn list_doc() -> Operation {
@@ -101,16 +111,11 @@ pub(crate) fn list_doc() -> Operation {
         )
 }
 
-/// The table's index, unless the catalog has changed ahead of it.
-fn index_of(view: &View) -> u64 {
-    view.snapshot.index.max(view.index(Scope::All))
-}
-
 /// Blocks while the selected instances are as they were at the index `after`. An index that this
 /// node has not given out returns immediately.
 async fn block(
     app: &App,
-    selection: &Selection,
+    selection: Arc<Selection>,
     after: u64,
     wait: Duration,
 ) -> Result<(), Problem> {
@@ -118,28 +123,37 @@ async fn block(
         .filter
         .service()
         .map_or(Scope::All, Scope::service);
-    let mut watcher = app.views.watch(scope);
-    let known = {
-        let view = app.view();
-        if !(view.index(scope)..=index_of(&view)).contains(&after) {
-            return Ok(());
-        }
-        selection.fingerprint(&view)?
-    };
-    let permit = app.permits.take(Pool::Blocked);
-    let _permit = permit.ok_or_else(|| too_many_blocked("index"))?;
-    let changed = async {
-        while watcher.changed().await && selection.fingerprint(&app.view())? == known {}
-        Ok(())
-    };
-    tokio::select! {
-        result = changed => result,
-        () = tokio::time::sleep(wait) => Ok(()),
-        () = app.stopping() => Ok(()),
+    let (owner, watched) = (app.clone(), Arc::clone(&selection));
+    let read = app
+        .responses
+        .read(&format!("instances {selection:?}"), move |output| {
+            let view = owner.view();
+            watched.write(&view, output)?;
+            Ok(Stamp::at(view.index(scope)))
+        });
+    // The client's response came from another entry. This one shows the same instances only if
+    // the scope is still unchanged after it has been rendered.
+    let version = app.view().index(scope);
+    read.peek(Cause::Request, version).await?;
+    if after < app.view().index(scope) {
+        return Ok(());
     }
+    let blocking = Blocking {
+        app,
+        read: &read,
+        scope,
+        after,
+        timeout: wait,
+    };
+    let view = || {
+        let view = app.view();
+        selection.check(&view).map(|()| view)
+    };
+    blocking.wait(view).await.map(drop)
 }
 
 /// The instances that a query asks for.
+#[derive(Debug)]
 struct Selection {
     filter: Filter,
     instance_tags: Vec<String>,
@@ -171,16 +185,23 @@ impl Selection {
         self.filter.matches_member(one.host.member) && self.instance_tags.iter().all(has)
     }
 
-    fn instances<'a>(
-        &self,
-        view: &'a View,
-    ) -> Result<impl Iterator<Item = api::ServiceInstance<'a>>, Problem> {
-        if self.passing && !view.is_complete() {
-            return Err(not_ready(&view.snapshot));
+    fn check(&self, view: &View) -> Result<(), Problem> {
+        match self.passing && !view.is_complete() {
+            true => Err(not_ready(&view.snapshot)),
+            false => Ok(()),
         }
+    }
+
+    /// Writes the selected instances as a list.
+    fn write(&self, view: &View, output: &mut Output<'_>) -> Result<(), Problem> {
+        self.check(view)?;
         let table = ServiceTable::of(view);
         let mut selected = Vec::new();
         for name in table.names().filter(|it| self.filter.matches_service(it)) {
+            for one in table.instances(name) {
+                let comparisons = self.instance_tags.len() * one.service.tags.len();
+                output.meter.spend(self.filter.steps() + 2 * comparisons)?;
+            }
             let matching = || table.instances(name).filter(|one| self.matches(one));
             if self.passing {
                 let chosen = routable(matching());
@@ -196,14 +217,7 @@ impl Selection {
         }
         selected.retain(|(one, _)| !self.failing || one.health() != Health::Passing);
         let selected = selected.into_iter();
-        Ok(selected.map(|(one, routable)| api::ServiceInstance::new(one, routable)))
-    }
-
-    /// Changes with the selected instances, so that a blocked query need not keep them.
-    fn fingerprint(&self, view: &View) -> Result<u64, Problem> {
-        let mut hasher = DefaultHasher::new();
-        self.instances(view)?.for_each(|one| one.hash(&mut hasher));
-        Ok(hasher.finish())
+        output.list(selected.map(|(one, routable)| Ok(api::ServiceInstance::new(one, routable))))
     }
 }
 

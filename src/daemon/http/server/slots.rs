@@ -5,8 +5,8 @@
 //! the source with the most waiting connections, so a flood from one address evicts its own first.
 //! A remote source may hold at most half of the slots.
 //!
-//! Most slots are meant for blocking queries, which are cheap. A partly received request can hold
-//! a large buffer, so those have a lower limit of their own.
+//! Most slots are meant for blocking queries, which are cheap. A partly received request or a
+//! partly sent response holds buffers, so those have a lower limit of their own.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 
 /// A remote source may hold one in this many slots.
 const SHARE: usize = 2;
-/// Maximum connections that have sent only a part of a request.
+/// Maximum connections that have sent only a part of a request, or stopped reading.
 const INCOMPLETE_MAX: usize = 576;
 /// Ample time for an evicted connection to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -322,8 +322,8 @@ impl ConnectionState {
         }
     }
 
-    /// Records that the client has paused after sending some bytes, which matters only before its
-    /// request is complete. Returns whether a connection was evicted to make room.
+    /// Records that the client has paused in the middle of a message, which matters only while no
+    /// handler runs. Returns whether a connection was evicted to make room.
     pub(crate) fn note_incomplete(&self) -> bool {
         let held = &mut *self.slots.lock();
         let ticket = self.ticket.load(Ordering::Relaxed);

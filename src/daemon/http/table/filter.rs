@@ -91,6 +91,11 @@ impl Filter {
             && self.tags.iter().all(has_tag)
     }
 
+    /// The cost of matching one member, in steps of a [`Meter`](crate::daemon::http::work::Meter).
+    pub(crate) fn steps(&self) -> usize {
+        4 + 16 * self.tags.len()
+    }
+
     /// Identifies the filter in an ETag, whatever the order of its conditions. 0 if it is empty.
     pub(crate) fn hash(&self) -> u64 {
         if *self == Filter::default() {

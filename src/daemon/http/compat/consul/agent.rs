@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use super::Answer;
 use super::doc::consul_doc;
 use super::json::{EmptyObject, uuid};
-use super::lookup::answer_now;
+use super::lookup::{answer_now, answer_with};
 use crate::daemon::http::openapi::{Operation, string, strings};
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
@@ -38,11 +38,11 @@ fn agent_self_doc() -> Operation {
 
 async fn agent_members(State(app): State<App>) -> Answer {
     let snapshot = app.node.snapshot();
-    let member = |member| MemberJson::new(member, &snapshot.cluster);
-    answer_now(
-        &app,
-        &snapshot.members.iter().map(member).collect::<Vec<_>>(),
-    )
+    let answer = answer_with(&app, move |output| {
+        let members = snapshot.members.iter();
+        output.list(members.map(|member| Ok(MemberJson::new(member, &snapshot.cluster))))
+    });
+    answer.await
 }
 
 fn agent_members_doc() -> Operation {

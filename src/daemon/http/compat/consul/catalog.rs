@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::doc::{consul_doc, filtered_doc, instances_doc, named_node_doc, sorted_doc};
 use super::json::{CatalogServiceJson, NodeEntryJson, NodeJson, NodeServicesJson, ServiceJson};
-use super::lookup::{Lookup, answer_now, encode};
+use super::lookup::{Lookup, Reading, answer_now};
 use super::{Answer, Named};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::{Operation, strings};
@@ -15,7 +15,7 @@ use crate::daemon::http::problem::Problem;
 use crate::daemon::http::route::Route;
 use crate::daemon::http::state::App;
 use crate::daemon::services::Scope;
-use crate::daemon::services::catalog::{Catalog, Host};
+use crate::daemon::services::catalog::Host;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -44,15 +44,12 @@ fn datacenters_doc() -> Operation {
 }
 
 async fn nodes(lookup: Lookup) -> Answer {
-    let render = |catalog: Catalog<'_>| {
-        let hosts = lookup.hosts(catalog).into_iter();
-        encode(
-            &lookup
-                .query
-                .select(hosts.map(|host| NodeJson::new(catalog, host)))?,
-        )
-    };
-    lookup.answer(Scope::Hosts, render).await
+    let answer = lookup.answer(Scope::Hosts, |reading, output| {
+        let hosts = reading.hosts()?.into_iter();
+        let nodes = hosts.map(|host| NodeJson::new(reading.catalog, host));
+        output.list(reading.filter.select(nodes))
+    });
+    answer.await
 }
 
 fn nodes_doc() -> Operation {
@@ -62,21 +59,24 @@ fn nodes_doc() -> Operation {
 
 /// The filter applies to each instance, in the format of [`service`].
 async fn services(lookup: Lookup) -> Answer {
-    let render = |catalog: Catalog<'_>| {
+    let answer = lookup.answer(Scope::Definitions, |reading, output| {
         let error = OnceCell::new();
-        let services = catalog.services(|one| {
-            let accepted = lookup
-                .query
-                .accepts(|| CatalogServiceJson::new(catalog, one));
-            lookup.query.keeps(one.host)
-                && accepted.unwrap_or_else(|problem| {
+        let services = reading.catalog.services(|one| {
+            let keeps = || -> Result<bool, Problem> {
+                let entry = CatalogServiceJson::new(reading.catalog, one);
+                Ok(reading.filter.accepts(&entry)? && reading.keeps(one.host)?)
+            };
+            error.get().is_none()
+                && keeps().unwrap_or_else(|problem| {
                     error.get_or_init(|| problem);
                     false
                 })
         });
-        error.into_inner().map_or_else(|| encode(&services), Err)
-    };
-    lookup.answer(Scope::Definitions, render).await
+        error
+            .into_inner()
+            .map_or_else(|| output.json(&services), Err)
+    });
+    answer.await
 }
 
 fn services_doc() -> Operation {
@@ -91,12 +91,12 @@ fn services_doc() -> Operation {
 
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let render = |catalog: Catalog<'_>| {
-        let instances = lookup.instances(catalog, &name).into_iter();
-        let entries = instances.map(|one| CatalogServiceJson::new(catalog, one));
-        encode(&lookup.query.select(entries)?)
-    };
-    lookup.answer(Scope::service(&name), render).await
+    let answer = lookup.answer(Scope::service(&name), move |reading, output| {
+        let instances = reading.instances(&name)?.into_iter();
+        let entries = instances.map(|one| CatalogServiceJson::new(reading.catalog, one));
+        output.list(reading.filter.select(entries))
+    });
+    answer.await
 }
 
 fn service_doc() -> Operation {
@@ -106,9 +106,10 @@ fn service_doc() -> Operation {
 
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let render =
-        |catalog: Catalog<'_>| encode(&NodeEntryJson::new(find_node(&lookup, catalog, &name)?));
-    lookup.answer(Scope::host(&name), render).await
+    let answer = lookup.answer(Scope::host(&name), move |reading, output| {
+        output.json(&NodeEntryJson::new(find_node(reading, &name)?))
+    });
+    answer.await
 }
 
 fn node_doc() -> Operation {
@@ -118,11 +119,10 @@ fn node_doc() -> Operation {
 
 async fn node_services(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    lookup
-        .answer(Scope::host(&name), |catalog| {
-            encode(&find_node(&lookup, catalog, &name)?)
-        })
-        .await
+    let answer = lookup.answer(Scope::host(&name), move |reading, output| {
+        output.json(&find_node(reading, &name)?)
+    });
+    answer.await
 }
 
 fn node_services_doc() -> Operation {
@@ -130,15 +130,12 @@ fn node_services_doc() -> Operation {
         .json::<NodeServicesJson<'_>>(200, "The node and its services.")
 }
 
-fn find_node<'a>(
-    lookup: &Lookup,
-    catalog: Catalog<'a>,
-    name: &str,
-) -> Result<NodeServicesJson<'a>, Problem> {
-    let host = catalog.host(name);
+fn find_node<'a>(reading: &Reading<'a>, name: &str) -> Result<NodeServicesJson<'a>, Problem> {
+    let host = reading.catalog.host(name);
     let instances = host.into_iter().flat_map(Host::instances);
+    let services = reading.filter.select(instances.map(ServiceJson::new));
     Ok(NodeServicesJson {
-        node: host.map(|host| NodeJson::new(catalog, host)),
-        services: lookup.query.select(instances.map(ServiceJson::new))?,
+        node: host.map(|host| NodeJson::new(reading.catalog, host)),
+        services: services.collect::<Result<_, _>>()?,
     })
 }

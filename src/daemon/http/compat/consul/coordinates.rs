@@ -5,15 +5,16 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::doc::{blocking_doc, named_node_doc};
-use super::lookup::{Lookup, encode};
+use super::lookup::{Lookup, Reading};
 use super::{Answer, Named};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::Problem;
+use crate::daemon::http::render::Output;
 use crate::daemon::http::route::Route;
 use crate::daemon::json::schema;
 use crate::daemon::services::Scope;
-use crate::daemon::services::catalog::{Catalog, Host};
+use crate::daemon::services::catalog::Host;
 
 /// The number of dimensions that Consul's clients expect. Zero padding changes no distance.
 const DIMENSIONS: usize = 8;
@@ -48,14 +49,14 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn nodes(lookup: Lookup) -> Answer {
-    let render = |catalog: Catalog<'_>| {
-        let entries = catalog.hosts().filter_map(|host| entry(&lookup, host));
-        encode(&lookup.query.select(entries)?)
+    let render = |reading: &Reading<'_>, output: &mut Output<'_>| {
+        let hosts = reading.catalog.hosts();
+        let entries = hosts.filter_map(|host| entry(reading, host));
+        output.list(reading.filter.select(entries))
     };
-    let names = |catalog: Catalog<'_>| {
-        encode(&Vec::from_iter(
-            catalog.hosts().map(|host| host.member.name.as_str()),
-        ))
+    let names = |reading: &Reading<'_>, output: &mut Output<'_>| {
+        let hosts = reading.catalog.hosts();
+        output.list(hosts.map(|host| Ok(host.member.name.as_str())))
     };
     lookup
         .answer_with_coordinates(Scope::Hosts, names, render)
@@ -69,15 +70,15 @@ fn nodes_doc() -> Operation {
 
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let render = |catalog: Catalog<'_>| {
-        let host = catalog.host(&name).ok_or_else(|| {
+    let render = move |reading: &Reading<'_>, output: &mut Output<'_>| {
+        let host = reading.catalog.host(&name).ok_or_else(|| {
             let detail = format!("unknown node {name:?}; GET /v1/catalog/nodes lists the nodes");
             Problem::new(StatusCode::NOT_FOUND, detail)
         })?;
-        encode(&lookup.query.select(entry(&lookup, host))?)
+        output.list(reading.filter.select(entry(reading, host)))
     };
     lookup
-        .answer_with_coordinates(Scope::Hosts, render, render)
+        .answer_with_coordinates(Scope::Hosts, render.clone(), render)
         .await
 }
 
@@ -87,8 +88,8 @@ fn node_doc() -> Operation {
         .error(404, "The node is unknown.")
 }
 
-fn entry<'a>(lookup: &Lookup, host: Host<'a>) -> Option<EntryJson<'a>> {
-    let coordinate = lookup.coordinates.get()?.get(&host.member.name)?;
+fn entry<'a>(reading: &Reading<'_>, host: Host<'a>) -> Option<EntryJson<'a>> {
+    let coordinate = reading.coordinates?.get(&host.member.name)?;
     let mut vec = coordinate.vector().to_vec();
     vec.resize(DIMENSIONS, 0.0);
     Some(EntryJson {

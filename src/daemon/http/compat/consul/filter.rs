@@ -3,41 +3,43 @@
 //! A selector that passes through a list selects every element, and a comparison holds if it holds
 //! for any of them.
 
-use regex::{Regex, RegexBuilder};
-use serde_json::Value;
+mod probe;
+
+use serde::Serialize;
 use winnow::ascii::multispace0;
 use winnow::combinator::{alt, delimited, fail, opt, preceded, repeat, separated, terminated};
 use winnow::token::{any, none_of, take_till, take_while};
 use winnow::{ModalResult, Parser};
 
+use crate::daemon::http::pattern::{Dialect, Pattern};
+use crate::daemon::http::work::Meter;
+
 /// Maximum nesting of parentheses and `not`, which bounds the recursion.
 const DEPTH_MAX: usize = 16;
-/// Maximum compiled size of a regular expression.
-const REGEX_BYTES_MAX: usize = 256 * 1024;
-/// Fields whose names end like this have user-defined keys, so a missing key is not an error.
-const MAP_SUFFIXES: [&str; 2] = ["Meta", "TaggedAddresses"];
+/// Maximum compiled size of all regular expressions in a filter.
+const PATTERN_BYTES_MAX: usize = 512 * 1024;
 
-/// A parsed expression.
+/// An expression whose regular expressions have the type `P`: text at first, and then [`Pattern`].
 #[derive(Debug)]
-pub(super) enum Filter {
-    Or(Vec<Filter>),
-    And(Vec<Filter>),
-    Not(Box<Filter>),
-    Comparison(Comparison),
+pub(super) enum Filter<P = String> {
+    Or(Vec<Filter<P>>),
+    And(Vec<Filter<P>>),
+    Not(Box<Filter<P>>),
+    Comparison(Comparison<P>),
 }
 
 #[derive(Debug)]
-pub(super) struct Comparison {
+pub(super) struct Comparison<P = String> {
     selector: Vec<String>,
     negated: bool,
-    test: Test,
+    test: Test<P>,
 }
 
 #[derive(Debug)]
-enum Test {
+enum Test<P = String> {
     Equals(String),
     Contains(String),
-    Matches(Regex),
+    Matches(P),
     IsEmpty,
 }
 
@@ -53,68 +55,56 @@ impl Filter {
         })
     }
 
+    pub(super) fn compile(self, meter: &Meter) -> Result<Filter<Pattern>, String> {
+        let mut room = PATTERN_BYTES_MAX;
+        self.map(&mut |text| {
+            let pattern = Pattern::new(&text, Dialect::Go, room, meter)
+                .map_err(|reason| format!("invalid expression: the pattern {text:?}: {reason}"))?;
+            room = room.saturating_sub(pattern.bytes());
+            Ok(pattern)
+        })
+    }
+
+    fn map(
+        self,
+        compile: &mut dyn FnMut(String) -> Result<Pattern, String>,
+    ) -> Result<Filter<Pattern>, String> {
+        let mut each = |operands: Vec<Filter>| -> Result<Vec<_>, String> {
+            operands.into_iter().map(|it| it.map(compile)).collect()
+        };
+        Ok(match self {
+            Filter::Or(operands) => Filter::Or(each(operands)?),
+            Filter::And(operands) => Filter::And(each(operands)?),
+            Filter::Not(operand) => Filter::Not(Box::new(operand.map(compile)?)),
+            Filter::Comparison(comparison) => Filter::Comparison(Comparison {
+                selector: comparison.selector,
+                negated: comparison.negated,
+                test: match comparison.test {
+                    Test::Equals(text) => Test::Equals(text),
+                    Test::Contains(text) => Test::Contains(text),
+                    Test::Matches(text) => Test::Matches(compile(text)?),
+                    Test::IsEmpty => Test::IsEmpty,
+                },
+            }),
+        })
+    }
+}
+
+impl Filter<Pattern> {
     /// Whether `item` satisfies the expression. Fails if a selector does not fit `item`; every
     /// operand is evaluated so that a misspelt one is always reported.
-    pub(super) fn accepts(&self, item: &Value) -> Result<bool, String> {
-        let each = |operands: &[Filter]| -> Result<Vec<bool>, String> {
-            operands
-                .iter()
-                .map(|operand| operand.accepts(item))
-                .collect()
-        };
+    pub(super) fn accepts(&self, item: &impl Serialize, meter: &Meter) -> Result<bool, String> {
         match self {
-            Filter::Or(operands) => Ok(each(operands)?.contains(&true)),
-            Filter::And(operands) => Ok(!each(operands)?.contains(&false)),
-            Filter::Not(operand) => Ok(!operand.accepts(item)?),
-            Filter::Comparison(comparison) => {
-                let holds = comparison.holds(item, "", &comparison.selector);
-                holds.map_err(|problem| format!("{}: {problem}", comparison.selector.join(".")))
-            }
+            Filter::Or(operands) => operands
+                .iter()
+                .try_fold(false, |any, it| Ok(it.accepts(item, meter)? || any)),
+            Filter::And(operands) => operands
+                .iter()
+                .try_fold(true, |all, it| Ok(it.accepts(item, meter)? && all)),
+            Filter::Not(operand) => Ok(!operand.accepts(item, meter)?),
+            Filter::Comparison(comparison) => probe::holds(comparison, item, meter)
+                .map_err(|problem| format!("{}: {problem}", comparison.selector.join("."))),
         }
-    }
-}
-
-impl Comparison {
-    /// Follows `path` from `value`, which is in the field `field`, and applies the test.
-    fn holds(&self, value: &Value, field: &str, path: &[String]) -> Result<bool, String> {
-        match (value, path) {
-            (_, []) => Ok(self.test.apply(value)? != self.negated),
-            (Value::Array(items), _) => items.iter().try_fold(false, |found, item| {
-                Ok(found || self.holds(item, field, path)?)
-            }),
-            (Value::Object(fields), [key, rest @ ..]) => match fields.get(key) {
-                Some(value) => self.holds(value, key, rest),
-                None if MAP_SUFFIXES.iter().any(|suffix| field.ends_with(suffix)) => {
-                    Ok(matches!(self.test, Test::IsEmpty) != self.negated)
-                }
-                None => {
-                    let known: Vec<_> = fields.keys().map(String::as_str).collect();
-                    Err(format!("unknown field; expected {}", known.join(", ")))
-                }
-            },
-            _ => Err(format!("{field} has no fields")),
-        }
-    }
-}
-
-impl Test {
-    fn apply(&self, value: &Value) -> Result<bool, String> {
-        Ok(match (self, value) {
-            (Test::Equals(wanted), Value::String(text)) => text == wanted,
-            (Test::Equals(wanted), Value::Number(number)) => number.to_string() == *wanted,
-            (Test::Equals(wanted), Value::Bool(flag)) => wanted.parse::<bool>() == Ok(*flag),
-            (Test::Contains(part), Value::String(text)) => text.contains(part),
-            (Test::Contains(part), Value::Array(items)) => items.iter().any(|item| item == part),
-            (Test::Contains(key), Value::Object(fields)) => fields.contains_key(key),
-            (Test::Matches(regex), Value::String(text)) => regex.is_match(text),
-            (Test::IsEmpty, Value::String(text)) => text.is_empty(),
-            (Test::IsEmpty, Value::Array(items)) => items.is_empty(),
-            (Test::IsEmpty, Value::Object(fields)) => fields.is_empty(),
-            (_, Value::Array(_) | Value::Object(_)) => {
-                return Err("expected `in`, `contains` or `is empty` for a list or map".into());
-            }
-            _ => return Err("expected `==` or `!=` for a number or boolean".into()),
-        })
     }
 }
 
@@ -142,12 +132,6 @@ fn operand(input: &mut &str, depth: usize) -> ModalResult<Filter> {
 }
 
 fn comparison(input: &mut &str) -> ModalResult<Comparison> {
-    let regex = literal.verify_map(|pattern: String| {
-        RegexBuilder::new(&pattern)
-            .size_limit(REGEX_BYTES_MAX)
-            .build()
-            .ok()
-    });
     let equality = alt((symbol("==").value(false), symbol("!=").value(true)));
     let test = alt((
         (equality, literal.map(Test::Equals)),
@@ -157,7 +141,7 @@ fn comparison(input: &mut &str) -> ModalResult<Comparison> {
         ),
         (
             negation,
-            preceded(keyword("matches"), regex).map(Test::Matches),
+            preceded(keyword("matches"), literal).map(Test::Matches),
         ),
         (
             preceded(keyword("is"), negation),
@@ -230,10 +214,13 @@ mod tests {
     use super::*;
 
     fn evaluate(expression: &str) -> Result<bool, String> {
-        Filter::parse(expression)?.accepts(&json!({
+        let meter = Meter::new(std::time::Duration::from_secs(10));
+        let item = json!({
             "ID": "web-1", "Port": 80, "Tags": ["notes", "a\"b"], "Meta": {"a.b": "1.5"},
             "Checks": [{"Status": "passing"}, {"Status": "critical"}],
-        }))
+        });
+        let filter = Filter::parse(expression)?.compile(&meter)?;
+        filter.accepts(&item, &meter)
     }
 
     #[test]
@@ -269,7 +256,10 @@ mod tests {
             ("ID matches `(a{999}){999}`", "invalid expression"),
             (&nested, "nested at most"),
             ("Port == 80 or Prot == 1", "Prot: unknown field"),
+            ("Prot == 1", "expected Checks, ID, Meta, Port, Tags"),
             ("Tags == a", "Tags: expected `in`"),
+            ("Port is empty", "Port: expected `==`"),
+            ("ID.x == 1", "ID has no fields"),
         ] {
             let error = evaluate(expression).expect_err(expression);
             assert!(error.contains(cause), "{expression}: {error}");

@@ -5,14 +5,14 @@ use serde_json::json;
 
 use super::doc::{instances_doc, named_node_doc, sorted_doc};
 use super::json::{CheckJson, HealthEntry};
-use super::lookup::{Lookup, encode};
+use super::lookup::Lookup;
 use super::{Answer, Named};
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::route::Route;
 use crate::daemon::services::Scope;
-use crate::daemon::services::catalog::{Catalog, Instance, routable};
+use crate::daemon::services::catalog::{Instance, routable};
 use crate::member::Health;
 
 /// No check is ever `unknown`, but Consul accepts the word.
@@ -30,15 +30,15 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn service(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let render = |catalog: Catalog<'_>| {
-        let entry = |one| HealthEntry::new(catalog, one);
+    let answer = lookup.answer(Scope::service(&name), move |reading, output| {
+        let entry = |one| HealthEntry::new(reading.catalog, one);
         let mut instances = Vec::new();
-        for one in lookup.instances(catalog, &name) {
-            if lookup.query.accepts(|| entry(one))? {
+        for one in reading.instances(&name)? {
+            if reading.filter.accepts(&entry(one))? {
                 instances.push(one);
             }
         }
-        if lookup.query.passing {
+        if reading.query.passing {
             instances.retain(|one| one.check_health() == Health::Passing);
             let hidden = instances.iter().any(Instance::is_hidden_by_isolation);
             instances = routable(instances);
@@ -46,9 +46,9 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
                 return Err(isolated());
             }
         }
-        encode(&instances.into_iter().map(entry).collect::<Vec<_>>())
-    };
-    lookup.answer(Scope::service(&name), render).await
+        output.list(instances.into_iter().map(entry).map(Ok))
+    });
+    answer.await
 }
 
 fn service_doc() -> Operation {
@@ -64,14 +64,12 @@ fn service_doc() -> Operation {
 
 async fn node(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let render = |catalog: Catalog<'_>| {
-        let checks = catalog
-            .host(&name)
-            .into_iter()
-            .flat_map(|host| CheckJson::all(host, Health::Passing));
-        encode(&lookup.query.select(checks)?)
-    };
-    lookup.answer(Scope::host(&name), render).await
+    let answer = lookup.answer(Scope::host(&name), move |reading, output| {
+        let host = reading.catalog.host(&name).into_iter();
+        let checks = host.flat_map(|host| CheckJson::all(host, Health::Passing));
+        output.list(reading.filter.select(checks))
+    });
+    answer.await
 }
 
 fn node_doc() -> Operation {
@@ -81,15 +79,12 @@ fn node_doc() -> Operation {
 
 async fn checks(name: Named, lookup: Lookup) -> Answer {
     let name = path_text(name)?;
-    let render = |catalog: Catalog<'_>| {
-        let instances = lookup.instances(catalog, &name).into_iter();
-        encode(
-            &lookup
-                .query
-                .select(instances.flat_map(CheckJson::own_or_inherited))?,
-        )
-    };
-    lookup.answer(Scope::service(&name), render).await
+    let answer = lookup.answer(Scope::service(&name), move |reading, output| {
+        let instances = reading.instances(&name)?.into_iter();
+        let checks = instances.flat_map(CheckJson::own_or_inherited);
+        output.list(reading.filter.select(checks))
+    });
+    answer.await
 }
 
 fn checks_doc() -> Operation {
@@ -105,21 +100,21 @@ async fn state(state: Named, lookup: Lookup) -> Answer {
         let detail = format!("invalid state {state:?}: expected any, passing, warning or critical");
         return Err(Problem::new(StatusCode::BAD_REQUEST, detail));
     }
-    let render = |catalog: Catalog<'_>| {
-        let hosts = lookup.hosts(catalog);
+    let answer = lookup.answer(Scope::All, move |reading, output| {
+        let hosts = reading.hosts()?;
         let hidden = hosts.iter().any(|host| host.member.isolated_verdict);
         let least = state.parse().unwrap_or(Health::Passing);
         let checks = hosts
             .into_iter()
             .flat_map(|host| CheckJson::all(host, least));
         let checks = checks.filter(|check| state == "any" || state == check.status.as_str());
-        let checks = lookup.query.select(checks)?;
-        if checks.is_empty() && hidden && state == "passing" {
+        let mut checks = reading.filter.select(checks).peekable();
+        if checks.peek().is_none() && hidden && state == "passing" {
             return Err(isolated());
         }
-        encode(&checks)
-    };
-    lookup.answer(Scope::All, render).await
+        output.list(checks)
+    });
+    answer.await
 }
 
 fn state_doc() -> Operation {

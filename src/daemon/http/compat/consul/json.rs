@@ -1,9 +1,11 @@
 //! Nodes, services and checks in Consul's JSON format. No list is ever null.
+//!
+//! A filter builds every candidate and reads a few fields, so building one allocates nothing.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
 use crate::daemon::json::schema;
@@ -15,8 +17,24 @@ use crate::node::{MemberView, Snapshot};
 pub(super) const MAINTENANCE: &str = "maintenance";
 const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
 
-type Addresses = BTreeMap<&'static str, String>;
 pub(super) type EmptyObject = BTreeMap<&'static str, &'static str>;
+
+/// A node id that serializes as a UUID.
+struct Uuid(NodeId);
+
+/// The tagged addresses. A member has one address, used for both LAN and WAN.
+struct Addresses(IpAddr);
+
+/// The address of an instance.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Address<'a> {
+    Own(&'a str),
+    Node(IpAddr),
+}
+
+/// The checks of an instance's member, followed by its own.
+struct Checks<'a>(Instance<'a>);
 
 /// A catalog node.
 #[derive(Serialize, ToSchema)]
@@ -25,9 +43,11 @@ pub(super) type EmptyObject = BTreeMap<&'static str, &'static str>;
 pub(super) struct NodeJson<'a> {
     /// The node id, formatted as a UUID.
     #[serde(rename = "ID")]
-    id: String,
+    #[schema(value_type = String)]
+    id: Uuid,
     node: &'a str,
-    address: String,
+    #[schema(value_type = String)]
+    address: IpAddr,
     datacenter: &'a str,
     #[schema(value_type = schema::Tags)]
     tagged_addresses: Addresses,
@@ -62,7 +82,8 @@ pub(super) struct LocalServiceJson<'a> {
     service: &'a str,
     tags: &'a [String],
     /// Without an address of its own, the node's address; below `/v1/agent`, an empty string.
-    address: String,
+    #[schema(value_type = String)]
+    address: Address<'a>,
     #[schema(value_type = Object)]
     tagged_addresses: EmptyObject,
     #[schema(value_type = schema::Tags)]
@@ -90,9 +111,11 @@ pub(super) struct ServiceJson<'a> {
 pub(super) struct CatalogServiceJson<'a> {
     /// The node id, formatted as a UUID.
     #[serde(rename = "ID")]
-    id: String,
+    #[schema(value_type = String)]
+    id: Uuid,
     node: &'a str,
-    address: String,
+    #[schema(value_type = String)]
+    address: IpAddr,
     datacenter: &'a str,
     #[schema(value_type = schema::Tags)]
     tagged_addresses: Addresses,
@@ -104,7 +127,8 @@ pub(super) struct CatalogServiceJson<'a> {
     service_id: &'a str,
     service_name: &'a str,
     service_tags: &'a [String],
-    service_address: String,
+    #[schema(value_type = String)]
+    service_address: Address<'a>,
     #[schema(value_type = Object)]
     service_tagged_addresses: EmptyObject,
     service_weights: WeightsJson,
@@ -152,7 +176,8 @@ pub(super) struct NodeServicesJson<'a> {
 pub(super) struct HealthEntry<'a> {
     node: NodeJson<'a>,
     service: ServiceJson<'a>,
-    checks: Vec<CheckJson<'a>>,
+    #[schema(value_type = Vec<CheckJson>)]
+    checks: Checks<'a>,
 }
 
 /// A health check.
@@ -185,11 +210,11 @@ pub(super) struct CheckJson<'a> {
 impl<'a> NodeJson<'a> {
     pub(super) fn new(catalog: Catalog<'a>, host: Host<'a>) -> Self {
         NodeJson {
-            id: uuid(host.member.node_id),
+            id: Uuid(host.member.node_id),
             node: host.member.name.as_str(),
-            address: host.ip.to_string(),
+            address: host.ip,
             datacenter: catalog.cluster,
-            tagged_addresses: tagged(host.ip),
+            tagged_addresses: Addresses(host.ip),
             meta: host.tags(),
             indexes: IndexesJson::new(host.member, host.versions().host),
         }
@@ -221,7 +246,7 @@ impl<'a> LocalServiceJson<'a> {
             id: &service.id,
             service: &service.name,
             tags: &service.tags,
-            address: service.address.clone().unwrap_or_default(),
+            address: Address::Own(service.address.as_deref().unwrap_or_default()),
             tagged_addresses: EmptyObject::new(),
             meta: &service.meta,
             port: service.port,
@@ -235,7 +260,7 @@ impl<'a> ServiceJson<'a> {
     pub(super) fn new(instance: Instance<'a>) -> Self {
         ServiceJson {
             definition: LocalServiceJson {
-                address: instance.address(),
+                address: Address::of(instance),
                 ..LocalServiceJson::new(instance.service)
             },
             indexes: IndexesJson::new(instance.host.member, instance.version()),
@@ -247,17 +272,17 @@ impl<'a> CatalogServiceJson<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
         let Instance { host, service, .. } = instance;
         CatalogServiceJson {
-            id: uuid(host.member.node_id),
+            id: Uuid(host.member.node_id),
             node: host.member.name.as_str(),
-            address: host.ip.to_string(),
+            address: host.ip,
             datacenter: catalog.cluster,
-            tagged_addresses: tagged(host.ip),
+            tagged_addresses: Addresses(host.ip),
             node_meta: host.tags(),
             service_kind: "",
             service_id: &service.id,
             service_name: &service.name,
             service_tags: &service.tags,
-            service_address: instance.address(),
+            service_address: Address::of(instance),
             service_tagged_addresses: EmptyObject::new(),
             service_weights: WeightsJson::new(service),
             service_meta: &service.meta,
@@ -280,11 +305,10 @@ impl<'a> NodeEntryJson<'a> {
 
 impl<'a> HealthEntry<'a> {
     pub(super) fn new(catalog: Catalog<'a>, instance: Instance<'a>) -> Self {
-        let own = CheckJson::of_instance(instance);
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
             service: ServiceJson::new(instance),
-            checks: CheckJson::of_host(instance.host).chain(own).collect(),
+            checks: Checks(instance),
         }
     }
 }
@@ -432,13 +456,34 @@ impl<'a> CheckJson<'a> {
     }
 }
 
-/// The tagged addresses. A member has one address, used for both LAN and WAN.
-fn tagged(ip: IpAddr) -> Addresses {
-    let names = match ip {
-        IpAddr::V4(_) => ["lan", "lan_ipv4", "wan", "wan_ipv4"],
-        IpAddr::V6(_) => ["lan", "lan_ipv6", "wan", "wan_ipv6"],
-    };
-    names.map(|name| (name, ip.to_string())).into()
+impl<'a> Address<'a> {
+    fn of(instance: Instance<'a>) -> Self {
+        let own = instance.service.address.as_deref();
+        own.map_or(Address::Node(instance.host.ip), Address::Own)
+    }
+}
+
+impl Serialize for Checks<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let own = CheckJson::of_instance(self.0);
+        serializer.collect_seq(CheckJson::of_host(self.0.host).chain(own))
+    }
+}
+
+impl Serialize for Addresses {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let names = match self.0 {
+            IpAddr::V4(_) => ["lan", "lan_ipv4", "wan", "wan_ipv4"],
+            IpAddr::V6(_) => ["lan", "lan_ipv6", "wan", "wan_ipv6"],
+        };
+        serializer.collect_map(names.map(|name| (name, self.0)))
+    }
+}
+
+impl Serialize for Uuid {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&uuid(self.0))
+    }
 }
 
 /// Formats a 64-bit node id as a UUID.

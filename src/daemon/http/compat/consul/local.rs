@@ -10,17 +10,17 @@ use utoipa::ToSchema;
 
 use super::doc::{consul_doc, filterable_doc};
 use super::json::{CheckJson, LocalServiceJson, MAINTENANCE};
-use super::lookup::{answer_now, encode};
+use super::lookup::{answer_now, answer_with};
 use super::{Answer, ConsulQuery, Named};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::path::path_text;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, string};
+use crate::daemon::http::permits::{Permit, Pool};
 use crate::daemon::http::problem::Problem;
-use crate::daemon::http::response_cache::hash;
 use crate::daemon::http::route::Route;
 use crate::daemon::services::RegistryError;
-use crate::member::{Health, ServiceInstance, ServiceSet};
+use crate::member::{Health, ServiceInstance, ServiceSet, keyed_hash};
 use crate::node::Snapshot;
 
 /// The responses of the local health routes.
@@ -29,6 +29,28 @@ const HEALTH_RESPONSES: [(u16, &str); 3] = [
     (429, "A check warns."),
     (503, "A check is critical, or maintenance is on."),
 ];
+
+/// Domain separator for the keyed hash.
+const CONTENT_HASH_DOMAIN: u64 = 0x636f_6e73;
+
+/// A copy of the local services that a response holds until it is sent.
+struct LocalCopy {
+    set: ServiceSet,
+    _permit: Permit,
+}
+
+impl LocalCopy {
+    async fn of(app: &Agent) -> Result<Self, Problem> {
+        Ok(LocalCopy {
+            _permit: app.permits.wait(Pool::RegistryReads, 1).await?,
+            set: app.registry.local().await,
+        })
+    }
+
+    fn set(&self) -> &ServiceSet {
+        &self.set
+    }
+}
 
 /// Instances by ID.
 #[derive(Serialize, ToSchema)]
@@ -80,13 +102,16 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn services(State(app): State<Agent>, query: Parameters) -> Answer {
-    let set = app.registry.local().await;
-    let services = set.instances().iter().map(LocalServiceJson::new);
-    let services = ConsulQuery::read(&query)?.select(services)?.into_iter();
-    answer_now(
-        &app,
-        &ServicesJson(services.map(|one| (one.id, one)).collect()),
-    )
+    let (query, local) = (ConsulQuery::read(&query)?, LocalCopy::of(&app).await?);
+    let answer = answer_with(&app, move |output| {
+        let filter = query.selector(output.meter)?;
+        let services = local.set().instances().iter().map(LocalServiceJson::new);
+        let services = filter
+            .select(services)
+            .map(|it| it.map(|one| (one.id, one)));
+        output.json(&ServicesJson(services.collect::<Result<_, _>>()?))
+    });
+    answer.await
 }
 
 fn services_doc() -> Operation {
@@ -95,13 +120,17 @@ fn services_doc() -> Operation {
 }
 
 async fn checks(State(app): State<Agent>, query: Parameters) -> Answer {
-    let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
-    let checks = CheckJson::local(&snapshot, set.node_checks(), set.instances());
-    let checks = ConsulQuery::read(&query)?.select(checks)?.into_iter();
-    answer_now(
-        &app,
-        &ChecksJson(checks.map(|one| (one.check_id, one)).collect()),
-    )
+    let (query, local) = (ConsulQuery::read(&query)?, LocalCopy::of(&app).await?);
+    let snapshot = app.node.snapshot();
+    let answer = answer_with(&app, move |output| {
+        let (filter, set) = (query.selector(output.meter)?, local.set());
+        let checks = CheckJson::local(&snapshot, set.node_checks(), set.instances());
+        let checks = filter
+            .select(checks)
+            .map(|it| it.map(|one| (one.check_id, one)));
+        output.json(&ChecksJson(checks.collect::<Result<_, _>>()?))
+    });
+    answer.await
 }
 
 fn checks_doc() -> Operation {
@@ -111,8 +140,9 @@ fn checks_doc() -> Operation {
 
 async fn service(State(app): State<Agent>, id: Named) -> Answer {
     let set = app.registry.local().await;
-    let service = LocalServiceJson::new(find(&set, id)?);
-    let content_hash = format!("{:016x}", hash(&encode(&service)?));
+    let service = LocalServiceJson::new(find(&set, &path_text(id)?)?);
+    let hash = keyed_hash(CONTENT_HASH_DOMAIN, &serde_json::to_vec(&service)?);
+    let content_hash = format!("{hash:016x}");
     answer_now(
         &app,
         &HashedServiceJson {
@@ -135,13 +165,19 @@ async fn health_by_id(
     query: Parameters,
     headers: HeaderMap,
 ) -> Answer {
-    let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
-    let entry = health(&snapshot, &set, find(&set, id)?);
-    let (code, word) = aggregate(&entry.checks);
+    let (id, local, snapshot) = (
+        path_text(id)?,
+        LocalCopy::of(&app).await?,
+        app.node.snapshot(),
+    );
+    let (code, word) = aggregate(&health(&snapshot, local.set(), find(local.set(), &id)?).checks);
     if wants_text(&query, &headers) {
         return Ok((code, word).into_response());
     }
-    Ok((code, answer_now(&app, &entry)?).into_response())
+    let answer = answer_with(&app, move |output| {
+        output.json(&health(&snapshot, local.set(), find(local.set(), &id)?))
+    });
+    Ok((code, answer.await?).into_response())
 }
 
 fn health_by_id_doc() -> Operation {
@@ -156,17 +192,22 @@ async fn health_by_name(
     headers: HeaderMap,
 ) -> Answer {
     let name = path_text(name)?;
-    let (set, snapshot) = (app.registry.local().await, app.node.snapshot());
-    let instances = set.instances().iter().filter(|one| one.is_named(&name));
-    let entries: Vec<_> = instances.map(|one| health(&snapshot, &set, one)).collect();
-    if entries.is_empty() {
+    let (local, snapshot) = (LocalCopy::of(&app).await?, app.node.snapshot());
+    let instances = local.set().instances().iter();
+    let instances: Vec<_> = instances.filter(|it| it.is_named(&name)).cloned().collect();
+    if instances.is_empty() {
         return Err(RegistryError::UnknownService(name).into());
     }
-    let (code, word) = aggregate(entries.iter().flat_map(|entry| &entry.checks));
+    let node_checks = local.set().node_checks();
+    let (code, word) = aggregate(&CheckJson::local(&snapshot, node_checks, &instances));
     if wants_text(&query, &headers) {
         return Ok((code, word).into_response());
     }
-    Ok((code, answer_now(&app, &entries)?).into_response())
+    let answer = answer_with(&app, move |output| {
+        let entry = |one| Ok(health(&snapshot, local.set(), one));
+        output.list(instances.iter().map(entry))
+    });
+    Ok((code, answer.await?).into_response())
 }
 
 fn health_by_name_doc() -> Operation {
@@ -190,9 +231,9 @@ fn health_doc(mut doc: Operation, json: fn(Operation, u16, &str) -> Operation) -
     .error(404, "There is no such instance.")
 }
 
-fn find(set: &ServiceSet, id: Named) -> Result<&ServiceInstance, Problem> {
-    let id = path_text(id)?;
-    Ok(set.instance(&id).ok_or(RegistryError::UnknownService(id))?)
+fn find<'a>(set: &'a ServiceSet, id: &str) -> Result<&'a ServiceInstance, Problem> {
+    let unknown = || RegistryError::UnknownService(id.to_owned());
+    Ok(set.instance(id).ok_or_else(unknown)?)
 }
 
 fn health<'a>(

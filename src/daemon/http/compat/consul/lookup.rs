@@ -1,22 +1,24 @@
 //! Answers reads of the catalog, with caching and blocking.
 
-use std::sync::OnceLock;
+use std::sync::Arc;
 
-use axum::body::Bytes;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 
+use super::query::Selector;
 use super::{Answer, ConsulQuery};
 use crate::daemon::http::agent::Agent;
+use crate::daemon::http::blocking::Blocking;
 use crate::daemon::http::extract::query::Parameters;
-use crate::daemon::http::permits::Pool;
-use crate::daemon::http::problem::{Problem, too_many_blocked};
-use crate::daemon::http::response_cache::Entry;
+use crate::daemon::http::problem::Problem;
+use crate::daemon::http::render::{Content, Output};
+use crate::daemon::http::response_cache::{CachedRead, Stamp};
 use crate::daemon::http::routes::health::not_ready;
 use crate::daemon::http::state::App;
+use crate::daemon::http::work::Meter;
 use crate::daemon::services::catalog::{Catalog, Host, Instance};
 use crate::daemon::services::{Scope, View};
 use crate::node::Coordinates;
@@ -24,22 +26,27 @@ use crate::node::Coordinates;
 /// Means this node in `near`.
 const NEAR_AGENT: &str = "_agent";
 
-pub(super) type Encoded = Result<Bytes, Problem>;
+pub(super) type Written = Result<(), Problem>;
 
 /// One read of the catalog.
-pub(super) struct Lookup {
-    app: Agent,
-    pub(super) query: ConsulQuery,
-    /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
-    pub(super) coordinates: OnceLock<Coordinates>,
-    entry: Entry,
+pub(super) struct Lookup(Arc<Request>);
+
+struct Request {
+    app: App,
+    query: ConsulQuery,
+    /// Equal for the requests that have the same result.
+    key: String,
 }
 
-/// The result of a query, and the view that it describes.
-struct Current {
-    view: View,
-    index: u64,
-    body: Bytes,
+/// A query applied to one view of the catalog.
+pub(super) struct Reading<'a> {
+    pub(super) catalog: Catalog<'a>,
+    pub(super) query: &'a ConsulQuery,
+    pub(super) filter: Selector<'a>,
+    /// Set only for the final rendering. Coordinates drift, so they do not count as a change.
+    pub(super) coordinates: Option<&'a Coordinates>,
+    meter: &'a Meter,
+    steps_per_tag: usize,
 }
 
 impl FromRequestParts<Agent> for Lookup {
@@ -54,46 +61,54 @@ impl FromRequestParts<Agent> for Lookup {
             .fold(format!("{}?", parts.uri.path()), |key, pair| {
                 key + pair + "&"
             });
-        Ok(Lookup {
-            app: app.clone(),
-            query,
-            coordinates: OnceLock::new(),
-            entry: app.responses.entry(&key),
-        })
+        let app = App::clone(app);
+        Ok(Lookup(Arc::new(Request { app, query, key })))
     }
 }
 
-impl Lookup {
+impl<'a> Reading<'a> {
     /// The hosts that match `node-meta`, sorted by `near`.
-    pub(super) fn hosts<'a>(&self, catalog: Catalog<'a>) -> Vec<Host<'a>> {
-        let hosts = catalog.hosts().filter(|host| self.query.keeps(*host));
-        self.sorted(catalog, hosts.collect(), |host| host)
+    pub(super) fn hosts(&self) -> Result<Vec<Host<'a>>, Problem> {
+        let mut hosts = Vec::new();
+        for host in self.catalog.hosts() {
+            if self.keeps(host)? {
+                hosts.push(host);
+            }
+        }
+        Ok(self.sorted(hosts, |host| host))
     }
 
     /// The instances of `name` that match `node-meta` and `tag`, sorted by `near`.
-    pub(super) fn instances<'a>(&self, catalog: Catalog<'a>, name: &str) -> Vec<Instance<'a>> {
+    pub(super) fn instances(&self, name: &str) -> Result<Vec<Instance<'a>>, Problem> {
         // The name is the rest of the path, so the router leaves a trailing slash on it.
         let name = match name.strip_suffix('/') {
-            Some(trimmed) if catalog.instances(name).next().is_none() => trimmed,
+            Some(trimmed) if self.catalog.instances(name).next().is_none() => trimmed,
             _ => name,
         };
-        let instances = catalog
-            .instances(name)
-            .filter(|one| self.query.keeps(one.host) && self.query.keeps_service(one.service));
-        self.sorted(catalog, instances.collect(), |one| &one.host)
+        let mut instances = Vec::new();
+        for one in self.catalog.instances(name) {
+            self.meter
+                .spend(self.steps_per_tag * one.service.tags.len())?;
+            if self.keeps(one.host)? && self.query.keeps_service(one.service) {
+                instances.push(one);
+            }
+        }
+        Ok(self.sorted(instances, |one| &one.host))
     }
 
-    fn sorted<T>(
-        &self,
-        catalog: Catalog<'_>,
-        mut items: Vec<T>,
-        host: impl Fn(&T) -> &Host<'_>,
-    ) -> Vec<T> {
+    /// Whether `host` matches `node-meta`.
+    pub(super) fn keeps(&self, host: Host<'_>) -> Result<bool, Problem> {
+        self.meter.spend(4 * (1 + self.steps_per_tag))?;
+        Ok(self.query.keeps(host))
+    }
+
+    fn sorted<T>(&self, mut items: Vec<T>, host: impl Fn(&T) -> &Host<'_>) -> Vec<T> {
+        let catalog = self.catalog;
         let origin = self.query.near.as_deref().and_then(|name| match name {
             NEAR_AGENT => catalog.host(catalog.local.as_str()),
             name => catalog.host(name),
         });
-        if let Some((Host { member, .. }, coordinates)) = origin.zip(self.coordinates.get()) {
+        if let Some((Host { member, .. }, coordinates)) = origin.zip(self.coordinates) {
             if member.local {
                 // The measured round-trip times order the members that have no coordinate.
                 items.sort_by(|a, b| host(a).compare_distance(host(b)));
@@ -102,112 +117,134 @@ impl Lookup {
         }
         items
     }
+}
 
-    /// Responds with the output of `render`, which must read nothing outside `scope`. If the client
+impl Lookup {
+    /// Responds with the output of `write`, which must read nothing outside `scope`. If the client
     /// already has that output, first blocks until it changes or the wait elapses.
     pub(super) async fn answer(
-        &self,
+        self,
         scope: Scope,
-        render: impl Fn(Catalog<'_>) -> Encoded,
+        write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Clone + Send + Sync + 'static,
     ) -> Answer {
-        if self.query.near.is_some() {
-            // The order also depends on the sampled round-trip times.
-            self.app.sampled().await;
-            return self.answer_with_coordinates(scope, &render, &render).await;
+        if self.0.query.near.is_some() {
+            let answer = async {
+                // The order also depends on the sampled round-trip times.
+                self.0.app.sampled().await;
+                self.answer_with_coordinates(scope, write.clone(), write)
+                    .await
+            };
+            return Box::pin(answer).await;
         }
-        let current = self.wait(scope, &render).await?;
-        Ok(respond(current.index, current.body))
+        let read = self.cached(scope, write);
+        let (index, response) = match self.0.wait(scope, &read).await? {
+            (index, Some(content)) => (index, read.respond(content).await?),
+            (_, None) => {
+                let version = self.0.view()?.index(scope);
+                read.get(version).await?
+            }
+        };
+        Ok(with_index(index, response))
     }
 
-    /// Blocks on the output of `watched`, and responds with that of `render`, which can also read
+    /// Blocks on the output of `watched`, and responds with that of `write`, which can also read
     /// the coordinates. They are fetched first, so that they do not delay the news of a change.
     pub(super) async fn answer_with_coordinates(
         &self,
         scope: Scope,
-        watched: impl Fn(Catalog<'_>) -> Encoded,
-        render: impl Fn(Catalog<'_>) -> Encoded,
+        watched: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
+        write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
     ) -> Answer {
-        let coordinates = self.app.node.coordinates().await;
-        let current = self.wait(scope, &watched).await?;
-        self.coordinates.get_or_init(|| coordinates);
-        Ok(respond(
-            current.index,
-            render(Catalog::partial(&current.view))?,
-        ))
+        let coordinates = self.0.app.node.coordinates().await;
+        let (index, _) = self.0.wait(scope, &self.cached(scope, watched)).await?;
+        let request = Arc::clone(&self.0);
+        let response = self.0.app.renderer.json(move |output| {
+            let view = request.view()?;
+            let reading = request.reading(&view, Some(&coordinates), output.meter)?;
+            write(&reading, output)
+        });
+        Ok(with_index(index, Box::pin(response).await?))
     }
 
-    /// Blocks if this node has given out the client's index since the result changed. Any other
-    /// index, including one from another node or from before a restart, returns immediately.
+    fn cached(
+        &self,
+        scope: Scope,
+        write: impl Fn(&Reading<'_>, &mut Output<'_>) -> Written + Send + Sync + 'static,
+    ) -> CachedRead<'_> {
+        let request = Arc::clone(&self.0);
+        self.0.app.responses.read(&self.0.key, move |output| {
+            let view = request.view()?;
+            write(&request.reading(&view, None, output.meter)?, output)?;
+            Ok(Stamp::at(view.index(scope)))
+        })
+    }
+}
+
+impl Request {
+    /// Fails while the catalog may be incomplete.
+    fn view(&self) -> Result<View, Problem> {
+        let view = self.app.view();
+        match view.is_complete() {
+            true => Ok(view),
+            false => Err(not_ready(&view.snapshot)),
+        }
+    }
+
+    fn reading<'a>(
+        &'a self,
+        view: &'a View,
+        coordinates: Option<&'a Coordinates>,
+        meter: &'a Meter,
+    ) -> Result<Reading<'a>, Problem> {
+        Ok(Reading {
+            catalog: Catalog::partial(view),
+            query: &self.query,
+            filter: self.query.selector(meter)?,
+            coordinates,
+            meter,
+            steps_per_tag: self.query.steps_per_tag(),
+        })
+    }
+
     async fn wait(
         &self,
         scope: Scope,
-        render: &impl Fn(Catalog<'_>) -> Encoded,
-    ) -> Result<Current, Problem> {
-        let current = self.current(scope, render).await?;
-        let known = current.index;
-        let latest = current
-            .view
-            .index(Scope::All)
-            .max(current.view.snapshot.index);
-        if !(known..=latest).contains(&self.query.after) {
-            return Ok(current);
-        }
-        drop(current);
-        let _permit = self
-            .app
-            .permits
-            .take(Pool::Blocked)
-            .ok_or_else(|| too_many_blocked("index"))?;
-        let changed = async {
-            // The result is read again after subscribing, so no change can fall between the two.
-            let mut watcher = self.app.views.watch(scope);
-            let is_known = |current: Current| current.index == known;
-            while is_known(self.current(scope, render).await?) && watcher.changed().await {}
-            Ok::<_, Problem>(())
+        read: &CachedRead<'_>,
+    ) -> Result<(u64, Option<Content>), Problem> {
+        let blocking = Blocking {
+            app: &self.app,
+            read,
+            scope,
+            after: self.query.after,
+            timeout: self.query.timeout(),
         };
-        tokio::select! {
-            result = changed => result?,
-            () = tokio::time::sleep(self.query.timeout()) => {}
-            () = self.app.stopping() => {}
-        }
-        self.current(scope, render).await
-    }
-
-    async fn current(
-        &self,
-        scope: Scope,
-        render: &impl Fn(Catalog<'_>) -> Encoded,
-    ) -> Result<Current, Problem> {
-        // The view is taken under the lock, so the entry never goes back to an older one.
-        let mut rendered = self.entry.lock().await;
-        let view = self.app.view();
-        let catalog = Catalog::of(&view).ok_or_else(|| not_ready(&view.snapshot))?;
-        let (index, body) = self
-            .app
-            .responses
-            .refresh(&mut rendered, view.index(scope), || render(catalog))?;
-        Ok(Current { view, index, body })
+        blocking.wait(|| self.view()).await
     }
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Encoded {
-    Ok(serde_json::to_vec(value)?.into_boxed_slice().into())
-}
-
-/// Responds without blocking, whether or not the node is ready.
+/// Responds with a small value without blocking, whether or not the node is ready.
 pub(super) fn answer_now(app: &App, value: &impl Serialize) -> Answer {
-    Ok(respond(app.node.snapshot().index, encode(value)?))
+    let json = axum::Json(value).into_response();
+    Ok(with_index(app.node.snapshot().index, json))
 }
 
-fn respond(index: u64, body: Bytes) -> Response {
+/// Like [`answer_now`], for a response that can be large or expensive.
+pub(super) async fn answer_with(
+    app: &App,
+    write: impl Fn(&mut Output<'_>) -> Written + Send + Sync + 'static,
+) -> Answer {
+    let index = app.node.snapshot().index;
+    Ok(with_index(index, app.renderer.json(write).await?))
+}
+
+fn with_index(index: u64, response: Response) -> Response {
     let (name, value) = (header::HeaderName::from_static, HeaderValue::from_static);
     let head = [
-        (header::CONTENT_TYPE, value("application/json")),
         (header::CACHE_CONTROL, value("no-store")),
         // Clients treat 0 as "no index".
         (name("x-consul-index"), index.max(1).into()),
         (name("x-consul-knownleader"), value("true")),
         (name("x-consul-lastcontact"), value("0")),
     ];
-    (head, body).into_response()
+    (head, response).into_response()
 }

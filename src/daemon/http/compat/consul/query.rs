@@ -7,7 +7,9 @@ use serde::Serialize;
 
 use super::filter::Filter;
 use crate::daemon::http::extract::query::{Parameters, parse_flag};
+use crate::daemon::http::pattern::Pattern;
 use crate::daemon::http::problem::Problem;
+use crate::daemon::http::work::Meter;
 use crate::daemon::services::catalog::Host;
 use crate::member::ServiceInstance;
 use crate::node::Snapshot;
@@ -18,6 +20,8 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(5 * 60);
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// Waits are extended by up to 1/16, so that clients do not all return at once.
 const JITTER_SHARE: u32 = 16;
+/// The cost of building an item, in steps of a [`Meter`].
+const STEPS_PER_ITEM: usize = 16;
 /// Unsupported parameters that would change the result, each with its accepted default.
 const UNSUPPORTED: [(&str, &str); 5] = [
     ("ns", "default"),
@@ -39,7 +43,14 @@ pub(crate) struct ConsulQuery {
     /// Required member tags.
     meta: Vec<String>,
     pub(super) near: Option<String>,
-    filter: Option<Filter>,
+    /// Kept as text, because a blocked query would hold the far larger compiled form for long.
+    filter: Option<String>,
+}
+
+/// A compiled `filter`, which accepts everything if the query has none.
+pub(crate) struct Selector<'a> {
+    filter: Option<Filter<Pattern>>,
+    meter: &'a Meter,
 }
 
 impl ConsulQuery {
@@ -80,12 +91,18 @@ impl ConsulQuery {
             tags: query.all("tag").map(str::to_owned).collect(),
             meta: query.all("node-meta").map(str::to_owned).collect(),
             near: first(query, "near").map(str::to_owned),
-            filter: parse(query, "filter", Filter::parse)?,
+            filter: parse(query, "filter", |text| {
+                Filter::parse(text).map(|_| text.to_owned())
+            })?,
         })
     }
 
     /// How long to wait for a change.
     pub(super) fn timeout(&self) -> Duration {
+        // Spares the reads that cannot block a system call.
+        if self.after == 0 {
+            return self.wait;
+        }
         let share = getrandom::u32().map_or(0.0, |random| f64::from(random) / f64::from(u32::MAX));
         self.wait + (self.wait / JITTER_SHARE).mul_f64(share)
     }
@@ -106,27 +123,39 @@ impl ConsulQuery {
         self.tags.iter().all(|wanted| splits(wanted).any(held))
     }
 
-    /// Whether an item passes `filter`. The item is built only if there is a filter.
-    pub(super) fn accepts<T: Serialize>(&self, item: impl FnOnce() -> T) -> Result<bool, Problem> {
+    /// Compiles `filter`.
+    pub(crate) fn selector<'a>(&self, meter: &'a Meter) -> Result<Selector<'a>, Problem> {
+        let compile = |text| Filter::parse(text)?.compile(meter);
+        let filter = self.filter.as_deref().map(compile).transpose();
+        let filter = filter.map_err(|reason| Problem::parameter("filter", &reason))?;
+        Ok(Selector { filter, meter })
+    }
+
+    /// The cost of [`keeps`](Self::keeps) and [`keeps_service`](Self::keeps_service) for each tag
+    /// of an item, in steps of a [`Meter`].
+    pub(super) fn steps_per_tag(&self) -> usize {
+        let conditions = self.tags.iter().chain(&self.meta);
+        conditions.flat_map(|wanted| splits(wanted)).count()
+    }
+}
+
+impl Selector<'_> {
+    pub(super) fn accepts(&self, item: &impl Serialize) -> Result<bool, Problem> {
+        self.meter.spend(STEPS_PER_ITEM)?;
         let Some(filter) = &self.filter else {
             return Ok(true);
         };
-        let accepted = filter.accepts(&serde_json::to_value(item())?);
+        let accepted = filter.accepts(item, self.meter);
         accepted.map_err(|problem| Problem::parameter("filter", &problem))
     }
 
-    /// The items that pass `filter`.
+    /// The items that pass.
     pub(super) fn select<T: Serialize>(
         &self,
         items: impl IntoIterator<Item = T>,
-    ) -> Result<Vec<T>, Problem> {
-        let mut selected = Vec::new();
-        for item in items {
-            if self.accepts(|| &item)? {
-                selected.push(item);
-            }
-        }
-        Ok(selected)
+    ) -> impl Iterator<Item = Result<T, Problem>> {
+        let select = |item: T| self.accepts(&item).map(|it| it.then_some(item)).transpose();
+        items.into_iter().filter_map(select)
     }
 }
 
@@ -175,7 +204,7 @@ mod tests {
         ] {
             let wait = Duration::from_secs(seconds);
             for _ in 0..100 {
-                let timeout = read(query).expect(query).timeout();
+                let timeout = read(&format!("index=1&{query}")).expect(query).timeout();
                 assert!(timeout >= wait, "{query}: {timeout:?}");
                 assert!(timeout <= wait + wait / 16, "{query}: {timeout:?}");
             }

@@ -1,16 +1,53 @@
-//! The `kind` and `name` filters of `GET /v1/events`.
+//! The `kind` and `name` filters of `GET /v1/events`, and the reads that apply them.
 
 use crate::api::{GAP_KIND, HEALTH_KIND, USER_KIND};
 use crate::daemon::http::extract::query::Parameters;
+use crate::daemon::http::permits::{Permit, Pool};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::json::kind;
 use crate::daemon::store::Unreadable;
-use crate::node::{EVENT_BYTES_MAX, LogEntry, Logged, Page};
+use crate::node::{LogEntry, Logged, Page};
 use crate::protocol::EventKind;
 
 /// Entries examined per read while filtering.
 const CHUNK: usize = 1024;
+/// The payload bytes at which a page ends.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// A page, with the permit for its entries if they are copies from the database.
+pub(crate) struct HeldPage {
+    page: Page,
+    permit: Option<Permit>,
+}
+
+impl HeldPage {
+    /// Waits for the permit to read after the cursor `after`, if one is needed.
+    async fn read(
+        app: &App,
+        after: u64,
+        read: impl Future<Output = Result<Page, Unreadable>>,
+    ) -> Result<Self, Problem> {
+        let permit = match app.store.needs_database(&app.node.events(), after) {
+            true => Some(app.permits.wait(Pool::StoreReads, 1).await?),
+            false => None,
+        };
+        Ok(HeldPage {
+            page: read.await?,
+            permit,
+        })
+    }
+
+    pub(crate) fn page(&self) -> &Page {
+        &self.page
+    }
+
+    /// Frees what an empty page does not need, before a long wait.
+    pub(crate) fn release(&mut self) {
+        self.page.entries.shrink_to_fit();
+        self.permit = None;
+    }
+}
 
 /// A conjunction of conditions; empty ones match everything.
 #[derive(Clone, Debug, Default)]
@@ -58,14 +95,34 @@ impl EventFilter {
         self.kinds.is_empty() && self.name.is_none()
     }
 
-    /// Examines one chunk of the log after `after` and returns up to `limit` matches. The page's
-    /// cursor also moves past entries that do not match.
+    /// Examines one chunk of the log after `after`, and returns up to `limit` matches with about
+    /// `bytes_max` of payloads. The page's cursor also moves past entries that do not match.
     pub(crate) async fn read_chunk(
         &self,
         app: &App,
         after: u64,
         limit: usize,
-    ) -> Result<Page, Unreadable> {
+        bytes_max: usize,
+    ) -> Result<HeldPage, Problem> {
+        let mut held = HeldPage::read(app, after, self.scan_chunk(app, after, limit)).await?;
+        limit_bytes(&mut held.page, bytes_max);
+        Ok(held)
+    }
+
+    /// Reads until it has `limit` matches, reaches the head, or holds [`PAGE_BYTES_MAX`] of
+    /// payloads.
+    pub(crate) async fn read(
+        &self,
+        app: &App,
+        after: u64,
+        limit: usize,
+    ) -> Result<HeldPage, Problem> {
+        let mut held = HeldPage::read(app, after, self.scan(app, after, limit)).await?;
+        limit_bytes(&mut held.page, PAGE_BYTES_MAX);
+        Ok(held)
+    }
+
+    async fn scan_chunk(&self, app: &App, after: u64, limit: usize) -> Result<Page, Unreadable> {
         let chunk = if self.is_empty() || limit == 0 {
             limit
         } else {
@@ -84,25 +141,18 @@ impl EventFilter {
         Ok(page)
     }
 
-    /// Reads until it has `limit` matches, reaches the head, or holds [`EVENT_BYTES_MAX`] of
-    /// payloads.
-    pub(crate) async fn read(
-        &self,
-        app: &App,
-        after: u64,
-        limit: usize,
-    ) -> Result<Page, Unreadable> {
+    async fn scan(&self, app: &App, after: u64, limit: usize) -> Result<Page, Unreadable> {
         let bytes = |page: &Page| -> usize {
             page.entries
                 .iter()
                 .map(|entry| entry.what.payload_bytes())
                 .sum()
         };
-        let mut found = self.read_chunk(app, after, limit).await?;
+        let mut found = self.scan_chunk(app, after, limit).await?;
         let head = found.head;
-        while found.entries.len() < limit && found.next < head && bytes(&found) < EVENT_BYTES_MAX {
+        while found.entries.len() < limit && found.next < head && bytes(&found) < PAGE_BYTES_MAX {
             let page = self
-                .read_chunk(app, found.next, limit - found.entries.len())
+                .scan_chunk(app, found.next, limit - found.entries.len())
                 .await?;
             if page.reset.is_some() && !found.entries.is_empty() {
                 // A reset refers to the start of a page, so the next read reports it.
@@ -113,6 +163,21 @@ impl EventFilter {
             (found.next, found.head) = (page.next, page.head);
         }
         Ok(found)
+    }
+}
+
+/// Truncates a page to `bytes_max` of payloads, keeping at least one entry.
+pub(super) fn limit_bytes(page: &mut Page, bytes_max: usize) {
+    let mut bytes = 0;
+    let fitting = page.entries.iter().take_while(|entry| {
+        let first = bytes == 0;
+        bytes += entry.what.payload_bytes().max(1);
+        first || bytes <= bytes_max
+    });
+    let fitting = fitting.count();
+    if fitting < page.entries.len() {
+        page.entries.truncate(fitting);
+        page.next = page.entries.last().map_or(page.next, |last| last.id);
     }
 }
 

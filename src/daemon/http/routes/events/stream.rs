@@ -4,23 +4,24 @@
 //! stops reading is disconnected, and gets a `reset` on resuming if entries have expired meanwhile.
 
 use std::convert::Infallible;
-use std::fmt::Write as _;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_core::Stream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 
-use super::filter::EventFilter;
+use super::filter::{EventFilter, HeldPage};
 use crate::api;
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
+use crate::daemon::http::render::{Content, Output, Render};
 use crate::daemon::http::state::App;
-use crate::daemon::store::Unreadable;
+use crate::daemon::http::work::Cause;
 use crate::node::{Page, Reset};
 
 /// Maximum concurrent streams.
@@ -35,10 +36,10 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const PREAMBLE: &str = ": rumord events\nretry: 2000\n\n";
 
 /// A response body fed by a channel.
-pub(crate) struct Chunks(pub(crate) mpsc::Receiver<String>);
+pub(crate) struct Chunks(pub(crate) mpsc::Receiver<Bytes>);
 
 impl Stream for Chunks {
-    type Item = Result<String, Infallible>;
+    type Item = Result<Bytes, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.0.poll_recv(context).map(|chunk| chunk.map(Ok))
@@ -52,7 +53,7 @@ pub(crate) fn serve(app: &App, after: u64, filter: EventFilter) -> Result<Respon
     let connection = app.permits.take(Pool::Blocked);
     let (Some(permit), Some(connection)) = (permit, connection) else {
         let detail = "too many event streams are open; close one, or read without streaming";
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1));
     };
     let (chunks, body) = mpsc::channel(1);
     tokio::spawn(feed(
@@ -77,26 +78,34 @@ async fn feed(
     app: App,
     after: u64,
     filter: EventFilter,
-    chunks: mpsc::Sender<String>,
+    chunks: mpsc::Sender<Bytes>,
     _permits: [OwnedSemaphorePermit; 2],
 ) {
+    // After a failure, the client reconnects and resumes at its last id.
     let write = async {
         let mut changes = app.node.events().changes();
         let mut cursor = after;
-        let mut chunk = PREAMBLE.to_owned();
-        // An error means that the reader has gone.
-        while chunks.send(chunk).await.is_ok() {
+        chunks.send(PREAMBLE.into()).await.ok()?;
+        loop {
             let next = next_page(&app, &filter, &mut cursor, &mut changes);
-            chunk = match tokio::time::timeout(KEEP_ALIVE, next).await {
-                Ok(Ok(page)) => text(&page),
-                // The client reconnects and resumes at its last id.
-                Ok(Err(Unreadable)) => return,
-                Err(_) => ":\n\n".to_owned(),
+            let Ok(held) = tokio::time::timeout(KEEP_ALIVE, next).await else {
+                chunks.send(":\n\n".into()).await.ok()?;
+                continue;
             };
+            let held = held.ok()?;
+            let render: Render<()> = Arc::new(move |output| encode(held.page(), output));
+            let rendered = app.renderer.render(Cause::Request, &render).await;
+            drop(render);
+            let ((), Content::Buffered(buffer)) = rendered.ok()? else {
+                return None::<Infallible>;
+            };
+            for piece in buffer.pieces() {
+                chunks.send(piece).await.ok()?;
+            }
         }
     };
     tokio::select! {
-        () = write => {}
+        None = write => {}
         () = chunks.closed() => {}
         () = app.stopping() => {}
     }
@@ -108,53 +117,38 @@ async fn next_page(
     filter: &EventFilter,
     cursor: &mut u64,
     changes: &mut watch::Receiver<u64>,
-) -> Result<Page, Unreadable> {
+) -> Result<HeldPage, Problem> {
     loop {
-        let mut page = filter.read_chunk(app, *cursor, PAGE).await?;
-        limit_bytes(&mut page);
+        let held = filter
+            .read_chunk(app, *cursor, PAGE, PAGE_BYTES_MAX)
+            .await?;
+        let page = held.page();
         *cursor = page.next;
         if !page.entries.is_empty() || page.reset.is_some() {
-            return Ok(page);
+            return Ok(held);
         }
+        drop(held);
         // The log outlives its streams.
-        let _ = changes.wait_for(|&head| head != page.next).await;
+        let _ = changes.wait_for(|&head| head != *cursor).await;
     }
 }
 
-/// Truncates a page to [`PAGE_BYTES_MAX`], keeping at least one entry.
-fn limit_bytes(page: &mut Page) {
-    let mut bytes = 0;
-    let fitting = page.entries.iter().take_while(|entry| {
-        let first = bytes == 0;
-        bytes += entry.what.payload_bytes().max(1);
-        first || bytes <= PAGE_BYTES_MAX
-    });
-    let fitting = fitting.count();
-    if fitting < page.entries.len() {
-        page.entries.truncate(fitting);
-        page.next = page.entries.last().map_or(page.next, |last| last.id);
-    }
-}
-
-fn text(page: &Page) -> String {
-    let mut text = String::new();
-    // Writing to a string cannot fail.
+fn encode(page: &Page, output: &mut Output<'_>) -> Result<(), Problem> {
     if let Some(reset) = page.reset {
         let next = page.entries.first().map_or(page.next, |first| first.id - 1);
         let reason = reason(reset);
-        let _ = write!(
-            text,
+        output.text(&format!(
             "id: {next}\nevent: reset\ndata: {{\"reason\":\"{reason}\",\"next\":{next}}}\n\n"
-        );
+        ))?;
     }
     for entry in &page.entries {
         let event = api::Event::new(entry);
-        // Plain fields always serialize, on one line.
-        let data = serde_json::to_string(&event).unwrap_or_default();
-        let (id, kind) = (entry.id, &event.kind);
-        let _ = write!(text, "id: {id}\nevent: {kind}\ndata: {data}\n\n");
+        output.text(&format!("id: {}\nevent: {}\ndata: ", entry.id, event.kind))?;
+        // Compact JSON has no line breaks.
+        output.json(&event)?;
+        output.text("\n\n")?;
     }
-    text
+    Ok(())
 }
 
 /// The API name of a reset.
@@ -167,9 +161,9 @@ pub(crate) const fn reason(reset: Reset) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::time::SystemTime;
 
+    use super::super::filter::limit_bytes;
     use super::*;
     use crate::member::{Delivery, EventName, Generation, UserEvent};
     use crate::node::{EventLog, Logged};
@@ -198,7 +192,7 @@ mod tests {
         let mut chunks = Vec::new();
         while cursor < log.head() {
             let mut page = log.read(cursor, PAGE);
-            limit_bytes(&mut page);
+            limit_bytes(&mut page, PAGE_BYTES_MAX);
             chunks.push(page.entries.len());
             cursor = page.next;
         }

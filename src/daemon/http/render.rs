@@ -1,0 +1,153 @@
+//! Encodes responses whose size depends on the cluster, within the budgets for time and memory.
+//!
+//! A handler passes a function that writes the response to an [`Output`]. The result is buffered,
+//! so that clients can share it, and counts against [`Pool::ResponseBytes`] until the last of them
+//! has read it. If it is too large for that, the function runs again on a thread of its own, at the
+//! pace of the client.
+
+mod buffer;
+mod output;
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use futures_core::Stream;
+use tokio::sync::mpsc;
+
+pub(crate) use self::buffer::{Buffer, SMALL_BYTES};
+use self::buffer::{Draft, Pieces};
+pub(crate) use self::output::Output;
+use super::permits::{Permit, Permits, Pool};
+use super::problem::Problem;
+use super::work::{self, Cause, Meter, Workers};
+
+/// The processor time for a response that is too large to buffer.
+const OVERSIZED_SLICE: Duration = Duration::from_secs(30);
+
+/// A function that writes a response. It may run several times, on any thread.
+pub(crate) type Render<T> = Arc<dyn Fn(&mut Output<'_>) -> Result<T, Problem> + Send + Sync>;
+
+/// The outcome of rendering.
+#[derive(Clone)]
+pub(crate) enum Content {
+    Buffered(Arc<Buffer>),
+    /// It has to be rendered again for each client.
+    Oversized,
+}
+
+/// Runs the rendering functions of one server.
+pub(crate) struct Renderer {
+    permits: Arc<Permits>,
+    pub(crate) workers: Workers,
+}
+
+impl Renderer {
+    pub(crate) fn new(permits: Arc<Permits>) -> Self {
+        let workers = Workers::new(Arc::clone(&permits));
+        Renderer { permits, workers }
+    }
+
+    /// Responds with the JSON that `render` writes.
+    pub(crate) async fn json(
+        &self,
+        render: impl Fn(&mut Output<'_>) -> Result<(), Problem> + Send + Sync + 'static,
+    ) -> Result<Response, Problem> {
+        let render: Render<()> = Arc::new(render);
+        let ((), content) = self.render(Cause::Request, &render).await?;
+        self.respond(content, &render).await
+    }
+
+    /// Runs `render` into a buffer. If memory is short, waits for enough and runs it again.
+    pub(crate) async fn render<T: Send + 'static>(
+        &self,
+        cause: Cause,
+        render: &Render<T>,
+    ) -> Result<(T, Content), Problem> {
+        let mut reserved: Option<Permit> = None;
+        loop {
+            let (render, permits) = (Arc::clone(render), Arc::clone(&self.permits));
+            let prepaid = reserved.as_ref().map_or(0, Permit::num_permits);
+            let job = move |meter: &Meter| {
+                let mut draft = Draft::new(&permits, prepaid);
+                let (value, hash) = Output::fill(meter, &mut |chunk| draft.push(chunk), &*render)?;
+                Ok((value, draft.finish(hash)))
+            };
+            match self.workers.run(cause, job).await? {
+                (value, Ok(Some(buffer))) => {
+                    return Ok((value, Content::Buffered(buffer.paid_with(reserved))));
+                }
+                (value, Ok(None)) => return Ok((value, Content::Oversized)),
+                (_, Err(_)) if reserved.is_some() => {
+                    return Err(self.permits.refuse(Pool::ResponseBytes));
+                }
+                (_, Err(needed)) => {
+                    reserved = Some(self.permits.wait(Pool::ResponseBytes, needed).await?);
+                }
+            }
+        }
+    }
+
+    /// Sends `content`, which came from `render`, as JSON.
+    pub(crate) async fn respond<T: 'static>(
+        &self,
+        content: Content,
+        render: &Render<T>,
+    ) -> Result<Response, Problem> {
+        let json = HeaderValue::from_static("application/json");
+        let kind = [(header::CONTENT_TYPE, json)];
+        let Content::Buffered(buffer) = content else {
+            return Ok((kind, self.stream(Arc::clone(render)).await?).into_response());
+        };
+        if buffer.len() <= SMALL_BYTES {
+            let whole = Pieces::new(buffer, None).next().unwrap_or_default();
+            return Ok((kind, Body::from(whole)).into_response());
+        }
+        let writer = self.permits.wait(Pool::Writers, 1).await?;
+        let length = [(header::CONTENT_LENGTH, HeaderValue::from(buffer.len()))];
+        let body = Body::from_stream(Pieces::new(buffer, Some(writer)));
+        Ok((kind, length, body).into_response())
+    }
+
+    async fn stream<T: 'static>(&self, render: Render<T>) -> Result<Body, Problem> {
+        let permit = self.permits.wait(Pool::Oversized, 1).await?;
+        let (sender, mut rest) = mpsc::channel(1);
+        work::spawn("http-stream", move || {
+            let mut send = |chunk: Vec<u8>| sender.blocking_send(Ok(Some(chunk.into()))).is_ok();
+            let result = Output::fill(&Meter::new(OVERSIZED_SLICE), &mut send, &*render);
+            // An error means that the client has gone.
+            let _ = sender.blocking_send(result.map(|_| None));
+            drop(permit);
+        })?;
+        // Until the first chunk, a failure can still get its own status.
+        let first = rest.recv().await.ok_or_else(work::interrupted)??;
+        Ok(Body::from_stream(Streamed { first, rest }))
+    }
+}
+
+/// The body of an oversized response.
+struct Streamed {
+    first: Option<Bytes>,
+    /// `Ok(None)` marks the end.
+    rest: mpsc::Receiver<Result<Option<Bytes>, Problem>>,
+}
+
+impl Stream for Streamed {
+    type Item = io::Result<Bytes>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Some(Ok(first)));
+        }
+        self.rest.poll_recv(context).map(|next| match next {
+            Some(Ok(chunk)) => chunk.map(Ok),
+            // This aborts the connection, so the client knows that the response is incomplete.
+            Some(Err(_)) | None => Some(Err(io::ErrorKind::Interrupted.into())),
+        })
+    }
+}
