@@ -1,0 +1,138 @@
+//! Connections that wait hold no buffers, and still speak ordinary HTTP.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use support::{Agent, BOUND, Dir, cpu};
+
+/// A connection that is kept alive.
+struct Client<S>(BufReader<S>);
+
+impl<S: Read + Write> Client<S> {
+    fn new(stream: S) -> Self {
+        Client(BufReader::with_capacity(256, stream))
+    }
+
+    fn send(&mut self, requests: &[(&str, &str)]) {
+        let text = |(line, body): &(&str, &str)| {
+            let length = body.len();
+            format!(
+                "{line} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+                 Content-Length: {length}\r\n\r\n{body}"
+            )
+        };
+        let text: String = requests.iter().map(text).collect();
+        self.0.get_mut().write_all(text.as_bytes()).unwrap();
+    }
+
+    /// Reads the head of a success and returns its `Content-Length`.
+    fn head(&mut self) -> usize {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            assert!(self.0.read_line(&mut head).unwrap() > 0, "{head:?}");
+        }
+        assert!(head.starts_with("HTTP/1.1 200"), "{head}");
+        let mut lines = head.lines();
+        let length = lines.find_map(|line| line.strip_prefix("content-length: "));
+        length.expect(&head).parse().unwrap()
+    }
+
+    fn body(&mut self) -> String {
+        let mut body = vec![0; self.head()];
+        self.0.read_exact(&mut body).unwrap();
+        String::from_utf8(body).unwrap()
+    }
+
+    fn call(&mut self, line: &str, body: &str) -> String {
+        self.send(&[(line, body)]);
+        self.body()
+    }
+
+    /// The request line that blocks until the member table changes.
+    fn watch(&mut self) -> String {
+        let table = self.call("GET /v1/members", "");
+        let table: serde_json::Value = serde_json::from_str(&table).unwrap();
+        format!("GET /v1/members?index={}", table["index"])
+    }
+}
+
+fn connect(agent: &Agent) -> TcpStream {
+    let stream = TcpStream::connect(&agent.http).unwrap();
+    stream.set_read_timeout(Some(BOUND)).unwrap();
+    stream.set_nodelay(true).unwrap();
+    stream
+}
+
+/// More connections than may keep their buffers, so both kinds are covered.
+#[test]
+fn pipelined_requests_are_answered_in_order_on_every_connection() {
+    let agent = Agent::start("n1", &[]);
+    let mut clients = Vec::from_iter((0..140).map(|_| Client::new(connect(&agent))));
+    for (number, client) in clients.iter_mut().enumerate() {
+        let tags = format!(r#"{{"n":"{number}"}}"#);
+        let brief = format!("{}&wait=1ms", client.watch());
+        let padded = format!("{tags:2000}");
+        client.send(&[
+            (&brief, ""),
+            ("PUT /v1/self/tags", &padded),
+            ("HEAD /v1/members", ""),
+            ("GET /livez", ""),
+        ]);
+        assert!(client.body().contains("\"members\""));
+        assert_eq!(client.body(), tags);
+        assert!(client.head() > 0);
+        assert_eq!(client.body(), "ok\n");
+    }
+}
+
+/// Returns the memory of each of `count` watchers, after a change has woken them all at once.
+fn kib_per_watcher<S: Read + Write>(agent: &Agent, count: u64, connect: impl Fn() -> S) -> u64 {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).expect("raise the descriptor limit");
+    let mut writer = Client::new(connect());
+    writer.call("PUT /v1/self/tags", r#"{"v":"0"}"#);
+    let (watch, before) = (writer.watch(), agent.peak_kib());
+    let block = |_| {
+        let mut client = Client::new(connect());
+        client.send(&[(&watch, "")]);
+        client
+    };
+    let mut watchers = Vec::from_iter((0..count).map(block));
+    Client::new(connect()).call("PUT /v1/self/tags", r#"{"v":"1"}"#);
+    for watcher in &mut watchers {
+        assert!(watcher.body().contains(r#""v":"1""#));
+    }
+    let each = (agent.peak_kib() - before) / count;
+    println!("a watcher takes {each} KiB");
+    each
+}
+
+#[test]
+fn a_watcher_takes_a_few_kilobytes() {
+    let _turn = cpu::heavy();
+    let agent = Agent::start("n1", &[]);
+    assert!(kib_per_watcher(&agent, 4096, || connect(&agent)) < 12);
+}
+
+#[test]
+fn tls_adds_only_its_own_state_to_a_watcher() {
+    let _turn = cpu::heavy();
+    let (dir, own) = (Dir::new(), ["localhost".to_owned()]);
+    let own = rcgen::generate_simple_self_signed(own).unwrap();
+    let certificate = dir.write("server.crt", &own.cert.pem());
+    let key = dir.secret("server.key", &own.signing_key.serialize_pem());
+    let agent = Agent::start("n1", &["--tls-cert", &certificate, "--tls-key", &key]);
+    let mut roots = RootCertStore::empty();
+    roots.add(own.cert.der().clone()).unwrap();
+    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = Arc::new(config.with_no_client_auth());
+    let connect = || {
+        let tls = ClientConnection::new(Arc::clone(&config), "localhost".try_into().unwrap());
+        StreamOwned::new(tls.unwrap(), connect(&agent))
+    };
+    assert!(kib_per_watcher(&agent, 1024, connect) < 22);
+}
