@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use crate::api;
 
 #[cfg(feature = "daemon")]
-pub(crate) use self::agent::{isolated, stopped};
+pub(crate) use self::agent::stopped;
 
 /// The media type of a problem document.
 pub(crate) const KIND: &str = "application/problem+json";
@@ -93,4 +93,12 @@ pub(crate) fn too_many_blocked(parameter: &str) -> Problem {
     let detail =
         format!("too many blocking queries; retry later or omit the {parameter} parameter");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with_retry_after(1)
+}
+
+/// A discovery response would omit instances only because this node is isolated.
+pub(crate) fn isolated() -> Problem {
+    let detail = "this node has lost contact with all other members and cannot tell which \
+                  services are healthy; check this host's network, or run `rumord forget --force \
+                  NAME` for members that are permanently gone";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }

@@ -47,11 +47,3 @@ pub(crate) fn stopped(Stopped: Stopped) -> Problem {
     let detail = "the node has stopped; start the agent again";
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
-
-/// A discovery response would omit instances only because this node is isolated.
-pub(crate) fn isolated() -> Problem {
-    let detail = "this node has lost contact with all other members and cannot tell which \
-                  services are healthy; check this host's network, or run `rumord forget --force \
-                  NAME` for members that are permanently gone";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use super::health::not_ready;
@@ -15,7 +15,7 @@ use crate::api;
 use crate::daemon::http::blocking::{Blocking, latest_index};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::openapi::{Operation, headers, integer, string, strings};
-use crate::daemon::http::problem::Problem;
+use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::render::Output;
 use crate::daemon::http::response_cache::Stamp;
 use crate::daemon::http::state::App;
@@ -70,19 +70,19 @@ pub(crate) fn list_doc() -> Operation {
     )
     .description(
         "`service` and `instance_tag` select instances. `name` and `tag` select the members \
-             that run them, as in `GET /v1/members`.",
+         that run them, as in `GET /v1/members`.",
     )
     .query("service", string(), "Only this service, ignoring case.")
     .query(
         "instance_tag",
         strings(),
         "Only instances with this tag of their own, ignoring case: the whole tag, or KEY for \
-             KEY=VALUE with any value. Repeat to require several.",
+         KEY=VALUE with any value. Repeat to require several.",
     )
     .flag(
         "passing",
         "Only instances that should receive traffic, as in DNS. That includes those with a \
-             warning, and those on suspect members if no others match.",
+         warning, and those on suspect members if no others match.",
     )
     .flag("failing", "Only instances that are not passing.")
     .query(
@@ -94,7 +94,7 @@ pub(crate) fn list_doc() -> Operation {
         "tag",
         strings(),
         "Only members with this tag: KEY=VALUE, or KEY for any value. For the tags of an \
-             instance, use `instance_tag`.",
+         instance, use `instance_tag`.",
     )
     .query(
         "index",
@@ -206,7 +206,7 @@ impl Selection {
             if self.passing {
                 let chosen = routable(matching());
                 if chosen.is_empty() && matching().any(|one| one.is_hidden_by_isolation()) {
-                    return Err(isolated(name));
+                    return Err(isolated());
                 }
                 selected.extend(chosen.into_iter().map(|one| (one, true)));
             } else {
@@ -219,14 +219,6 @@ impl Selection {
         let selected = selected.into_iter();
         output.list(selected.map(|(one, routable)| Ok(api::ServiceInstance::new(one, routable))))
     }
-}
-
-fn isolated(service: &str) -> Problem {
-    let detail = format!(
-        "this node is isolated, so it cannot tell whether the instances of {service:?} are up; \
-         keep the previous result, or ask another agent"
-    );
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail)
 }
 
 impl<'a> api::ServiceInstance<'a> {
