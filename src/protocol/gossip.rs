@@ -81,9 +81,13 @@ impl Disseminator {
         self.queue = UpdateQueue::new(cx.config.spreading);
     }
 
-    /// Queues the current state of `member`, to be pushed after the configured delay.
+    /// Queues the current state of `member`, to be pushed soon.
     pub fn publish(&mut self, cx: &Context, member: NameHash, form: Form, urgency: Urgency) {
-        self.publish_at(member, form, urgency, cx.now + cx.config.push_delay);
+        let due = match urgency {
+            Urgency::Verdict | Urgency::Suspicion => self.pacer.schedule_verdict(cx),
+            _ => cx.now + cx.config.push_delay,
+        };
+        self.publish_at(member, form, urgency, due);
     }
 
     /// Queues the current state of `member`, to be pushed at `due`.

@@ -2,9 +2,10 @@
 //!
 //! A missed probe opens a [`suspicion`]. Further misses and the nacks of relays ([`confirmation`])
 //! accrue as phi, weighted by the measured packet loss. At one threshold the member becomes
-//! suspect. It is declared dead at a higher one, and only after the pause tolerance. Any fresh ack
-//! closes the suspicion, but only the member itself can refute a gossiped status, by raising its
-//! incarnation ([`updates`]). A closed watch opens a suspicion too ([`exits`]).
+//! suspect, which is pushed to all members. It is declared dead at a higher one, and only after the
+//! pause tolerance. Any fresh ack closes the suspicion, but only the member itself can refute a
+//! gossiped status, by raising its incarnation ([`updates`]). A closed watch opens a suspicion too
+//! ([`exits`]).
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] are delayed so that they can be refuted. Members with heavy packet loss

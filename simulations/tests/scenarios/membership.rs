@@ -8,4 +8,5 @@ mod exits;
 mod partition_recovery;
 mod partitions;
 mod pauses;
+mod suspicions;
 mod tombstones;

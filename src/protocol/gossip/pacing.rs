@@ -2,7 +2,8 @@
 //!
 //! Pushing one change costs every member ten datagrams. That is cheap for occasional changes, but a
 //! join storm or a mass failure would send thousands of nearly empty ones. Above a sustained packet
-//! rate, updates therefore wait longer and share datagrams.
+//! rate, updates therefore wait longer and share datagrams. A mass failure causes two storms, of
+//! suspicions and then of deaths, so its verdicts are batched sooner and for longer.
 
 use std::time::Duration;
 
@@ -18,6 +19,11 @@ const WINDOW_FACTOR: u32 = 8;
 const WINDOW_MAX: Duration = Duration::from_secs(2);
 /// While batching, the repeat rounds of this many windows are sent together.
 const REPEAT_WINDOWS: u32 = 6;
+/// The sustained interval between verdicts, and their burst, above which they wait for each other.
+const VERDICT_INTERVAL: Duration = Duration::from_millis(250);
+const VERDICT_BURST: u32 = 3;
+/// The factor by which that widens their push window.
+const VERDICT_WINDOW_FACTOR: u32 = 32;
 
 /// Decides when the next push may be sent.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +31,8 @@ pub struct Pacer {
     pushed_at: Instant,
     /// The datagrams sent, which drain at the sustained rate.
     sent: LeakyBucket,
+    /// The verdicts queued, likewise.
+    verdicts: LeakyBucket,
     /// Whether the latest push filled a datagram, so that waiting would save nothing.
     full: bool,
 }
@@ -62,14 +70,36 @@ impl Pacer {
         if !self.is_batching() {
             return cx.config.push_gap;
         }
-        let grid = nanos(wide_window(cx) * REPEAT_WINDOWS).max(1);
-        let due = (cx.now + cx.config.push_gap).as_nanos();
-        Instant::from_nanos(due.div_ceil(grid).saturating_mul(grid)).since(cx.now)
+        let grid = wide_window(cx) * REPEAT_WINDOWS;
+        round_up(cx.now + cx.config.push_gap, grid).since(cx.now)
+    }
+
+    /// Counts a suspicion, death or leave, and returns the time of its first push.
+    pub fn schedule_verdict(&mut self, cx: &Context) -> Instant {
+        let due = cx.now + cx.config.push_delay;
+        let is_storm = self.verdicts.level(cx.now) > VERDICT_INTERVAL * (VERDICT_BURST - 1);
+        self.verdicts.add(cx.now, VERDICT_INTERVAL);
+        self.verdicts
+            .spill(cx.now, VERDICT_INTERVAL * 2 * VERDICT_BURST);
+        if is_storm {
+            round_up(
+                due,
+                (cx.config.push_window * VERDICT_WINDOW_FACTOR).min(WINDOW_MAX),
+            )
+        } else {
+            due
+        }
     }
 
     fn is_batching(&self) -> bool {
         self.sent.level(self.pushed_at) > packet_time(PACKET_BURST)
     }
+}
+
+/// The first multiple of `grid` that is not before `time`.
+fn round_up(time: Instant, grid: Duration) -> Instant {
+    let grid = nanos(grid).max(1);
+    Instant::from_nanos(time.as_nanos().div_ceil(grid).saturating_mul(grid))
 }
 
 fn packet_time(datagrams: u32) -> Duration {

@@ -31,9 +31,11 @@ pub enum Urgency {
     First,
     /// Deaths, leaves and process exits.
     Verdict,
+    /// Other suspicions. They get one round, because a refutation or a death soon follows.
+    Suspicion,
     /// Everything else.
     Normal,
-    /// Other suspicions, which are piggybacked and sent to the suspect but not pushed.
+    /// Suspicions during congestion, which are piggybacked and sent to the suspect but not pushed.
     PiggybackOnly,
 }
 
@@ -147,7 +149,7 @@ impl UpdateQueue {
         for member in members {
             if let Some(item) = self.items.get_mut(member) {
                 item.round += 1;
-                let again = item.round < rounds;
+                let again = item.round < rounds && item.urgency != Urgency::Suspicion;
                 self.set_due(*member, again.then(|| now + gap));
                 self.drop_if_done(*member);
             }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rand::RngExt;
+
 use super::Membership;
 use super::confirmation::round_interval;
 use super::eviction::was_evicted;
@@ -478,6 +480,19 @@ impl Membership {
         let accused: Vec<NameHash> = self.suspicions.keys().copied().collect();
         for member in accused {
             self.drop_suspicion(cx, member, SuspicionOutcome::Refuted);
+        }
+    }
+
+    /// The time after which this node probes a member that others suspect. All nodes learn of a
+    /// suspicion at once, so without jitter they would also probe at once.
+    pub(super) fn takeover_delay(&self, cx: &mut Context, member: NameHash) -> Duration {
+        let jitter = cx.rngs.watches.random_range(0.0..1.0);
+        let period = cx.config.probe_period;
+        if cx.has_exited(member) {
+            // An exit is rarely refuted, so there is no hurry.
+            self.tolerance(cx, member).mul_f64(1.0 + jitter) + 2 * period
+        } else {
+            cx.config.pause_tolerance + period.mul_f64(2.0 - jitter / 2.0)
         }
     }
 

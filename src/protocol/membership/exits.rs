@@ -2,12 +2,10 @@
 //!
 //! A closed watch opens an ordinary suspicion without waiting for a missed probe. Socket events add
 //! no phi, because firewalls and proxies produce them too. If the suspicion reaches the status
-//! suspect and the member's port refuses connections, the verdict is marked as an exit and pushed
-//! to all members. Any ack closes the suspicion, and a death needs the same evidence as always.
+//! suspect and the member's port refuses connections, the verdict is marked as an exit. Any ack
+//! closes the suspicion, and a death needs the same evidence as always.
 
 use std::time::Duration;
-
-use rand::RngExt;
 
 use super::Membership;
 use super::suspicion::Phase;
@@ -120,16 +118,5 @@ impl Membership {
             distrusted.retain(|_, until| *until > cx.now);
             distrusted.insert(member, cx.now + DISTRUST);
         }
-    }
-
-    /// The time after which this node probes a member that others suspect. All nodes learn of an
-    /// exit at once, so without jitter they would also probe at once.
-    pub(super) fn takeover_delay(&self, cx: &mut Context, member: NameHash) -> Duration {
-        let margin = 2 * cx.config.probe_period;
-        if !cx.has_exited(member) {
-            return cx.config.pause_tolerance + margin;
-        }
-        let jitter = cx.rngs.watches.random_range(1.0..2.0);
-        self.tolerance(cx, member).mul_f64(jitter) + margin
     }
 }

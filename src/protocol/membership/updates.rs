@@ -258,7 +258,7 @@ impl Membership {
         } else {
             Form::Status
         };
-        gossip.publish(cx, member, form, urgency(change, cx.has_exited(member)));
+        gossip.publish(cx, member, form, urgency(cx, member, change));
     }
 
     /// Like [`Self::apply_change`], without gossiping the change.
@@ -323,12 +323,15 @@ pub fn set_own_standing(
     change
 }
 
-/// The dissemination priority of a change.
-fn urgency(change: &Change, exited: bool) -> Urgency {
+/// The dissemination priority of a change. Under congestion most suspicions are false, and pushing
+/// them would add to it.
+fn urgency(cx: &Context, member: NameHash, change: &Change) -> Urgency {
     let before = change.before.map(|before| before.status);
+    let is_congested = cx.backoff.factor() > 1;
     match (before, change.after.status) {
-        (_, Status::Suspect) if exited => Urgency::Verdict,
-        (_, Status::Suspect) => Urgency::PiggybackOnly,
+        (_, Status::Suspect) if cx.has_exited(member) => Urgency::Verdict,
+        (_, Status::Suspect) if is_congested => Urgency::PiggybackOnly,
+        (_, Status::Suspect) => Urgency::Suspicion,
         (_, Status::Dead | Status::Left) => Urgency::Verdict,
         (Some(Status::Suspect | Status::Dead), Status::Alive) => Urgency::First,
         (_, Status::Alive) => Urgency::Normal,

@@ -135,7 +135,7 @@ fn a_kill_is_suspected_at_once_unless_exit_detection_is_off() {
         )
     };
     let (on, off) = (seconds(""), seconds("--set exit_detection=off"));
-    assert!(on < 0.5 && off > 1.0, "{on}, {off}");
+    assert!(on < 0.1 && off > 0.5, "{on}, {off}");
 }
 
 #[test]
