@@ -50,7 +50,7 @@ use timers::Timers;
 use wall_clock::WallClock;
 
 pub use announcements::{Announcements, Instance};
-pub use contacts::{Contacts, PeriodStart};
+pub use contacts::{Contact, Contacts, PeriodStart};
 pub use health::Punctuality;
 pub use life::Life;
 pub use loss::{LossEstimate, miss_phi};

@@ -1,6 +1,7 @@
 //! Probing over lossy links and on overloaded hosts.
 
 mod clocks;
+mod distance;
 mod hosts;
 mod links;
 mod loss;

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fmt;
 
 use super::Context;
-use super::round_trip::RoundTrip;
+use super::round_trip::{PathDelay, RoundTrip};
 use crate::member::NameHash;
 use crate::time::Instant;
 
@@ -21,6 +21,7 @@ pub struct PeriodStart {
 #[derive(Clone, Debug, Default)]
 pub struct Contact {
     pub round_trip: RoundTrip,
+    pub path_delay: PathDelay,
     /// The send time of the latest answered request. A delayed answer proves nothing about later
     /// times.
     pub answered_at: Option<Instant>,

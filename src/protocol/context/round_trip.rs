@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::time::Instant;
+
 /// Weight of one sample in the mean (RFC 6298: 1/8) and in the deviation (1/4).
 const MEAN_SHIFT: u32 = 3;
 const DEVIATION_SHIFT: u32 = 2;
@@ -58,6 +60,36 @@ impl RoundTrip {
     }
 }
 
+/// The part of the round trip that persists: the shorter of the last two independent samples.
+///
+/// A stall delays the probes that are in flight together, whereas a long path delays every probe.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PathDelay {
+    /// The shortest sample of the previous and of the latest group of overlapping probes.
+    previous: Duration,
+    latest: Duration,
+    /// The arrival of the first ack of the latest group.
+    acked_at: Instant,
+}
+
+impl PathDelay {
+    /// Records the ack of a probe sent at `sent_at`.
+    pub fn record(&mut self, sent_at: Instant, now: Instant) {
+        let sample = now.since(sent_at);
+        if sent_at < self.acked_at {
+            self.latest = self.latest.min(sample);
+        } else {
+            (self.previous, self.latest, self.acked_at) = (self.latest, sample, now);
+        }
+    }
+
+    /// The delay, which is zero until there are two independent samples.
+    #[must_use]
+    pub fn get(&self) -> Duration {
+        self.previous.min(self.latest)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -78,6 +110,19 @@ mod tests {
         assert!(timeout >= 115 * MS && timeout < 160 * MS, "{timeout:?}");
         round_trip.record(Duration::MAX);
         assert_eq!(round_trip.timeout(20 * MS, 500 * MS), 500 * MS);
+    }
+
+    #[test]
+    fn the_path_delay_ignores_a_single_stall() {
+        let mut delay = PathDelay::default();
+        let mut record = |sent: u32, acked: u32| {
+            delay.record(Instant::ORIGIN + sent * MS, Instant::ORIGIN + acked * MS);
+            delay.get().as_millis()
+        };
+        assert_eq!(record(0, 1), 0);
+        assert_eq!([1000, 2000, 3000].map(|sent| record(sent, 4000)), [1; 3]);
+        assert_eq!(record(5000, 5600), 600);
+        assert_eq!(record(6000, 6002), 2);
     }
 
     #[test]

@@ -73,8 +73,11 @@ impl Membership {
         };
         if punctuality == Punctuality::Late {
             suspicion.fall_back();
-            cx.timers
-                .set(Timer::Suspicion(member), cx.now, probe::relay_timeout(cx));
+            cx.timers.set(
+                Timer::Suspicion(member),
+                cx.now,
+                probe::relay_timeout(cx, member),
+            );
             return;
         }
         let phase = suspicion.phase;
@@ -152,7 +155,7 @@ impl Membership {
         }
         let small = cx.table.size() <= SMALL_CLUSTER;
         let gap = if stages <= plan.len() && (!small || self.has_fresh_relays(cx, member)) {
-            probe::relay_timeout(cx)
+            probe::relay_timeout(cx, member)
         } else if stages <= SMALL_CLUSTER_STAGES && small {
             SMALL_CLUSTER_GAP + cx.backoff.delay()
         } else {
@@ -275,7 +278,7 @@ impl Membership {
         );
         self.ask_relays(cx, piggyback, prober, member, relays, Priority::Reserved);
         let gap = if quick {
-            probe::relay_timeout(cx)
+            probe::relay_timeout(cx, member)
         } else {
             round_interval(cx)
         };

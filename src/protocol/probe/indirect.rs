@@ -39,7 +39,8 @@ impl Prober {
         let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
             return;
         };
-        cx.timers.set(Timer::Probe(seq), cx.now, relay_timeout(cx));
+        cx.timers
+            .set(Timer::Probe(seq), cx.now, relay_timeout(cx, member));
         let flags = Flags {
             quiet: cx.is_quiet(),
         };

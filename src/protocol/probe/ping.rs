@@ -48,10 +48,23 @@ impl Prober {
         purpose: Purpose,
         priority: Priority,
     ) {
+        let timeout = ack_timeout(cx, member);
+        self.ping_within(cx, piggyback, member, purpose, priority, timeout);
+    }
+
+    /// Like [`Self::ping_at_priority`], with an explicit timeout.
+    pub(super) fn ping_within(
+        &mut self,
+        cx: &mut Context,
+        piggyback: &mut Piggyback,
+        member: NameHash,
+        purpose: Purpose,
+        priority: Priority,
+        timeout: Duration,
+    ) {
         let (Some(to), Some(target)) = (cx.address_of(member), cx.target(member)) else {
             return;
         };
-        let timeout = ack_timeout(cx, member);
         let Some(seq) = self.open_probe(cx, target, purpose, priority) else {
             return;
         };
@@ -195,11 +208,13 @@ impl Prober {
             cx.loss.answered();
         }
         cx.emit(Event::ProbeAnswered(round_trip));
+        let now = cx.now;
         if let Some(contact) = cx.record_reply(member, probe.sent_at)
             && kind == ProbeKind::Direct
         {
             contact.round_trip.record(round_trip);
-            cx.backoff.record(member, probe.sent_at, cx.now);
+            contact.path_delay.record(probe.sent_at, now);
+            cx.backoff.record(member, probe.sent_at, now);
         }
         self.record_path_ack(cx, probe);
         if probe.timed_out {

@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 use super::Prober;
 use super::pending::Purpose;
 use super::slots::RINGS;
+use super::timeout::period_ping_timeout;
 use crate::member::{NameHash, Standing, Status};
 use crate::protocol::config::Schedule;
 use crate::protocol::context::{Contacts, Context, Life, PeriodStart, Timer};
@@ -40,7 +41,8 @@ impl Prober {
             Schedule::Slots => None,
         };
         if let Some(member) = chosen {
-            self.ping(cx, piggyback, member, Purpose::Scheduled);
+            let (purpose, timeout) = (Purpose::Scheduled, period_ping_timeout(cx, member));
+            self.ping_within(cx, piggyback, member, purpose, purpose.priority(), timeout);
         }
     }
 
