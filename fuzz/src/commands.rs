@@ -31,10 +31,12 @@ pub enum Opcode {
     EndWatch,
     /// Removes the member with the number.
     ForceForget,
+    /// The number is the timeout in seconds.
+    AnnounceRestart,
 }
 
 /// All commands, in the order of their bytes.
-pub const OPCODES: [Opcode; 9] = [
+pub const OPCODES: [Opcode; 10] = [
     Opcode::Register,
     Opcode::SetHealth,
     Opcode::Deregister,
@@ -44,6 +46,7 @@ pub const OPCODES: [Opcode; 9] = [
     Opcode::SetAddress,
     Opcode::EndWatch,
     Opcode::ForceForget,
+    Opcode::AnnounceRestart,
 ];
 
 /// Reads an opcode, a number and a text, and passes the command for `node` to `execute`.
@@ -82,6 +85,9 @@ pub fn read(script: &mut Choices<'_>, node: u16, execute: impl FnOnce(Command<'_
             end: [WatchEnd::Refused, WatchEnd::Failed, WatchEnd::Closed][payload.len() % 3],
         }),
         Opcode::ForceForget => execute(Command::ForceForget(&name(number.into()))),
+        Opcode::AnnounceRestart => execute(Command::AnnounceRestart {
+            timeout: Duration::from_secs(number.into()),
+        }),
     }
 }
 

@@ -34,6 +34,15 @@ pub enum Command<'a> {
     /// Like [`Input::Forget`], but without probing the member first, so it also works on an
     /// isolated node. A member that is still running falls silent until it restarts or rejoins.
     ForceForget(&'a NodeName),
+    /// Like [`Input::Leave`], for a process that will be started again at once. Members keep its
+    /// status and services for twice their pause tolerance, at most a minute, and then resume
+    /// failure detection. The result is reported as
+    /// [`Event::LeaveCompleted`](super::Event::LeaveCompleted), after which the caller stops the
+    /// node.
+    AnnounceRestart {
+        /// The maximum wait for acks. It is limited to a quarter of the grace period.
+        timeout: Duration,
+    },
     /// Turns on exit detection. The caller must then execute every [`Notification::Watch`], and
     /// therefore pass all inputs as commands.
     EnableWatches,

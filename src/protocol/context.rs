@@ -17,6 +17,7 @@ mod member_events;
 mod members;
 mod origins;
 mod records;
+mod restarts;
 mod rngs;
 mod round_trip;
 #[cfg(test)]
@@ -92,6 +93,8 @@ pub struct Context {
     pub current_sender: Option<NameHash>,
     /// At most one verdict origin per member, with the state that it explains.
     origins: SortedMap<NameHash, (Standing, VerdictOrigin)>,
+    /// At most one announced restart per member: its process, and the end of its grace period.
+    restarts: SortedMap<NameHash, (Instance, Instant)>,
     leases: Leases,
     digests: DigestCache,
     exchanges: SortedMap<ExchangeId, Exchange>,
@@ -143,6 +146,7 @@ impl Context {
             stats: Stats::default(),
             current_sender: None,
             origins: SortedMap::new(),
+            restarts: SortedMap::new(),
             leases: Leases::default(),
             digests: DigestCache::default(),
             exchanges: SortedMap::new(),
@@ -165,6 +169,7 @@ impl Context {
         for &member in self.table.active() {
             self.leases.drop(member);
             self.origins.remove(&member);
+            self.restarts.remove(&member);
             self.digests.drop(member);
         }
         self.table.drop_active(self.now);

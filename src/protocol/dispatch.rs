@@ -22,7 +22,7 @@ use super::context::{Context, Life};
 use super::coordinates::Locator;
 use super::gossip::Piggyback;
 use super::input::Input;
-use super::lifecycle::{self, Lifecycle};
+use super::lifecycle::{self, Departure, Lifecycle};
 use super::membership::Membership;
 use super::metadata::{self, MetadataServer, Patcher};
 use super::outbox::Event;
@@ -84,6 +84,7 @@ impl Subsystems {
             Command::EventsRead { stream, events } => {
                 self.piggyback.events.on_events_read(cx, stream, events);
             }
+            Command::AnnounceRestart { timeout } => self.depart(cx, Departure::Restart, timeout),
             Command::EnableWatches => self.watches.enabled = true,
             Command::WatchEnded { exchange, end } => self.on_watch_ended(cx, exchange, end),
             Command::ForceForget(name) => {
@@ -148,11 +149,7 @@ impl Subsystems {
             Input::Deadline => self.on_deadline(cx),
             Input::Join { addresses } => lifecycle.join(cx, addresses),
             Input::Remember { members } => lifecycle.restore_peers(cx, members),
-            Input::Leave { timeout } => {
-                piggyback.gossip.flush_local(cx);
-                lifecycle.leave(cx, piggyback, prober, timeout);
-                self.watches.on_leave(cx);
-            }
+            Input::Leave { timeout } => self.depart(cx, Departure::Leave, timeout),
             Input::Describe { change } => metadata::change_local(cx, &mut piggyback.gossip, change),
             Input::Publish { events } => piggyback.events.on_publish(cx, events),
             Input::Stored { events } => piggyback.events.on_stored(cx, events),
@@ -171,6 +168,15 @@ impl Subsystems {
                 piggyback.gossip.await_convergence(cx, length, pause)
             }
         }
+    }
+
+    /// Announces a departure. The watches end now, so that nobody takes it for a process exit.
+    fn depart(&mut self, cx: &mut Context, departure: Departure, timeout: Duration) {
+        let (piggyback, prober) = (&mut self.piggyback, &mut self.prober);
+        piggyback.gossip.flush_local(cx);
+        self.lifecycle
+            .depart(cx, piggyback, prober, departure, timeout);
+        self.watches.on_leave(cx);
     }
 
     fn advance(&mut self, cx: &mut Context, now: Instant) {

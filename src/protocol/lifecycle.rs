@@ -39,6 +39,7 @@ pub use admission::{JOINS_PER_SECOND, check_generation, redirect_joiner};
 pub use conflict::Rival;
 pub use forget::Forgetting;
 pub use join::become_ready;
+pub use leave::Departure;
 pub use rejoin::sample_addresses;
 
 // For the test of the table in `limits`.

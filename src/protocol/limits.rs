@@ -48,8 +48,8 @@
 //! | concurrent TCP call-backs | 16 | request dropped | `relays` |
 //!
 //! [`wire`](crate::wire) and [`member`](crate::member) bound the sizes of names, tags, services,
-//! events, records and messages. Contacts, coordinates, leases, queued updates, broadcasts, probe
-//! schedules and query replay windows hold at most one entry per member.
+//! events, records and messages. Contacts, coordinates, leases, announced restarts, queued
+//! updates, broadcasts, probe schedules and query replay windows hold at most one entry per member.
 
 #[cfg(test)]
 mod tests {

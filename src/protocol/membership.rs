@@ -5,7 +5,7 @@
 //! suspect, which is pushed to all members. It is declared dead at a higher one, and only after the
 //! pause tolerance. Any fresh ack closes the suspicion, but only the member itself can refute a
 //! gossiped status, by raising its incarnation ([`updates`]). A closed watch opens a suspicion too
-//! ([`exits`]).
+//! ([`exits`]). A member that announces a restart gets a grace period ([`restarts`]).
 //!
 //! A node that reaches nobody keeps its verdicts to itself ([`isolation`]). Verdicts from across a
 //! healing [`partition`] are delayed so that they can be refuted. Members with heavy packet loss
@@ -28,6 +28,7 @@ mod phi;
 mod quarantine;
 mod recording;
 mod relay_choice;
+mod restarts;
 mod suspicion;
 #[cfg(test)]
 mod tests;

@@ -55,6 +55,9 @@ impl Extension {
     /// the list as confirmation. Since wire version 2.
     pub const EVENT_GAPS: u16 = 9;
 
+    /// On a ping: the sender is about to restart. Since wire version 2.
+    pub const RESTART: u16 = 20;
+
     /// Maximum ranges in one gap report.
     pub(crate) const EVENT_GAPS_MAX: usize = 16;
 

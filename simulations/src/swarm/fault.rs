@@ -29,6 +29,8 @@ pub enum Fault {
     Restart(Slot, Restart),
     /// The node announces that it leaves, and ends.
     Leave(Slot),
+    /// The node announces a restart, and ends.
+    AnnounceRestart(Slot),
     /// The process is suspended.
     Pause(Slot, Duration),
     /// The process is suspended and its incoming packets are dropped.
@@ -69,7 +71,7 @@ pub enum Fault {
 
 impl Fault {
     /// All coverage labels.
-    pub const WORDS: [&'static str; 21] = [
+    pub const WORDS: [&'static str; 22] = [
         "crash",
         "restart",
         "leave",
@@ -91,6 +93,7 @@ impl Fault {
         "twin",
         "crowd",
         "forget",
+        "announce-restart",
     ];
 
     /// The coverage label.
@@ -118,6 +121,7 @@ impl Fault {
             Fault::Twin(..) => 18,
             Fault::Crowd(..) => 19,
             Fault::Forget(..) => 20,
+            Fault::AnnounceRestart(..) => 21,
         };
         Self::WORDS[place]
     }
@@ -127,7 +131,10 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.word())?;
         match self {
-            Fault::Crash(slot) | Fault::Leave(slot) | Fault::Crowd(slot) => {
+            Fault::Crash(slot)
+            | Fault::Leave(slot)
+            | Fault::AnnounceRestart(slot)
+            | Fault::Crowd(slot) => {
                 write!(f, " {}", name(*slot))
             }
             Fault::Restart(slot, way) => write!(f, " {} {way}", name(*slot)),

@@ -43,6 +43,11 @@ impl Run<'_> {
                 self.world.leave(id, LEAVE_TIMEOUT);
                 self.plan_at(self.world.now() + LEAVE_TIME, Action::Stop(id));
             }
+            Fault::AnnounceRestart(slot) => {
+                let id = self.healthy(*slot)?;
+                self.world.announce_restart(id, LEAVE_TIMEOUT);
+                self.plan_at(self.world.now() + LEAVE_TIME, Action::Stop(id));
+            }
             Fault::Pause(slot, length) => {
                 let id = self.standing(*slot, *length)?;
                 self.world.pause(id, *length);

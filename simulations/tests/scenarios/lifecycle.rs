@@ -1,6 +1,7 @@
 //! Joins, leaves, restarts and member identity.
 
 mod addresses;
+mod announced_restart;
 mod conflicts;
 mod forget;
 mod identity;

@@ -9,7 +9,7 @@ pub enum Life {
     Ready,
     /// Another process holds the name, so the node neither gossips nor probes.
     Silent,
-    /// The node is leaving or has left.
+    /// The node is announcing a leave or a restart, or has done so.
     Leaving,
     /// The node was removed from the cluster and stays silent until it starts a new generation.
     Forgotten,

@@ -155,6 +155,7 @@ impl Context {
         for &member in &purged {
             self.contacts.remove(member);
             self.origins.remove(&member);
+            self.restarts.remove(&member);
             self.leases.drop(member);
             self.announced.drop(member);
             self.digests.drop(member);

@@ -10,7 +10,7 @@ pub struct Rngs {
     pub schedule: Xoshiro256PlusPlus,
     /// Relays for indirect probes.
     pub relays: Xoshiro256PlusPlus,
-    /// Watch nonces and the jitter of exit detection.
+    /// Watch nonces and the jitter of reconnects and takeovers.
     pub watches: Xoshiro256PlusPlus,
     /// Push targets.
     pub spread: Xoshiro256PlusPlus,

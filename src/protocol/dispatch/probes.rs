@@ -34,6 +34,7 @@ impl Subsystems {
         self.prober
             .record_phase(cx, ping.sender.member, ping.period, Duration::ZERO);
         self.merge_gossip(cx, &ping.gossip);
+        self.membership.note_restart(cx, ping);
         self.piggyback
             .gossip
             .on_fingerprint(cx, &ping.sender, &ping.gossip);

@@ -1,16 +1,17 @@
-//! Leaves gracefully: notifies every member and waits for its ack.
+//! Leaves gracefully or announces a restart: notifies every member and waits for its ack.
 
 use std::time::Duration;
 
 use super::Lifecycle;
 use crate::member::{NameHash, Status};
 use crate::protocol::context::{Context, Exchange, Life, Timer};
-use crate::protocol::gossip::{Form, Piggyback, Urgency};
+use crate::protocol::gossip::{Form, Piggyback, Urgency, bare_gossip};
 use crate::protocol::membership;
 use crate::protocol::outbox::Event;
-use crate::protocol::probe::{Prober, Purpose};
+use crate::protocol::probe::{self, Prober, Purpose};
 use crate::sorted::SortedSet;
 use crate::time::Instant;
+use crate::wire::Extension;
 
 /// The interval between retries to members that have not acknowledged.
 const ROUND: Duration = Duration::from_millis(100);
@@ -19,9 +20,19 @@ const ADMISSION_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of members contacted per round.
 const ROUND_MEMBERS_MAX: usize = 200;
 
+/// The reason why a node is about to stop.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Departure {
+    /// Its status becomes left, which is never refuted.
+    Leave,
+    /// Its status stays, and members expect its next generation.
+    Restart,
+}
+
 /// The state of leaving.
 #[derive(Clone, Debug)]
 pub(super) struct Leaving {
+    departure: Departure,
     /// The members to notify.
     expected: SortedSet<NameHash>,
     /// The members that have not acknowledged.
@@ -35,24 +46,32 @@ pub(super) struct Leaving {
 }
 
 impl Lifecycle {
-    /// Sets the local status to left, which is never refuted, and starts notifying members.
-    pub fn leave(
+    /// Starts notifying members. A leave replaces a restart that is still being announced.
+    pub fn depart(
         &mut self,
         cx: &mut Context,
         piggyback: &mut Piggyback,
         prober: &mut Prober,
-        timeout: Duration,
+        departure: Departure,
+        mut timeout: Duration,
     ) {
-        if self.leaving.is_some() {
-            return;
-        }
-        // A silent node must not announce a leave on behalf of the name's holder.
-        let silent = std::mem::replace(&mut cx.life, Life::Leaving) == Life::Silent;
-        if !silent {
+        let silent = match &self.leaving {
+            // A silent node must not announce anything on behalf of the name's holder.
+            None => cx.life == Life::Silent,
+            Some(it) if it.completed || it.departure == Departure::Leave => return,
+            Some(_) if departure == Departure::Restart => return,
+            Some(it) => it.silent,
+        };
+        cx.life = Life::Leaving;
+        if departure == Departure::Restart {
+            // An unreachable member must not use up the grace period that the others have granted.
+            timeout = timeout.min(cx.restart_grace() / 4);
+        } else if !silent {
             let standing = cx.own_standing().with_status(Status::Left);
             membership::set_own_standing(cx, &mut piggyback.gossip, standing, Form::Status);
         }
         self.leaving = Some(Leaving {
+            departure,
             expected: SortedSet::new(),
             unconfirmed: SortedSet::new(),
             acknowledged: 0,
@@ -64,8 +83,8 @@ impl Lifecycle {
         self.on_leave_round(cx, piggyback, prober);
     }
 
-    /// Pings the members that have not acknowledged. The ping carries the local status, so its ack
-    /// proves the merge.
+    /// Pings the members that have not acknowledged. The ping carries the announcement, so its ack
+    /// proves the delivery.
     pub fn on_leave_round(
         &mut self,
         cx: &mut Context,
@@ -98,7 +117,10 @@ impl Lifecycle {
             .collect();
         let left = leaving.until.since(cx.now);
         for member in round {
-            send_leave(cx, piggyback, prober, member);
+            match leaving.departure {
+                Departure::Leave => send_leave(cx, piggyback, prober, member),
+                Departure::Restart => send_restart(cx, prober, member),
+            }
         }
         cx.timers.set(Timer::Leave, cx.now, left.min(ROUND));
     }
@@ -163,4 +185,17 @@ fn send_leave(cx: &mut Context, piggyback: &mut Piggyback, prober: &mut Prober, 
         .gossip
         .publish_at(cx.local.hash, Form::Status, urgency, due);
     prober.ping(cx, piggyback, member, Purpose::Leave);
+}
+
+/// The ping carries the local record too, so that the member keeps the latest health.
+fn send_restart(cx: &mut Context, prober: &mut Prober, member: NameHash) {
+    let Some(recipient) = cx.address_of(member).zip(cx.target(member)) else {
+        return;
+    };
+    let own = cx.table.get(cx.local.hash);
+    let record = own.map(|entry| cx.datagram_update(cx.local.hash, entry));
+    let mut gossip = bare_gossip(cx, record.into_iter().collect());
+    gossip.extensions.push(Extension::mark(Extension::RESTART));
+    let timeout = probe::ack_timeout(cx, member);
+    prober.ping_with(cx, recipient, Purpose::Leave, timeout, gossip);
 }

@@ -50,7 +50,8 @@ fn a_leave_completes_with_the_last_ack() {
     let cx = &mut context(0, 3);
     let (mut lifecycle, mut piggyback, mut prober) =
         (Lifecycle::new(cx), Piggyback::new(cx), Prober::new(cx));
-    lifecycle.leave(cx, &mut piggyback, &mut prober, cx.config.pause_tolerance);
+    let timeout = cx.config.pause_tolerance;
+    lifecycle.depart(cx, &mut piggyback, &mut prober, Departure::Leave, timeout);
     for peer in [1, 1, 2] {
         assert!(cx.take_events().is_empty());
         lifecycle.on_leave_ack(cx, &mut piggyback, &mut prober, member(peer));

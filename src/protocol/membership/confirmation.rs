@@ -347,7 +347,7 @@ impl Membership {
         }
     }
 
-    /// The entry of `other`, unless it is `member` or is itself under suspicion.
+    /// The entry of `other`, unless it is `member`, is restarting or is itself under suspicion.
     fn eligible_relay<'a>(
         &self,
         cx: &'a Context,
@@ -355,8 +355,8 @@ impl Membership {
         member: NameHash,
     ) -> Option<&'a Entry<ArrivalWindow>> {
         let entry = cx.table.get(other)?;
-        let suspect = entry.record.standing.status == Status::Suspect;
-        (other != member && !suspect && !self.suspicions.contains_key(&other)).then_some(entry)
+        let absent = entry.record.standing.status == Status::Suspect || cx.is_restarting(other);
+        (other != member && !absent && !self.suspicions.contains_key(&other)).then_some(entry)
     }
 
     /// Chooses among the observers of `member` and random eligible members.

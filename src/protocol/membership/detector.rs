@@ -103,6 +103,7 @@ impl Membership {
         began: Instant,
     ) -> bool {
         if !cx.table.is_active(member)
+            || cx.is_restarting(member)
             || cx.config.spreading == Spreading::Infection
             || cx.is_silent()
             || self.is_evicted(cx)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Membership, origins};
+use super::{Membership, origins, restarts};
 use crate::member::{NameHash, Record, Standing, Status, Version};
 use crate::protocol::accrual::ArrivalWindow;
 use crate::protocol::context::{Context, Life, Timer, restated};
@@ -69,7 +69,9 @@ impl Membership {
     ) -> bool {
         let member = incoming.record.name.hash();
         self.record_accusation(cx, member, incoming.record.standing);
-        if self.defer_verdict(cx, member, incoming) {
+        if restarts::interrupts_restart(cx, &incoming.record)
+            || self.defer_verdict(cx, member, incoming)
+        {
             return false;
         }
         if cx.conflicts_with_table(&incoming.record) {

@@ -63,6 +63,10 @@ pub fn finish_announcement(
     member: NameHash,
     wanted: bool,
 ) {
+    // The table keeps the previous process of a restarting member until the fetch has succeeded.
+    if cx.is_restarting(member) {
+        return start_fetches(cx);
+    }
     drop_obsolete_fetch(cx, member);
     if wanted && cx.announced.wanted(member).is_some() && !gossip.continue_broadcast(cx, member) {
         gossip.publish(cx, member, Form::Record, Urgency::Normal);

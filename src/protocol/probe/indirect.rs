@@ -192,10 +192,12 @@ pub fn forward_ack(cx: &mut Context, requester: SocketAddr, seq: ProbeSeq) {
     cx.send(requester, &Message::RelayedAck(ack));
 }
 
-/// Informs `requester` that `member` has not answered.
+/// Informs `requester` that `member` has not answered, unless it has announced a restart.
 pub fn send_nack(cx: &mut Context, requester: SocketAddr, asked: ProbeSeq, member: NameHash) {
-    let nack = build_nack(cx, asked, member);
-    cx.send(requester, &Message::Nack(nack));
+    if !cx.is_restarting(member) {
+        let nack = build_nack(cx, asked, member);
+        cx.send(requester, &Message::Nack(nack));
+    }
 }
 
 fn build_nack(cx: &Context, seq: ProbeSeq, member: NameHash) -> Nack {

@@ -63,7 +63,7 @@ pub enum Purpose {
         /// The sequence number of the request.
         seq: ProbeSeq,
     },
-    /// A ping that announces this node's leave.
+    /// A ping that announces this node's leave or restart.
     Leave,
     /// A ping that carries this member's tombstone.
     Forget(NameHash),

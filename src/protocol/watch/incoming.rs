@@ -113,7 +113,7 @@ impl IncomingWatches {
     /// Ends each watch with the status left, which thus arrives before the FIN.
     pub(super) fn announce_leave(&mut self, cx: &mut Context) {
         let standing = cx.own_standing();
-        // A node that has lost its name leaves silently.
+        // A node that restarts or has lost its name keeps its status.
         if standing.status != Status::Left {
             return;
         }

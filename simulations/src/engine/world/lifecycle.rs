@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt};
 use rumord::member::{Generation, Keyring, NameHash, NodeId, NodeName};
-use rumord::protocol::{Bootstrap, Identity, Input, Node, PeriodStart, Roster};
+use rumord::protocol::{Bootstrap, Command, Identity, Input, Node, PeriodStart, Roster};
 use rumord::time::Instant;
 
 use super::{AddressChoice, GenerationChoice, NodeIdChoice, Restart, World, ring_key};
@@ -327,6 +327,18 @@ impl World {
         self.trace
             .note(self.now, process, "leave", format_args!("{timeout:?}"));
         self.feed(id, Input::Leave { timeout });
+    }
+
+    /// Announces a restart. The process keeps running, as after [`leave`](World::leave).
+    pub fn announce_restart(&mut self, id: ProcessId, timeout: Duration) {
+        let process = Some(&self.processes[id.0]);
+        self.trace.note(
+            self.now,
+            process,
+            "announce-restart",
+            format_args!("{timeout:?}"),
+        );
+        self.execute(id, Command::AnnounceRestart { timeout });
     }
 
     /// An operator has a process forget the member `name`.
