@@ -41,6 +41,7 @@ mod progress;
 mod query;
 mod reachability;
 mod reconnect;
+mod restart;
 mod ring;
 mod rtt;
 mod service;
@@ -123,6 +124,8 @@ enum Command {
     Forget(forget::Arguments),
     /// Leave the cluster gracefully and stop the agent
     Leave(leave::Arguments),
+    /// Restart the agent and keep its services in discovery
+    Restart(restart::Arguments),
     /// Set or remove the agent's tags
     #[command(subcommand, alias = "tag")]
     Tags(tags::Command),
@@ -293,6 +296,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Join(arguments) => join::run(&arguments),
         Command::Forget(arguments) => forget::run(&arguments),
         Command::Leave(arguments) => leave::run(&arguments),
+        Command::Restart(arguments) => restart::run(&arguments),
         Command::Tags(command) => tags::run(&command),
         Command::Service(command) => service::run(&command),
         Command::Maintenance(command) => maintenance::run(&command),

@@ -50,7 +50,11 @@ pub use self::embedded::{EmbeddedAgent, OpenError};
 #[cfg(feature = "locks")]
 pub use self::locks::check_lock_messages;
 #[cfg(feature = "daemon")]
-pub(crate) use self::{agent::run_configured, subprocess::reap_orphans};
+pub(crate) use self::{
+    agent::{Ending, run_configured},
+    process::signals::Restarts,
+    subprocess::reap_orphans,
+};
 #[cfg(feature = "daemon")]
 pub use self::{
     agent::{RunError, run},

@@ -16,7 +16,7 @@ pub(crate) struct JoinResults {
 
 #[derive(Serialize, Deserialize, Debug, ToSchema)]
 pub(crate) struct LeaveResult {
-    /// Members that acknowledged the leave.
+    /// Members that acknowledged the leave or restart.
     pub(crate) acknowledged: usize,
     /// Members that were alive.
     pub(crate) expected: usize,

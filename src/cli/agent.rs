@@ -1,5 +1,7 @@
 //! `rumord agent`: runs one node in the foreground.
 
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use clap::Args;
 
 use super::{EXIT_FAILED, Failure};
 use crate::daemon::settings::{AgentConfig, Flags, Phase};
-use crate::daemon::{self, Hangups, RunError, StdinRole};
+use crate::daemon::{self, Ending, Hangups, Restarts, RunError, StdinRole};
 
 /// Threads for HTTP, DNS, checks and handlers. The protocol has its own.
 const WORKER_THREADS: usize = 2;
@@ -16,7 +18,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 const AFTER_HELP: &str = "\
 Flags override environment variables, which override configuration files. SIGHUP reloads the \
-configuration; SIGINT and SIGTERM leave the cluster gracefully.
+configuration; SIGINT and SIGTERM leave the cluster gracefully. SIGUSR2 announces a restart and \
+exits, for a service manager that starts the agent again.
 
 Examples:
   rumord agent --join 10.0.0.1,10.0.0.2 --tag zone=a
@@ -33,7 +36,7 @@ pub(super) struct Arguments {
     stop_on_stdin_eof: bool,
 }
 
-/// Runs the agent until it has left.
+/// Runs the agent until it has left or restarts.
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let stdin = match arguments.stop_on_stdin_eof {
         true => StdinRole::Leash,
@@ -44,17 +47,32 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::new(EXIT_FAILED, format!("cannot start threads ({error})")))?;
-    // Install the handler first, because an unhandled SIGHUP kills the process.
-    let hangups = {
+    // Install the handlers first, because these signals would kill the process.
+    let signals = {
         let _inside = runtime.enter();
-        Hangups::listen().map_err(RunError::System)?
+        let hangups = Hangups::listen().map_err(RunError::System)?;
+        (hangups, Some(Restarts::listen().map_err(RunError::System)?))
     };
     let flags = arguments.flags.clone();
     let load = move |phase| AgentConfig::load(phase, &flags, |name| std::env::var_os(name));
     let config = load(Phase::Startup)?;
     let reload = Arc::new(move || load(Phase::Reload));
     runtime.spawn(daemon::reap_orphans());
-    let outcome = runtime.block_on(daemon::run_configured(config, stdin, hangups, reload));
+    let outcome = runtime.block_on(daemon::run_configured(config, stdin, signals, reload));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    Ok(outcome?)
+    match outcome? {
+        Ending::Exit => Ok(()),
+        Ending::Restart => Err(execute_again()),
+    }
+}
+
+/// Replaces this process by a new one with the same command line. The program is looked up by its
+/// original name, because an upgrade may have replaced the file or moved a link.
+fn execute_again() -> Failure {
+    let mut arguments = std::env::args_os();
+    let program = arguments.next().unwrap_or_default();
+    let error = Command::new(&program).args(arguments).exec();
+    let program = program.display();
+    let message = format!("cannot execute {program} again ({error}); start the agent yourself");
+    Failure::new(EXIT_FAILED, message)
 }

@@ -1,5 +1,6 @@
 //! Starts the standalone agent and runs it until shutdown.
 
+mod restart;
 mod shutdown;
 
 use std::io::{self, Write};
@@ -13,6 +14,8 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 
+use self::restart::Restarter;
+pub(crate) use self::shutdown::Ending;
 use self::shutdown::Serving;
 use super::credentials::{CredentialError, Credentials};
 use super::descriptors;
@@ -22,7 +25,7 @@ use super::http::{self, Membership, State, Writes};
 use super::keyring::{self, KeyringError, RingFile};
 use super::process::ready::Ready;
 use super::process::reload::{Reloader, Reread};
-use super::process::signals::{Hangups, Requests, StdinRole};
+use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
 use super::services::{self, Registry, Restored, Views};
 use super::settings::{AgentConfig, Loader, Settings};
@@ -129,30 +132,30 @@ pub async fn run(
     (hangups, reread): (Hangups, Reread),
 ) -> Result<(), RunError> {
     let reread = Arc::new(move || reread().map(AgentConfig::from));
-    run_configured(settings.into(), stdin, hangups, reread).await
+    run_configured(settings.into(), stdin, (hangups, None), reread).await?;
+    Ok(())
 }
 
-/// Like [`run`], including the settings that [`Settings`] has no field for.
+/// Like [`run`], including the settings that [`Settings`] has no field for. An agent with
+/// [`Restarts`] can also end for an announced restart.
 pub(crate) async fn run_configured(
     settings: AgentConfig,
     stdin: StdinRole,
-    hangups: Hangups,
+    (hangups, restarts): (Hangups, Option<Restarts>),
     reread: Loader,
-) -> Result<(), RunError> {
-    let mut requests = Requests::listen(stdin, hangups).map_err(RunError::System)?;
+) -> Result<Ending, RunError> {
+    let mut requests = Requests::listen(stdin, hangups, restarts).map_err(RunError::System)?;
     let log = telemetry::init_logging(settings.log_format, &settings.log_level)?;
     settings.log_warnings();
     descriptors::raise_limit();
     let supervisor = Arc::new(Supervisor::of_environment());
     let writes = decide_writes(&settings)?;
-    let credentials = Credentials::load(&settings.http_security)?;
-    let credentials = Arc::new(credentials.protecting_reads(settings.protects_reads()));
+    let credentials = load_credentials(&settings)?;
     let store = open_store(&settings)?;
     let (restored, metadata) = restore_services(&settings)?;
     let keyring = load_keys(&settings, &store)?;
     let listener = bind_http(settings.http).await?;
     let names = bind_dns(settings.dns).await?;
-    warn_about_plaintext_tokens(&settings);
     let (telemetry, metrics) = start_telemetry(&store)?;
     store.tell(settings.targets.clone());
     let options = Options {
@@ -175,10 +178,12 @@ pub(crate) async fn run_configured(
     let registry = registry(restored, node.clone());
     let views = Arc::new(Views::new(settings.keep_suspects, node.services.clone()));
     let locks = super::locks::Service::start(&node, &settings, &metrics).await;
+    let (restarter, restarts) = Restarter::new(&settings, reread.clone(), registry.clone()).await;
     let subsystems = http::Subsystems {
         registry: registry.clone(),
         views: Arc::clone(&views),
         locks: locks.gateway(),
+        restarts: requests.allows_restarts().then_some(restarts),
     };
     let dns = state.dns;
     let names = names.map(|sockets| serve_dns(sockets, &state, views.clone(), &settings.dns_zone));
@@ -208,6 +213,7 @@ pub(crate) async fn run_configured(
         server,
         names,
         registry,
+        restarter,
         store,
         supervisor,
         leave_timeout: settings.leave_timeout,
@@ -286,6 +292,14 @@ fn decide_writes(settings: &Settings) -> Result<Writes, RunError> {
     };
     let decided = Writes::decide(settings.http_writes, address, &settings.http_security);
     decided.ok_or(RunError::OpenWrites(address))
+}
+
+fn load_credentials(settings: &AgentConfig) -> Result<Arc<Credentials>, CredentialError> {
+    let credentials = Credentials::load(&settings.http_security)?;
+    warn_about_plaintext_tokens(settings);
+    Ok(Arc::new(
+        credentials.protecting_reads(settings.protects_reads()),
+    ))
 }
 
 /// Warns if bearer tokens could be intercepted on the network.

@@ -52,6 +52,8 @@ mod work;
 pub(in crate::daemon) mod tests;
 
 #[cfg(feature = "daemon")]
+pub(crate) use self::agent::{RestartReply, RestartRequests};
+#[cfg(feature = "daemon")]
 #[doc(hidden)]
 pub use self::fuzz::read_untrusted;
 #[cfg(feature = "daemon")]

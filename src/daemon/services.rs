@@ -22,6 +22,8 @@ mod error;
 #[cfg(feature = "daemon")]
 mod files;
 #[cfg(feature = "daemon")]
+mod handover;
+#[cfg(feature = "daemon")]
 mod overflow;
 #[cfg(feature = "daemon")]
 mod registry;
@@ -43,6 +45,7 @@ pub(crate) use self::{
     definition::{Definition, Definitions, ServiceSpec, TagsSpec},
     directory::Directory,
     error::RegistryError,
+    handover::Handover,
     registry::{Registration, Registry, Restored},
     saved::FILE_NAME,
     state::Origin,

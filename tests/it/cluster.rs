@@ -17,6 +17,7 @@ mod metadata;
 mod overload;
 mod query_handlers;
 mod reload;
+mod restart;
 mod serf_handlers;
 mod services;
 mod store;

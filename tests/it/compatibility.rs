@@ -9,6 +9,7 @@ mod interfaces;
 mod locks;
 mod mixed_cluster;
 mod queries;
+mod restart;
 mod rollback;
 mod scopes;
 mod services;

@@ -1,16 +1,19 @@
-//! Graceful shutdown, and forced shutdown on a second signal.
+//! Graceful shutdown for a leave or a restart, and forced shutdown on a second signal.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::restart::Restarter;
 use super::{RunError, Server};
+use crate::daemon::http::RestartReply;
 use crate::daemon::process::signals::{Request, Requests};
 use crate::daemon::process::supervisor::Supervisor;
 use crate::daemon::services::Registry;
 use crate::daemon::store::SqliteStore;
-use crate::node::{Node, Readiness};
+use crate::member::Status;
+use crate::node::{LeaveReport, Node, Readiness, Stopped};
 
 /// Extra time allowed beyond the node's own leave timeout.
 const LEAVE_MARGIN: Duration = Duration::from_secs(1);
@@ -23,51 +26,99 @@ pub(super) struct Serving {
     /// The DNS server.
     pub(super) names: Option<JoinSet<()>>,
     pub(super) registry: Registry,
+    pub(super) restarter: Restarter,
     pub(super) store: Arc<SqliteStore>,
     pub(super) supervisor: Arc<Supervisor>,
     /// How long leaving may take.
     pub(super) leave_timeout: Duration,
 }
 
+/// What the process does once the agent has stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    Exit,
+    /// It executes itself again.
+    Restart,
+}
+
+/// The reason for a shutdown.
+enum Cause {
+    /// The node has stopped, normally after a leave over HTTP.
+    Stopped,
+    Signal(Request),
+    /// A restart was requested over HTTP.
+    Restart(RestartReply),
+}
+
 impl Serving {
-    /// Waits for a shutdown request, or for a leave over HTTP, and then shuts down.
+    /// Waits for a shutdown request, or for a leave or restart over HTTP, and then shuts down.
     pub(super) async fn until_shutdown(
-        self,
+        mut self,
         node: &Node,
         requests: &mut Requests,
-    ) -> Result<(), RunError> {
-        let asked = tokio::select! {
-            () = node.stopped() => None,
-            request = requests.next() => Some(request),
+    ) -> Result<Ending, RunError> {
+        let cause = tokio::select! {
+            () = node.stopped() => Cause::Stopped,
+            request = requests.next() => Cause::Signal(request),
+            reply = self.restarter.accept(node) => Cause::Restart(reply),
         };
-        self.supervisor.stopping();
+        self.restarter.close();
+        match cause {
+            // The process keeps its id, so to the service manager this is a reload.
+            Cause::Restart(_) => self.supervisor.reloading(),
+            Cause::Stopped | Cause::Signal(_) => self.supervisor.stopping(),
+        }
         let store = Arc::clone(&self.store);
-        tokio::select! {
-            outcome = self.end(node, asked) => outcome,
+        let ending = tokio::select! {
+            outcome = self.end(node, cause) => outcome?,
             second = requests.forced() => {
                 store.give_up();
                 // Tasks that are still running when the runtime shuts down would report their
                 // cancellation as errors.
                 let _ = tokio::time::timeout(STOP_TIMEOUT, node.stop()).await;
-                Err(RunError::Cut { cause: second.as_str(), code: second.exit_code() })
+                return Err(RunError::Cut { cause: second.as_str(), code: second.exit_code() });
             }
-        }
+        };
+        // Whoever sent a signal waits for the process to exit.
+        Ok(if requests.has_asked() {
+            Ending::Exit
+        } else {
+            ending
+        })
     }
 
-    /// Leaves the cluster, stops the servers and flushes the registry and the store.
-    async fn end(self, node: &Node, asked: Option<Request>) -> Result<(), RunError> {
-        let outcome = match asked {
-            Some(request) => {
-                tracing::info!(cause = request.as_str(), "leaving");
-                leave(node, self.leave_timeout + LEAVE_MARGIN).await;
-                Ok(())
+    /// Notifies the cluster, stops the servers and flushes the registry and the store.
+    async fn end(self, node: &Node, cause: Cause) -> Result<Ending, RunError> {
+        let limit = self.leave_timeout + LEAVE_MARGIN;
+        let mut outcome = Ok(Ending::Exit);
+        let is_restart = matches!(cause, Cause::Restart(_) | Cause::Signal(Request::Restart));
+        match cause {
+            Cause::Stopped => outcome = has_stopped_gracefully(node).map(|()| Ending::Exit),
+            Cause::Signal(request @ Request::Restart) => {
+                tracing::info!(cause = request.as_str(), "announcing a restart");
+                announce("restart", node.announce_restart(), limit).await;
             }
-            None => has_left(node),
-        };
+            Cause::Signal(request) => {
+                tracing::info!(cause = request.as_str(), "leaving");
+                announce("leave", node.leave(), limit).await;
+            }
+            Cause::Restart(reply) => {
+                tracing::info!(cause = "HTTP", "announcing a restart");
+                let report = announce("restart", node.announce_restart(), limit).await;
+                // A leave that arrives during the announcement overrides it.
+                if let Some(report) = report.filter(|_| !has_left(node)) {
+                    let _ = reply.send(Ok(report));
+                    outcome = Ok(Ending::Restart);
+                }
+            }
+        }
         if let Some(server) = self.server {
             server.stop().await;
         }
         drop(self.names);
+        if is_restart && !has_left(node) {
+            self.restarter.hand_over().await;
+        }
         self.registry.flush().await;
         let store = self.store;
         // Closing blocks on the disk. A panic has already been printed by its thread.
@@ -76,21 +127,36 @@ impl Serving {
     }
 }
 
-fn has_left(node: &Node) -> Result<(), RunError> {
+fn has_stopped_gracefully(node: &Node) -> Result<(), RunError> {
     match node.snapshot().node.readiness {
         Readiness::Leaving => Ok(()),
         _ => Err(RunError::NodeStopped),
     }
 }
 
-async fn leave(node: &Node, limit: Duration) {
-    match tokio::time::timeout(limit, node.leave()).await {
-        Ok(Ok(report)) if report.acknowledged < report.expected => tracing::warn!(
+fn has_left(node: &Node) -> bool {
+    let snapshot = node.snapshot();
+    let mut members = snapshot.members.iter();
+    members.any(|member| member.local && member.status == Status::Left)
+}
+
+/// Waits for the announcement of a leave or restart.
+async fn announce(
+    what: &str,
+    announcement: impl Future<Output = Result<LeaveReport, Stopped>>,
+    limit: Duration,
+) -> Option<LeaveReport> {
+    let Ok(report) = tokio::time::timeout(limit, announcement).await else {
+        tracing::warn!("the {what} timed out; other members may declare this node dead");
+        return None;
+    };
+    let report = report.ok()?;
+    if report.acknowledged < report.expected {
+        tracing::warn!(
             acknowledged = report.acknowledged,
             expected = report.expected,
-            "not all members acknowledged the leave"
-        ),
-        Ok(_) => {}
-        Err(_) => tracing::warn!("the leave timed out; other members may declare this node dead"),
+            "not all members acknowledged the {what}"
+        );
     }
+    Some(report)
 }

@@ -4,16 +4,22 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRef;
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::access::Hosts;
 use super::state::{App, Writes};
 use crate::daemon::credentials::Credentials;
 use crate::daemon::locks::Gateway;
 use crate::daemon::services::Registry;
+use crate::node::LeaveReport;
 
 /// The way to the lock group, if this server has one.
 pub(crate) type Locks = Option<Arc<Gateway>>;
+
+/// Asks the agent's process to restart.
+pub(crate) type RestartRequests = mpsc::Sender<RestartReply>;
+/// Receives the result of the announcement, or the reason for a refusal.
+pub(crate) type RestartReply = oneshot::Sender<Result<LeaveReport, String>>;
 
 /// An [`App`] with the parts that an embedded node lacks. A handler extracts either.
 #[derive(Clone)]
@@ -24,6 +30,8 @@ pub(crate) struct Agent {
     pub(crate) hosts: Hosts,
     pub(crate) registry: Registry,
     pub(crate) locks: Locks,
+    /// `None` if the agent is part of another program.
+    pub(crate) restarts: Option<RestartRequests>,
     /// Read-locked by idempotent requests in progress, so that shutdown can wait for them.
     pub(crate) working: Arc<RwLock<()>>,
 }

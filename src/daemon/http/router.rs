@@ -127,6 +127,12 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/paths", paths::show, paths::show_doc),
         Route::post(Admin, "/v1/join", lifecycle::join, lifecycle::join_doc),
         Route::post(Admin, "/v1/leave", lifecycle::leave, lifecycle::leave_doc),
+        Route::post(
+            Admin,
+            "/v1/restart",
+            lifecycle::restart,
+            lifecycle::restart_doc,
+        ),
         Route::get(
             "/v1/sd/prometheus",
             prometheus::targets,

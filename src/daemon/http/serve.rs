@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::access::Hosts;
-use super::agent::{Agent, Locks};
+use super::agent::{Agent, Locks, RestartRequests};
 use super::permits::Permits;
 use super::render::Renderer;
 use super::response_cache::ResponseCache;
@@ -48,6 +48,7 @@ pub(crate) struct Subsystems {
     pub(crate) registry: Registry,
     pub(crate) views: Arc<Views>,
     pub(crate) locks: Locks,
+    pub(crate) restarts: Option<RestartRequests>,
 }
 
 /// Serves the API on `listener` until `shutdown` completes. Blocking queries then return
@@ -105,6 +106,7 @@ pub(super) async fn serve_on(
         registry,
         views,
         locks: None,
+        restarts: None,
     };
     run(listener, state, subsystems, shutdown).await;
 }
@@ -151,6 +153,7 @@ async fn run(
             .map_or(Hosts::Loopback, Hosts::of),
         registry: subsystems.registry,
         locks: subsystems.locks,
+        restarts: subsystems.restarts,
         working: Arc::default(),
     };
     let working = Arc::clone(&agent.working);

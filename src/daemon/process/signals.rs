@@ -1,4 +1,4 @@
-//! Shutdown and reload requests: signals and, under `rumord dev`, the end of stdin.
+//! Shutdown, restart and reload requests: signals and, under `rumord dev`, the end of stdin.
 
 use std::io;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ pub(in crate::daemon) enum Request {
     Interrupt,
     /// SIGTERM.
     Terminate,
+    /// SIGUSR2: the sender will start the agent again.
+    Restart,
     /// Stdin ended.
     StdinEnded,
 }
@@ -41,11 +43,22 @@ impl Hangups {
     }
 }
 
+/// A SIGUSR2 listener. Only a process that is nothing but an agent has one and can be restarted.
+pub(crate) struct Restarts(Signal);
+
+impl Restarts {
+    /// Like [`Hangups::listen`].
+    pub(crate) fn listen() -> io::Result<Self> {
+        signal(SignalKind::user_defined2()).map(Restarts)
+    }
+}
+
 /// Listens for shutdown and reload requests.
 pub(in crate::daemon) struct Requests {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
+    restarts: Option<Restarts>,
     /// Whether a shutdown has been requested.
     asked: bool,
     /// SIGXFSZ is handled so that a file size limit fails the write instead of killing the process.
@@ -60,6 +73,7 @@ impl Request {
         match self {
             Request::Interrupt => 128 + 2,
             Request::Terminate => 128 + 15,
+            Request::Restart => 128 + SignalKind::user_defined2().as_raw_value() as u8,
             Request::StdinEnded => 1,
         }
     }
@@ -69,6 +83,7 @@ impl Request {
         match self {
             Request::Interrupt => "SIGINT",
             Request::Terminate => "SIGTERM",
+            Request::Restart => "SIGUSR2",
             Request::StdinEnded => "end of stdin",
         }
     }
@@ -82,6 +97,7 @@ impl Requests {
     pub(in crate::daemon) fn listen(
         stdin: StdinRole,
         Hangups(hangup): Hangups,
+        restarts: Option<Restarts>,
     ) -> io::Result<Self> {
         let stdin_closed = match stdin {
             StdinRole::Ignored => None,
@@ -91,6 +107,7 @@ impl Requests {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             hangup,
+            restarts,
             asked: false,
             _file_size: signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?,
             stdin_closed,
@@ -108,6 +125,16 @@ impl Requests {
         let request = self.receive().await;
         self.asked = true;
         request
+    }
+
+    /// Whether the process is nothing but an agent.
+    pub(in crate::daemon) fn allows_restarts(&self) -> bool {
+        self.restarts.is_some()
+    }
+
+    /// Whether a shutdown has been requested.
+    pub(in crate::daemon) fn has_asked(&self) -> bool {
+        self.asked
     }
 
     /// Waits for a signal that follows an earlier request, which forces the shutdown.
@@ -128,6 +155,7 @@ impl Requests {
             tokio::select! {
                 Some(()) = self.interrupt.recv() => return Request::Interrupt,
                 Some(()) = self.terminate.recv() => return Request::Terminate,
+                Some(()) = async { self.restarts.as_mut()?.0.recv().await } => return Request::Restart,
                 () = ended(&mut self.stdin_closed) => return Request::StdinEnded,
                 Some(()) = self.hangup.recv() => self.reloads.notify_one(),
             }

@@ -15,6 +15,7 @@ use super::commit::{Committer, Edit, Publication};
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
 use super::files::Files;
+use super::handover::Handover;
 use super::overflow;
 use super::state::{Origin, Output, State};
 use crate::daemon::checks::{Check, Outcome};
@@ -66,6 +67,7 @@ impl Restored {
             let configured = state.clone();
             files.contents().restore(&mut state);
             state = overflow::fit(state, configured, data_dir)?;
+            Handover::in_dir(data_dir).resume(&mut state);
         }
         let metadata =
             member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped));

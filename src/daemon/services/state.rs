@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::damping::Damper;
@@ -17,7 +18,8 @@ pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 
 /// The source of a registration, which determines how long it lasts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Origin {
     Settings,
     /// From the API, until the agent stops.
@@ -448,6 +450,14 @@ impl LocalCheck {
                 .next(self.status, outcome.status, counts, Instant::now())
                 == outcome.status;
         applies && self.set(id, outcome.status, outcome.output)
+    }
+
+    /// Continues in the state of an earlier process. A TTL starts anew, because the service could
+    /// not report in between.
+    pub(super) fn resume(&mut self, id: &str, status: Health, output: String) {
+        self.expires = expiry(&self.definition);
+        self.damper = Damper::new(true);
+        self.set(id, status, output);
     }
 
     /// Sets the state, and returns whether there is a change to gossip.

@@ -88,7 +88,7 @@ fn write(queue: &Receiver<Box<Event>>, dropped: &AtomicU64) {
                 acknowledged,
                 expected,
             } => {
-                tracing::info!(acknowledged, expected, "left the cluster");
+                tracing::info!(acknowledged, expected, "notified the members");
             }
             Event::Mistake {
                 member,

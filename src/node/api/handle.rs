@@ -55,6 +55,7 @@ pub enum PublishError {
 /// # Shutdown
 ///
 /// - [`leave`](Node::leave) shuts down gracefully. Other members list this one as left.
+/// - [`announce_restart`](Node::announce_restart) shuts down for a moment. They keep it alive.
 /// - [`stop`](Node::stop) shuts down at once, like a crash. Other members declare it dead.
 /// - Dropping the last handle stops the node in the background. Subscriptions, logs, rings and
 ///   snapshots do not keep it running, and stay readable.
@@ -213,6 +214,17 @@ impl Node {
     /// [`Stopped`] when the node had stopped already.
     pub async fn leave(&self) -> Result<LeaveReport, Stopped> {
         let report = self.request(Driver::leave).await?;
+        self.stopped().await;
+        Ok(report)
+    }
+
+    /// Like [`leave`](Self::leave), for a program that starts its node again at once. Members keep
+    /// this one alive, with its services, for twice their pause tolerance and at most a minute.
+    ///
+    /// # Errors
+    /// [`Stopped`] when the node had stopped already.
+    pub async fn announce_restart(&self) -> Result<LeaveReport, Stopped> {
+        let report = self.request(Driver::announce_restart).await?;
         self.stopped().await;
         Ok(report)
     }

@@ -44,6 +44,12 @@ impl Driver {
         self.execute(Input::Leave { timeout });
     }
 
+    pub(in crate::node) fn announce_restart(&mut self, reply: Sender<LeaveReport>) {
+        self.waiters.await_leave(reply);
+        let timeout = self.leave_timeout;
+        self.execute(Command::AnnounceRestart { timeout });
+    }
+
     /// Ends the loop after the next flush.
     pub(in crate::node) fn stop(&mut self) {
         self.stopped = true;

@@ -234,6 +234,12 @@ impl Walk {
         self.expect(202, "/v1/leave", &leave);
     }
 
+    fn restart(&mut self, dir: &Dir) {
+        let agent = Agent::start("restarted", &["--data-dir", &dir.path("restarted")]);
+        let restart = Request::new("POST", "/v1/restart").json("{}");
+        assert_eq!(self.send(&agent.http, "/v1/restart", &restart).status, 202);
+    }
+
     /// Provokes each documented client error on each route.
     fn client_errors(&mut self) {
         for (method, route, statuses) in self.document.operations() {
@@ -382,6 +388,7 @@ fn every_response_matches_the_openapi_document() {
     walk.metadata();
     walk.consul_agent();
     walk.control(&other.gossip);
+    walk.restart(&dir);
     #[cfg(feature = "locks")]
     walk.locks();
     walk.assert_complete();

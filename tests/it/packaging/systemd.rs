@@ -80,6 +80,24 @@ fn manager_is_notified_of_readiness_liveness_reload_and_shutdown() {
     check_lifecycle(&manager, start(&path));
 }
 
+/// After `STOPPING=1` the manager would kill the process.
+#[test]
+fn a_restart_over_http_is_a_reload_to_the_manager() {
+    let dir = Dir::new();
+    let path = dir.path("notify");
+    let manager = Manager::at(&SocketAddr::from_pathname(&path).unwrap());
+    let wrapper = ["env", &format!("NOTIFY_SOCKET={path}")];
+    let agent = Starting::spawn_by(&wrapper, "n1", &["--data-dir", &dir.path("data")]).ready();
+    manager.receive_until(|message| message == "READY=1");
+    assert_eq!(agent.post("/v1/restart", "{}").unwrap().status, 202);
+    let (_, before) = manager.receive_until(|message| message == "READY=1");
+    let was_sent = |state| before.iter().any(|message| message.starts_with(state));
+    assert!(
+        was_sent("RELOADING=1") && !was_sent("STOPPING=1"),
+        "{before:?}"
+    );
+}
+
 #[test]
 fn a_manager_may_listen_under_an_abstract_name() {
     let name = format!("rumord-test-{}", std::process::id());

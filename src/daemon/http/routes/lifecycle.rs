@@ -1,15 +1,17 @@
-//! `POST /v1/join` and `POST /v1/leave`.
+//! `POST /v1/join`, `POST /v1/leave` and `POST /v1/restart`.
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
+use tokio::sync::oneshot;
 use utoipa::ToSchema;
 use utoipa::openapi::Type;
 
 use crate::api;
 use crate::api::schema::{of_type, schemas};
+use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::{EmptyBody, JsonBody};
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
@@ -17,7 +19,7 @@ use crate::daemon::http::openapi::Operation;
 use crate::daemon::http::problem::{Problem, stopped};
 use crate::daemon::http::state::App;
 use crate::daemon::json::refusal;
-use crate::node::{JoinResult, Snapshot};
+use crate::node::{JoinResult, LeaveReport, Snapshot, Stopped};
 use crate::protocol::{JoinOutcome, RefusalReason};
 
 /// Maximum addresses in one request.
@@ -80,11 +82,7 @@ pub(crate) async fn leave(
     query.allow(&[])?;
     tracing::info!("leave requested over HTTP");
     let report = app.node.leave().await.map_err(stopped)?;
-    let answer = api::LeaveResult {
-        acknowledged: report.acknowledged,
-        expected: report.expected,
-    };
-    Ok((StatusCode::ACCEPTED, Json(answer)).into_response())
+    Ok(announced(report))
 }
 
 pub(crate) fn leave_doc() -> Operation {
@@ -92,6 +90,51 @@ pub(crate) fn leave_doc() -> Operation {
         .optional_body::<EmptyBody>()
         .json::<api::LeaveResult>(202, "This node has left.")
         .error(415, "The Content-Type is not application/json.")
+}
+
+/// Responds once the restart has been announced. The agent then stops and starts again.
+pub(crate) async fn restart(
+    State(agent): State<Agent>,
+    query: Parameters,
+    JsonBody(EmptyBody {}): JsonBody<EmptyBody>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let refuse = |detail: &str| Problem::new(StatusCode::CONFLICT, detail);
+    let Some(restarts) = &agent.restarts else {
+        return Err(refuse(
+            "this agent is part of another program; restart that program",
+        ));
+    };
+    let (reply, answer) = oneshot::channel();
+    restarts.send(reply).await.map_err(|_| stopped(Stopped))?;
+    let answer = answer.await.map_err(|_| stopped(Stopped))?;
+    answer.map(announced).map_err(|reason| refuse(&reason))
+}
+
+pub(crate) fn restart_doc() -> Operation {
+    Operation::new(
+        "restart",
+        "Restart the agent and keep its services in discovery",
+    )
+    .description(
+        "Announces the restart to all members, then executes the agent's binary again. The \
+             agent is back when `/v1/self` shows a higher generation.",
+    )
+    .optional_body::<EmptyBody>()
+    .json::<api::LeaveResult>(202, "The restart has been announced.")
+    .error(
+        409,
+        "The agent could not return, for example because its settings are invalid.",
+    )
+    .error(415, "The Content-Type is not application/json.")
+}
+
+fn announced(report: LeaveReport) -> Response {
+    let answer = api::LeaveResult {
+        acknowledged: report.acknowledged,
+        expected: report.expected,
+    };
+    (StatusCode::ACCEPTED, Json(answer)).into_response()
 }
 
 pub(crate) fn check(addresses: &[String]) -> Result<(), Problem> {

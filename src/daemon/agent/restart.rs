@@ -1,0 +1,94 @@
+//! Accepts requests for an announced restart, and prepares the next start.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use crate::daemon::http::{RestartReply, RestartRequests};
+use crate::daemon::services::{Handover, Registry};
+use crate::daemon::settings::{Loader, Settings};
+use crate::node::{Node, Readiness};
+
+/// The agent's side of `POST /v1/restart`.
+pub(super) struct Restarter {
+    requests: mpsc::Receiver<RestartReply>,
+    reread: Loader,
+    registry: Registry,
+    /// `None` without a data directory.
+    handover: Option<Handover>,
+}
+
+impl Restarter {
+    /// Must be called once the node has started, since it discards the previous handover.
+    pub(super) async fn new(
+        settings: &Settings,
+        reread: Loader,
+        registry: Registry,
+    ) -> (Self, RestartRequests) {
+        let handover = settings.data_dir.as_deref().map(Handover::in_dir);
+        if let Some(handover) = &handover {
+            handover.discard().await;
+        }
+        let (sender, requests) = mpsc::channel(1);
+        let restarter = Restarter {
+            requests,
+            reread,
+            registry,
+            handover,
+        };
+        (restarter, sender)
+    }
+
+    /// Waits for a request that can be carried out, and refuses the others.
+    pub(super) async fn accept(&mut self, node: &Node) -> RestartReply {
+        while let Some(reply) = self.requests.recv().await {
+            match self.check(node).await {
+                Ok(()) => return reply,
+                // The client may have stopped waiting.
+                Err(reason) => drop(reply.send(Err(reason))),
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Checks that the agent would return with its services.
+    async fn check(&self, node: &Node) -> Result<(), String> {
+        let Some(handover) = &self.handover else {
+            return Err(
+                "an announced restart needs a data directory; start the agent with \
+                        --data-dir"
+                    .into(),
+            );
+        };
+        let reread = Arc::clone(&self.reread);
+        let read = move || reread().map(drop).map_err(|error| error.to_string());
+        let settings = tokio::task::spawn_blocking(read).await;
+        settings
+            .unwrap_or_else(|error| Err(error.to_string()))
+            .map_err(|error| format!("the agent would not start again: {error}"))?;
+        let written = handover.write(&self.registry).await;
+        handover.discard().await;
+        written.map_err(|error| {
+            format!("cannot write to the data directory ({error}); check the disk and try again")
+        })?;
+        match node.snapshot().node.readiness {
+            Readiness::Leaving => Err("the agent is leaving; start it once it has stopped".into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses the requests that are still waiting, and all later ones.
+    pub(super) fn close(&mut self) {
+        self.requests.close();
+        while self.requests.try_recv().is_ok() {}
+    }
+
+    /// Saves the registry for the next start. Call this once nothing can change it any more.
+    pub(super) async fn hand_over(&self) {
+        if let Some(handover) = &self.handover
+            && let Err(error) = handover.write(&self.registry).await
+        {
+            tracing::warn!(%error, "cannot save the health of services for the restart");
+        }
+    }
+}

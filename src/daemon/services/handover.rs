@@ -1,0 +1,195 @@
+//! Carries the registry across an announced restart, in `restart.json`.
+//!
+//! The file adds what `services.json` omits: transient registrations and the states of all checks.
+//! It is used only by a start that follows soon, because later these would be out of date.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+
+use super::definition::Definition;
+use super::error::RegistryError;
+use super::registry::Registry;
+use super::state::{Origin, Output, State};
+use crate::daemon::checks::Check;
+use crate::daemon::files::{PRIVATE, write_atomically};
+use crate::member::{self, Health, ServiceInstance};
+
+const FILE_NAME: &str = "restart.json";
+/// The age above which the file is ignored. No member waits longer for a restart.
+const AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The file in a data directory.
+pub(crate) struct Handover(PathBuf);
+
+#[derive(Serialize, Deserialize)]
+struct Contents {
+    written: SystemTime,
+    instances: Vec<HandedInstance>,
+    checks: BTreeMap<String, HandedCheck>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct HandedInstance {
+    instance: ServiceInstance,
+    origin: Origin,
+    maintenance: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct HandedCheck {
+    /// `None` for a check from the settings, the only place that may define a command.
+    check: Option<Check>,
+    service: Option<String>,
+    origin: Origin,
+    status: Health,
+    output: String,
+}
+
+impl Handover {
+    pub(crate) fn in_dir(data_dir: &Path) -> Self {
+        Handover(data_dir.join(FILE_NAME))
+    }
+
+    /// Saves the current state of `registry`.
+    pub(crate) async fn write(&self, registry: &Registry) -> io::Result<()> {
+        let contents = Contents::of(&registry.committer.live.lock().await.state);
+        let (path, bytes) = (self.0.clone(), serde_json::to_vec(&contents)?);
+        tokio::task::spawn_blocking(move || write_atomically(&path, &bytes, PRIVATE)).await?
+    }
+
+    /// Removes the file, so that no later start resumes from it.
+    pub(crate) async fn discard(&self) {
+        let path = self.0.clone();
+        // The file is usually absent, and expires if it remains.
+        let _ = tokio::task::spawn_blocking(move || fs::remove_file(path)).await;
+    }
+
+    /// Adds the file's contents to `state`, which holds the settings and the saved registrations.
+    /// A file that cannot be used does not prevent the start.
+    pub(super) fn resume(&self, state: &mut State) {
+        let path = self.0.display();
+        let contents: Contents = match fs::read(&self.0).map(|it| serde_json::from_slice(&it)) {
+            Ok(Ok(contents)) => contents,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+            // The message of a parse error could quote a check's credentials.
+            _ => return tracing::warn!(%path, "cannot read the state from before the restart"),
+        };
+        // The clock may have been set back.
+        let age = contents.written.elapsed();
+        if age.unwrap_or_else(|ahead| ahead.duration()) > AGE_MAX {
+            return tracing::info!(%path, "the announced restart is too long ago to resume");
+        }
+        let mut resumed = state.clone();
+        match contents.register(&mut resumed) {
+            Ok(()) => *state = resumed,
+            Err(error) => tracing::warn!(
+                %error,
+                "cannot resume the services that were registered over HTTP; register them again"
+            ),
+        }
+        for (id, handed) in contents.checks {
+            if let Some(check) = state.checks.get_mut(&id) {
+                check.resume(&id, handed.status, handed.output);
+            }
+        }
+    }
+}
+
+impl Contents {
+    fn of(state: &State) -> Self {
+        let instances = state.instances.values().map(|local| HandedInstance {
+            instance: ServiceInstance::clone(&local.instance),
+            origin: local.origin,
+            maintenance: local.maintenance.clone(),
+        });
+        let checks = state.checks.iter().map(|(id, local)| {
+            let handed = HandedCheck {
+                check: (local.origin != Origin::Settings).then(|| Check::clone(&local.definition)),
+                service: local.service.clone(),
+                origin: local.origin,
+                status: local.status,
+                output: local.output.clone(),
+            };
+            (id.clone(), handed)
+        });
+        Contents {
+            written: SystemTime::now(),
+            instances: instances.collect(),
+            checks: checks.collect(),
+        }
+    }
+
+    /// Adds the registrations from the API. The settings take precedence for the IDs that they
+    /// define, and what they no longer define stays removed.
+    fn register(&self, state: &mut State) -> Result<(), RegistryError> {
+        for handed in &self.instances {
+            let id = &handed.instance.id;
+            if handed.origin != Origin::Settings && state.instance_mut(id).is_err() {
+                let definition = Definition::from(handed.instance.clone());
+                state.register(&definition, handed.origin, true)?;
+            }
+            if let Ok(local) = state.instance_mut(id) {
+                local.maintenance.clone_from(&handed.maintenance);
+            }
+        }
+        for (id, handed) in &self.checks {
+            let service = handed.service.as_deref();
+            if let Some(check) = &handed.check
+                && !state.checks.contains_key(id)
+                && service.is_none_or(|key| state.instances.contains_key(key))
+            {
+                state.put_check(id.clone(), service, check, handed.origin)?;
+            }
+        }
+        member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped))?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::services::Definitions;
+
+    fn configured(port: u16) -> State {
+        let definitions = Definitions {
+            services: vec![ServiceInstance::new(format!("web{port}"), port).into()],
+            checks: Vec::new(),
+        };
+        let mut state = State::default();
+        state
+            .configure(&Definitions::default(), &definitions)
+            .unwrap();
+        state
+    }
+
+    #[test]
+    fn only_a_recent_and_intact_file_adds_registrations() {
+        let mut before = configured(1);
+        let api = ServiceInstance::new("api", 9).into();
+        before.register(&api, Origin::Transient, true).unwrap();
+        let written = |ago| {
+            let contents = Contents {
+                written: SystemTime::now() - ago,
+                ..Contents::of(&before)
+            };
+            serde_json::to_string(&contents).unwrap()
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let handover = Handover::in_dir(dir.path());
+        for (text, expected) in [
+            (written(Duration::ZERO), &["api", "web2"][..]),
+            (written(2 * AGE_MAX), &["web2"]),
+            ("{".into(), &["web2"]),
+        ] {
+            fs::write(&handover.0, text).unwrap();
+            let mut after = configured(2);
+            handover.resume(&mut after);
+            assert_eq!(Vec::from_iter(after.instances.keys()), expected);
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Announced restarts of real agents.
+
+use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::json;
+use support::event_log::events;
+use support::watches::await_watches;
+use support::{Agent, BOUND, Cluster, all_alive, member, poll};
+
+/// The grace period outlasts a restart on a loaded machine.
+const PATIENT: [&str; 2] = ["--pause-tolerance", "30s"];
+
+/// Three agents with data directories. The last has `flags`, and ports that survive a restart.
+fn start(cluster: &Cluster, flags: &[&str]) -> [Agent; 3] {
+    let [first, second] = cluster.start();
+    let mut probe = Agent::start("probe", &[]);
+    probe.kill();
+    let own = ["--bind", &probe.gossip, "--http", &probe.http];
+    let flags = [&own[..], &["--join", &first.gossip], flags].concat();
+    let third = cluster.launch(2, &flags);
+    let agents = [first, second, third];
+    all_alive(&agents);
+    agents
+}
+
+/// All instances as `ID:HEALTH`, separated by spaces.
+fn states(agent: &Agent) -> String {
+    let list = agent.json("/v1/services");
+    let instances = list["instances"].as_array().unwrap().iter();
+    let states = instances.map(|one| format!("{}:{}", one["id"], one["health"]));
+    Vec::from_iter(states).join(" ").replace('"', "")
+}
+
+#[track_caller]
+fn run(agent: &Agent, line: &str) {
+    let output = agent.command(&Vec::from_iter(line.split(' ')));
+    assert!(output.status.success(), "{line}: {output:?}");
+}
+
+/// Runs `restart`, and asserts that every answer of each observer is `expected` until it has seen
+/// the new generation.
+fn assert_uninterrupted(observers: &[Agent], expected: &str, restart: impl FnOnce()) {
+    for observer in observers {
+        poll(expected, || (states(observer) == expected).then_some(()));
+    }
+    let before = observers[0].json("/v1/members/n3")["generation"].as_u64();
+    let (done, start) = (&AtomicBool::new(false), Instant::now());
+    thread::scope(|scope| {
+        for observer in observers {
+            scope.spawn(move || {
+                while !done.load(Ordering::Relaxed) && start.elapsed() < 2 * BOUND {
+                    assert_eq!(states(observer), expected);
+                    thread::sleep(Duration::from_millis(1));
+                }
+            });
+        }
+        restart();
+        for observer in observers {
+            observer.wait_for("the next generation", |table| {
+                member(table, "n3")["generation"].as_u64() > before
+            });
+        }
+        done.store(true, Ordering::Relaxed);
+    });
+    for observer in observers {
+        assert_eq!(states(observer), expected);
+    }
+}
+
+#[test]
+fn a_service_with_one_instance_is_in_every_answer_during_a_restart() {
+    let cluster = Cluster::new(&PATIENT).persistent().encrypted();
+    let (config, once) = (cluster.dir.path("n3.toml"), cluster.dir.path("once"));
+    // The check passes once and then hangs, so only the resumed state can keep it passing.
+    let service = format!(
+        "[[service]]\nname = 'web'\nport = 1\n[service.check]\ninterval = '1s'\ntimeout = '1h'\n\
+         command = ['sh', '-c', 'mkdir {once} || while [ -e {once} ]; do sleep 1; done']\n"
+    );
+    fs::write(&config, service).unwrap();
+    let [first, second, owner] = start(&cluster, &["--config", &config]);
+    let observers = [first, second];
+    assert_uninterrupted(&observers, "web:passing", || run(&owner, "restart"));
+
+    // These make the metadata large, so that the next generation's must be fetched.
+    let large = json!({"port": 2, "meta": {"large": support::keygen().repeat(10)}});
+    let response = owner.put("/v1/self/services/plain", &large.to_string());
+    assert_eq!(response.unwrap().status, 201);
+    run(&owner, "service add queue --port 3 --check-ttl 1h");
+    run(&owner, "service report service:queue warning");
+    run(
+        &owner,
+        "service add saved --port 4 --check-ttl 1h --persist",
+    );
+    let expected = "plain:passing queue:warning saved:critical web:passing";
+    assert_uninterrupted(&observers, expected, || run(&owner, "restart"));
+    run(&owner, "service report service:queue passing");
+    assert!(!fs::exists(cluster.dir.path("n3/restart.json")).unwrap());
+}
+
+#[test]
+fn sigusr2_leaves_the_start_to_a_service_manager_and_sigterm_still_leaves() {
+    let cluster = Cluster::new(&PATIENT).persistent();
+    let [first, second, mut owner] = start(&cluster, &[]);
+    let seed = first.gossip.clone();
+    let observers = [first, second];
+    run(&owner, "service add web --port 1 --check-ttl 1h");
+    run(&owner, "service report service:web passing");
+    await_watches(&owner, 2);
+    assert_uninterrupted(&observers, "web:passing", || {
+        owner.signal(Signal::USR2);
+        assert_eq!(owner.wait_for_end().code(), Some(0));
+        // Each observer misses a probe in this time.
+        thread::sleep(Duration::from_secs(3));
+        owner = cluster.launch(2, &["--join", &seed]);
+    });
+
+    owner.wait_for_status("/readyz", 200);
+    owner.signal(Signal::TERM);
+    owner.wait_for_end();
+    observers[0].wait_for("the leave", |table| member(table, "n3")["status"] == "left");
+    assert_eq!(states(&cluster.launch(2, &[])), "");
+}
+
+#[test]
+fn an_agent_that_does_not_return_is_declared_dead() {
+    let [observer, mut owner] = Cluster::new(&["--profile", "local"]).start();
+    owner.signal(Signal::USR2);
+    owner.wait_for_end();
+    observer.wait_for("the death", |table| member(table, "n2")["status"] == "dead");
+    assert!(
+        events(&observer, 0)
+            .iter()
+            .all(|it| it["kind"] != "member-left")
+    );
+}
+
+#[test]
+fn a_restart_that_would_fail_is_refused() {
+    let assert_refused = |agent: &Agent, cause: &str| {
+        let output = agent.command(&["restart"]);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(cause),
+            "{output:?}"
+        );
+        assert_eq!(agent.json("/v1/self")["readiness"], "ready");
+    };
+    assert_refused(&Agent::start("n1", &[]), "--data-dir");
+
+    let cluster = Cluster::new(&[]).persistent();
+    let config = cluster.dir.path("n1.toml");
+    fs::write(&config, "# valid").unwrap();
+    let agent = cluster.launch(0, &["--config", &config]);
+    fs::write(&config, "mistyped = 1").unwrap();
+    assert_refused(&agent, "mistyped");
+    fs::write(&config, "# valid").unwrap();
+    fs::create_dir(cluster.dir.path("n1/restart.json.new")).unwrap();
+    assert_refused(&agent, "cannot write to the data directory");
+}
