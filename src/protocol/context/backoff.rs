@@ -2,7 +2,7 @@
 //!
 //! A lost ack calls for another probe, but a late one calls for fewer. Each back-off level doubles
 //! the probe timeouts, the cost of probes in the budget and the time over which updates are
-//! batched. Packet loss, dead members and a few slow members do not raise the level.
+//! batched. Packet loss, dead members, paused members and a few slow ones do not raise the level.
 
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub struct Backoff {
     level: u32,
     raised_at: Instant,
     late_members: Vec<NameHash>,
+    /// The send time of the latest probe that was answered in time.
+    timely_sent_at: Instant,
     /// The number of consecutive timely acks, and the longest round trip among them.
     timely_acks: u32,
     slowest: Duration,
@@ -41,6 +43,7 @@ impl Backoff {
             level: 0,
             raised_at: Instant::ORIGIN,
             late_members: Vec::new(),
+            timely_sent_at: Instant::ORIGIN,
             timely_acks: 0,
             slowest: Duration::ZERO,
         }
@@ -53,10 +56,12 @@ impl Backoff {
             return;
         }
         let round_trip = now.since(sent_at);
-        if round_trip > self.timeout() {
-            self.record_late(member, now);
-        } else {
+        if round_trip <= self.timeout() {
+            self.timely_sent_at = self.timely_sent_at.max(sent_at);
             self.record_timely(round_trip);
+        } else if sent_at >= self.timely_sent_at {
+            // A probe that a later one has overtaken waited at its target, not in a shared queue.
+            self.record_late(member, now);
         }
     }
 
@@ -134,6 +139,15 @@ mod tests {
             }
             assert_eq!(backoff.factor(), factor, "{members} at {delay_ms} ms");
         }
+    }
+
+    #[test]
+    fn members_that_resume_together_are_not_congestion() {
+        let mut backoff = Backoff::new(&Config::lan());
+        let at = |ms| Instant::ORIGIN + Duration::from_millis(ms);
+        backoff.record(member(0), at(1500), at(1501));
+        (1..10).for_each(|n| backoff.record(member(n), at(100 * u64::from(n)), at(2000)));
+        assert_eq!(backoff.factor(), 1);
     }
 
     #[test]
