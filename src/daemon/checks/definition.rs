@@ -146,13 +146,8 @@ impl CheckSpec {
     /// Validates a definition from the API. Commands are refused.
     pub(crate) fn validate(self) -> Result<Check, InvalidField> {
         self.refuse_command()?;
-        self.validate_allowing_commands()
-    }
-
-    /// Validates a definition from a settings file.
-    pub(crate) fn validate_allowing_commands(self) -> Result<Check, InvalidField> {
         self.validate_sizes()?;
-        self.parse()
+        self.validate_allowing_commands()
     }
 
     fn refuse_command(&self) -> Result<(), InvalidField> {
@@ -164,7 +159,8 @@ impl CheckSpec {
         Ok(())
     }
 
-    fn parse(self) -> Result<Check, InvalidField> {
+    /// Validates a definition from a settings file, which may have any size.
+    pub(crate) fn validate_allowing_commands(self) -> Result<Check, InvalidField> {
         self.validate_texts()?;
         let deregister_after = self.deregister_after.as_deref();
         Ok(Check {
@@ -268,7 +264,7 @@ impl TryFrom<CheckSpec> for Check {
 
     fn try_from(spec: CheckSpec) -> Result<Self, InvalidField> {
         spec.refuse_command()?;
-        spec.parse()
+        spec.validate_allowing_commands()
     }
 }
 

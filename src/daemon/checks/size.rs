@@ -1,4 +1,4 @@
-//! Limits on the size of a check's definition.
+//! Limits on the size of a check that is registered over HTTP.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,6 @@ const WORD_BYTES_MAX: usize = 256;
 const BODY_BYTES_MAX: usize = 256 * KIB;
 const HEADERS_MAX: usize = 256;
 const HEADERS_BYTES_MAX: usize = 64 * KIB;
-const COMMAND_WORDS_MAX: usize = 1024;
-const COMMAND_BYTES_MAX: usize = 256 * KIB;
 /// The memory that a header takes in addition to its text.
 const HEADER_OVERHEAD_BYTES: usize = 128;
 
@@ -36,10 +34,7 @@ impl CheckSpec {
         within("headers", count(&self.headers), "headers", HEADERS_MAX)?;
         let headers = self.headers.iter();
         let bytes = headers.map(|(name, values)| name.len() + total_bytes(values));
-        within("headers", bytes.sum(), "bytes", HEADERS_BYTES_MAX)?;
-        let words = self.command.as_deref().unwrap_or_default();
-        within("command", words.len(), "arguments", COMMAND_WORDS_MAX)?;
-        within("command", total_bytes(words), "bytes", COMMAND_BYTES_MAX)
+        within("headers", bytes.sum(), "bytes", HEADERS_BYTES_MAX)
     }
 
     /// The bytes that the definition counts for in the agent's budget.

@@ -273,7 +273,7 @@ fn every_text_of_a_definition_is_bounded() {
         for value in [json!(long), json!([long]), json!({"a": [long]})] {
             let definition = json!({"ttl": "1s", field: value});
             if let Ok(spec) = serde_json::from_value::<CheckSpec>(definition) {
-                let error = spec.validate_allowing_commands().expect_err(field);
+                let error = spec.validate().expect_err(field);
                 assert_eq!(error.field, field);
                 assert!(error.problem.len() < 100, "{field}");
             }
