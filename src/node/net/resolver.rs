@@ -29,10 +29,6 @@ type Answer = Result<Vec<SocketAddr>, String>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stale {
     Refuse,
-    #[cfg_attr(
-        not(any(feature = "daemon", feature = "follower")),
-        expect(dead_code, reason = "only the connector accepts stale addresses")
-    )]
     Accept,
 }
 

@@ -5,11 +5,14 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use support::http::Client;
+use support::usage::field;
 use support::{Agent, Dir, Starting, all_alive, cpu, key_file, keygen};
 
 use super::{checks, http, lookups};
 
 const LENGTH: Duration = Duration::from_secs(60);
+/// An allowance for the code of a release build. That of a debug build is several times as large.
+const CODE_KIB: u64 = 16 * 1024;
 /// The part of the 500 MB response that one read takes.
 const AMPLIFIED_BYTES: u64 = 16 << 20;
 
@@ -48,13 +51,13 @@ fn slow_a_minute_of_all_loads_disturbs_nothing() {
         let limited = ["sh", "-c", r#"ulimit -S -n 1024 && exec "$@""#, "sh"];
         let flags = ["--key-file", &keys, "--data-dir", &data];
         let agent = Starting::spawn_by(&limited, "n1", &flags).ready();
+        http::store_large_events(&agent);
         let flags = ["--key-file", &keys, "--join", &agent.gossip];
         let peers = ["n2", "n3"].map(|name| Agent::start(name, &flags));
         all_alive(peers.iter().chain([&agent]));
 
         http::register_instances(&peers[0], &agent);
         http::register_amplifier(&peers[1], &agent);
-        http::store_large_events(&agent);
         let healthy = checks::Healthy::register(&agent);
         let _silent = checks::hang_checks(&agent);
         lookups::check_host_names(&agent);
@@ -82,7 +85,8 @@ fn slow_a_minute_of_all_loads_disturbs_nothing() {
         let log = agent.json("/v1/events?kind=service-health&name=healthy");
         let mut changes = log["events"].as_array().unwrap().iter();
         assert!(changes.all(|change| change["health"] == "passing"));
-        let peak = agent.peak_kib();
+        let mapped = field(&format!("/proc/{}/status", agent.pid()), "RssFile:", 0);
+        let peak = agent.peak_kib() - mapped as u64 + CODE_KIB;
         println!("peak memory: {} MiB", peak / 1024);
         assert!(peak < http::MEMORY_KIB_MAX, "{peak} KiB");
     });
