@@ -97,11 +97,20 @@ fn deserialize<T: DeserializeOwned>(
     serde_path_to_error::deserialize(table.into_deserializer()).map_err(|error| {
         let (path, error) = (error.path(), error.inner());
         let problem = match path.iter().next() {
-            Some(_) => format!("{path}: {}", error.message()),
+            Some(_) => format!("{}: {}", without_header_name(path), error.message()),
             None => error.message().to_owned(),
         };
         (error.span().unwrap_or(span), problem)
     })
+}
+
+/// Ends `path` at `headers`, because a mistyped key there can be a whole header with its secret.
+fn without_header_name(path: &serde_path_to_error::Path) -> String {
+    let path = path.to_string();
+    match path.split_once("headers.") {
+        Some((parent, _)) => format!("{parent}headers"),
+        None => path,
+    }
 }
 
 impl RawSettings {

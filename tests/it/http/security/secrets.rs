@@ -28,9 +28,13 @@ fn configuration_errors_name_the_place_but_not_the_secret() {
     for (text, expected) in [
         (
             format!("{http}headers = {{ Authorization = 'Bearer $', X = 1 }}"),
-            ":4: check: headers.Authorization: invalid type: string, expected a sequence",
+            ":4: check: headers: invalid type: string, expected a sequence",
         ),
         (format!("{http}headers = 'X: $'"), "expected a map"),
+        (
+            format!("{http}headers = {{ 'X: $' = '' }}"),
+            "headers: invalid type",
+        ),
         (format!("{http}headers = {{ 'X: $' = [] }}"), "\"X\""),
         (format!("{http}headers = {{ X = $ }}"), ":4: invalid TOML"),
         (
