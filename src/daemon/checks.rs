@@ -28,14 +28,20 @@ const COMMAND_COST: u32 = 8;
 impl Target {
     /// The number of [`Slots`] that a run takes. Two addresses of a host name are tried at once.
     pub(crate) fn cost(&self) -> u32 {
-        let endpoint = match self {
-            Target::Http(check) => check.endpoint(),
-            Target::Grpc(check) => &check.endpoint,
-            Target::Tcp(endpoint) => endpoint,
-            Target::Command(_) => return COMMAND_COST,
-        };
-        let is_name = endpoint.to_string().parse::<SocketAddr>().is_err();
-        1 + u32::from(is_name)
+        match self {
+            Target::Command(_) => COMMAND_COST,
+            _ => 1 + u32::from(self.backend().parse::<SocketAddr>().is_err()),
+        }
+    }
+
+    /// What a run puts load on: a host and port, or the program of a command.
+    pub(crate) fn backend(&self) -> String {
+        match self {
+            Target::Http(check) => check.endpoint().to_string(),
+            Target::Grpc(check) => check.endpoint.to_string(),
+            Target::Tcp(endpoint) => endpoint.to_string(),
+            Target::Command(words) => words.first().cloned().unwrap_or_default(),
+        }
     }
 
     /// Runs the check once. An error or a timeout gives a critical outcome.

@@ -147,6 +147,25 @@ fn hanging_checks_leave_descriptors_for_the_api_and_for_healthy_checks() {
 }
 
 #[test]
+fn a_first_run_does_not_wait_for_those_of_another_backend() {
+    let _slot = cpu::heavy();
+    let agent = Agent::start("n1", &[]);
+    let silent = TcpListener::bind(own_address()).unwrap();
+    let url = format!("http://{}/", silent.local_addr().unwrap());
+    // Their turns take over four minutes in all.
+    let checks = vec![json!({"http": url, "interval": "1h", "timeout": "1h"}); 100];
+    for number in 0..10 {
+        assert_eq!(
+            register(&agent, &format!("hanging-{number}"), &checks).0,
+            201
+        );
+    }
+    let check = json!({"tcp": agent.http.to_string(), "interval": "1h"});
+    assert_eq!(register(&agent, "healthy", &[check]).0, 201);
+    agent.wait_for_status("/v1/agent/health/service/id/healthy", 200);
+}
+
+#[test]
 fn hanging_commands_are_limited() {
     let dir = support::Dir::new();
     let check = |number| {

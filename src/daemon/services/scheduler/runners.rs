@@ -2,10 +2,10 @@
 //!
 //! Checks often share a backend, so they must not all run at once. Each runs at its own phase of its
 //! interval. A new check does not wait for that phase: it also queues for an early run, and those
-//! are made one after another.
+//! of one backend are made one after another.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, Notify, mpsc};
@@ -32,6 +32,8 @@ pub(super) struct Runners {
     tasks: JoinSet<()>,
     running: BTreeMap<String, Runner>,
     shared: Arc<Shared>,
+    /// The turn for early runs, by backend.
+    turns: BTreeMap<String, Weak<Mutex<()>>>,
     /// The phase of the newest check, as a fraction of its interval.
     phase: f64,
 }
@@ -46,22 +48,17 @@ struct Runner {
 
 struct Shared {
     slots: Slots,
-    /// Held by the early run whose turn it is.
-    turn: Mutex<()>,
     results: mpsc::Sender<Run>,
 }
 
 impl Runners {
     pub(super) fn new(slots: Slots, results: mpsc::Sender<Run>) -> Self {
-        let shared = Shared {
-            slots,
-            turn: Mutex::new(()),
-            results,
-        };
+        let shared = Shared { slots, results };
         Runners {
             tasks: JoinSet::new(),
             running: BTreeMap::new(),
             shared: Arc::new(shared),
+            turns: BTreeMap::new(),
             phase: 0.0,
         }
     }
@@ -83,11 +80,23 @@ impl Runners {
             true
         });
         while self.tasks.try_join_next().is_some() {}
+        self.turns.retain(|_, turn| turn.strong_count() > 0);
         for (id, check) in &state.checks {
             if !check.is_ttl() && !self.running.contains_key(id) {
                 self.start(id, check);
             }
         }
+    }
+
+    /// The turn that `check` shares with the other checks of its backend.
+    fn turn_of(&mut self, check: &Check) -> Arc<Mutex<()>> {
+        let Kind::Periodic { target, .. } = &check.kind else {
+            return Arc::default();
+        };
+        let known = self.turns.entry(target.backend()).or_default();
+        let turn = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&turn);
+        turn
     }
 
     fn start(&mut self, id: &str, check: &LocalCheck) {
@@ -98,6 +107,7 @@ impl Runners {
             id: id.to_owned(),
             definition: Arc::clone(&check.definition),
             early: Arc::clone(&early),
+            turn: self.turn_of(&check.definition),
             shared: Arc::clone(&self.shared),
         };
         let runner = Runner {
@@ -114,6 +124,8 @@ struct Task {
     id: String,
     definition: Arc<Check>,
     early: Arc<Notify>,
+    /// Held by the backend's early run whose turn it is.
+    turn: Arc<Mutex<()>>,
     shared: Arc<Shared>,
 }
 
@@ -142,7 +154,7 @@ impl Task {
         loop {
             let early = async {
                 self.early.notified().await;
-                self.shared.turn.lock().await
+                self.turn.lock().await
             };
             let turn = tokio::select! {
                 _ = ticks.tick() => None,
