@@ -9,6 +9,8 @@
 #[cfg(feature = "daemon")]
 mod authority;
 #[cfg(feature = "daemon")]
+mod backlog;
+#[cfg(feature = "daemon")]
 pub(crate) mod catalog;
 #[cfg(feature = "daemon")]
 mod commit;

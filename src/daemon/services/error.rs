@@ -25,6 +25,8 @@ pub(crate) enum RegistryError {
     Save { path: PathBuf, source: io::Error },
     #[error("the disk of the data directory is not responding; check it and register again")]
     DiskTimeout,
+    #[error("too many changes of services and checks are waiting; retry later")]
+    Busy,
     /// The failure of a write that several edits shared.
     #[error(transparent)]
     Unsaved(Arc<RegistryError>),

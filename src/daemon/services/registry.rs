@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::backlog::{Backlog, Place};
 use super::commit::{Committer, Edit, Publication};
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
@@ -25,12 +26,21 @@ use crate::node::{Described, Expected, RegisterError, Stopped};
 
 /// Timeout for the final write at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The capacities of the two backlogs.
+const ADDITIONS_BYTES_MAX: u32 = 4 << 20;
+const UPDATES_BYTES_MAX: u32 = 6 << 20;
+/// The memory that a tag takes besides its text.
+const TAG_BYTES: usize = 64;
 
 /// A handle to the registry. Checks run while [`run_checks`](Self::run_checks) is polled.
 #[derive(Clone)]
 pub(crate) struct Registry {
     pub(super) committer: Arc<Committer>,
     is_persistent: bool,
+    /// Registrations and saved tags.
+    additions: Backlog,
+    /// Removals, maintenance and TTL reports, which registrations must not crowd out.
+    updates: Backlog,
     /// Limits the instances and checks that this handle may change.
     scopes: Scopes,
 }
@@ -86,6 +96,8 @@ impl Registry {
         Registry {
             is_persistent: files.is_some(),
             committer: Arc::new(Committer::new(state, files, Box::new(publish))),
+            additions: Backlog::new(ADDITIONS_BYTES_MAX),
+            updates: Backlog::new(UPDATES_BYTES_MAX),
             scopes: Scopes::all(),
         }
     }
@@ -115,13 +127,14 @@ impl Registry {
         definition: Definition,
         options: Registration,
     ) -> Result<Described, RegistryError> {
+        let place = self.additions.admit(definition_bytes(&definition))?;
         let subject = Some((definition.instance.id.clone(), options.expected));
         let (origin, scopes) = (options.origin, self.scopes.clone());
         let edit = Edit::new(move |state| {
             state.may_register(&scopes, &definition)?;
             state.register(&definition, origin, options.keep_checks)
         });
-        self.add(origin, Edit { subject, ..edit }).await
+        self.add(origin, Edit { subject, ..edit }, place).await
     }
 
     /// Removes an instance and its checks. The outcome is `Absent` if there was none.
@@ -131,13 +144,14 @@ impl Registry {
         expected: Expected,
     ) -> Result<Described, RegistryError> {
         let (id, scopes) = (id.to_owned(), self.scopes.clone());
+        let place = self.updates.admit(id.len())?;
         let subject = Some((id.clone(), expected));
         let edit = Edit::new(move |state| {
             state.may_change(&scopes, Some(&id))?;
             state.deregister(&id);
             Ok(())
         });
-        self.force(Edit { subject, ..edit }).await
+        self.force(Edit { subject, ..edit }, Some(place)).await
     }
 
     /// Adds or replaces a check of the instance `service`, or of the node. Its ID defaults to its name.
@@ -147,18 +161,21 @@ impl Registry {
         check: Check,
         origin: Origin,
     ) -> Result<(), RegistryError> {
+        let bytes = check.size + service.as_ref().map_or(0, String::len);
+        let place = self.additions.admit(bytes)?;
         let scopes = self.scopes.clone();
         let edit = Edit::new(move |state| {
             state.may_put_check(&scopes, service.as_deref(), &check)?;
             state.put_check(standalone_id(&check), service.as_deref(), &check, origin)
         });
-        self.add(origin, edit).await.map(drop)
+        self.add(origin, edit, place).await.map(drop)
     }
 
     /// Removes a check, if it exists.
     pub(crate) async fn remove_check(&self, id: &str) -> Result<(), RegistryError> {
         let (id, scopes) = (id.to_owned(), self.scopes.clone());
-        self.edit(move |state| {
+        let place = self.updates.admit(id.len())?;
+        self.edit(Some(place), move |state| {
             state.may_change_check(&scopes, &id)?;
             state.remove_check(&id);
             Ok(())
@@ -173,7 +190,9 @@ impl Registry {
         reason: Option<String>,
     ) -> Result<(), RegistryError> {
         let scopes = self.scopes.clone();
-        self.edit(move |state| {
+        let bytes = service.iter().chain(&reason).map(String::len).sum();
+        let place = self.updates.admit(bytes)?;
+        self.edit(Some(place), move |state| {
             state.may_set_maintenance(&scopes, service.as_deref())?;
             match &service {
                 Some(id) => state.instance_mut(id)?.maintenance.clone_from(&reason),
@@ -189,7 +208,9 @@ impl Registry {
     pub(crate) async fn report(&self, id: &str, outcome: Outcome) -> Result<(), RegistryError> {
         let (committer, id) = (Arc::clone(&self.committer), id.to_owned());
         let scopes = self.scopes.clone();
+        let place = self.updates.admit(id.len() + outcome.output.len())?;
         let task = tokio::spawn(async move {
+            let _place = place;
             let mut live = committer.live.lock().await;
             live.state.may_change_check(&scopes, &id)?;
             let changed = match live.state.checks.get(&id) {
@@ -223,11 +244,13 @@ impl Registry {
         old: Definitions,
         new: Definitions,
     ) -> Result<(), RegistryError> {
-        self.edit(move |state| state.configure(&old, &new)).await
+        self.edit(None, move |state| state.configure(&old, &new))
+            .await
     }
 
     /// Saves the differences between `tags` and the configured tags for the next start.
     pub(crate) async fn save_tags(&self, tags: Tags) -> Result<(), RegistryError> {
+        let place = self.additions.admit(tags_bytes(&tags))?;
         let edit = Edit::new(move |state| {
             let configured = &state.configured_tags;
             state.tag_overrides = (tags.keys().chain(configured.keys()))
@@ -238,12 +261,12 @@ impl Registry {
                 .collect();
             Ok(())
         });
-        self.add(Origin::Persistent, edit).await.map(drop)
+        self.add(Origin::Persistent, edit, place).await.map(drop)
     }
 
     /// Records the reloaded tags. A tag that has changed in the settings loses its saved value.
     pub(crate) async fn reload_tags(&self, tags: Tags) -> Result<(), RegistryError> {
-        self.edit(move |state| {
+        self.edit(None, move |state| {
             state
                 .tag_overrides
                 .retain(|key, _| state.configured_tags.get(key) == tags.get(key));
@@ -255,26 +278,54 @@ impl Registry {
 
     async fn edit(
         &self,
+        place: Option<Place>,
         edit: impl Fn(&mut State) -> Result<(), RegistryError> + Send + Sync + 'static,
     ) -> Result<(), RegistryError> {
-        self.force(Edit::new(edit)).await.map(drop)
+        self.force(Edit::new(edit), place).await.map(drop)
     }
 
     /// Applies `edit` whatever the state of the disk. Every edit runs in its own task, so that a
-    /// client that disconnects cannot leave it half done.
-    async fn force(&self, edit: Edit) -> Result<Described, RegistryError> {
-        let task = tokio::spawn(Arc::clone(&self.committer).force(edit));
+    /// client that disconnects cannot leave it half done. Only reloads have no `place`.
+    async fn force(&self, edit: Edit, place: Option<Place>) -> Result<Described, RegistryError> {
+        let committer = Arc::clone(&self.committer);
+        let task = tokio::spawn(async move {
+            let _place = place;
+            committer.force(edit).await
+        });
         task.await.map_err(|_| RegisterError::from(Stopped))?
     }
 
     /// Applies an edit that adds something. If that is persistent, it must be saved too.
-    async fn add(&self, origin: Origin, edit: Edit) -> Result<Described, RegistryError> {
+    async fn add(
+        &self,
+        origin: Origin,
+        edit: Edit,
+        place: Place,
+    ) -> Result<Described, RegistryError> {
         if origin != Origin::Persistent {
-            return self.force(edit).await;
+            return self.force(edit, Some(place)).await;
         }
         let (reply, result) = oneshot::channel();
         let committer = Arc::clone(&self.committer);
-        tokio::spawn(async move { committer.commit(edit, reply).await });
+        tokio::spawn(async move {
+            let _place = place;
+            committer.commit(edit, reply).await;
+        });
         result.await.map_err(|_| RegisterError::from(Stopped))?
     }
+}
+
+fn definition_bytes(Definition { instance, checks }: &Definition) -> usize {
+    let tags: usize = instance.tags.iter().map(|tag| TAG_BYTES + tag.len()).sum();
+    let checks: usize = checks
+        .iter()
+        .map(|check| size_of::<Check>() + check.size)
+        .sum();
+    tags + tags_bytes(&instance.meta) + checks
+}
+
+fn tags_bytes(tags: &Tags) -> usize {
+    tags.iter()
+        .map(|(key, value)| TAG_BYTES + key.len() + value.len())
+        .sum()
 }

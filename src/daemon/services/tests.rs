@@ -161,3 +161,27 @@ fn reverting_a_registration_keeps_later_check_results() {
     assert_eq!(state.instances.len(), 1);
     assert_eq!(state.checks["service:s0"].status, Health::Critical);
 }
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_registrations_are_bounded_and_leave_room_for_drains() {
+    let host = Host::new();
+    let registry = host.start();
+    let patience = std::time::Duration::from_millis(100);
+    let check = json!({"http": "http://localhost/", "body": "x".repeat(250_000)});
+    let mut large = definition(0);
+    large.checks = vec![serde_json::from_value(check).unwrap()];
+    let _stalled = registry.committer.live.lock().await;
+    let mut refused = 0;
+    for _ in 0..20 {
+        let options = Registration {
+            origin: Origin::Persistent,
+            keep_checks: false,
+            expected: Expected::Any,
+        };
+        let attempt = tokio::time::timeout(patience, registry.register(large.clone(), options));
+        refused += usize::from(matches!(attempt.await, Ok(Err(RegistryError::Busy))));
+    }
+    assert_eq!(refused, 4);
+    let drain = tokio::time::timeout(patience, registry.deregister("s0", Expected::Any));
+    assert!(drain.await.is_err(), "it waits for its turn");
+}

@@ -403,6 +403,10 @@ impl From<RegistryError> for Problem {
     fn from(error: RegistryError) -> Self {
         let status = match error {
             RegistryError::Forbidden(missing) => return missing.into(),
+            RegistryError::Busy => {
+                let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+                return problem.with_retry_after(1);
+            }
             RegistryError::Node(RegisterError::Rejected(error)) => return refusal(error),
             RegistryError::Node(RegisterError::Invalid(ServiceError::Metadata(error))) => {
                 return refusal(error.into());
