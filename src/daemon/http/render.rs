@@ -29,6 +29,8 @@ use super::work::{self, Cause, Meter, Workers};
 
 /// The processor time for a response that is too large to buffer.
 const OVERSIZED_SLICE: Duration = Duration::from_secs(30);
+/// The largest response that [`Renderer::hash`] reads to its end.
+const HASHED_BYTES_MAX: usize = 32 << 20;
 
 /// A function that writes a response. It may run several times, on any thread.
 pub(crate) type Render<T> = Arc<dyn Fn(&mut Output<'_>) -> Result<T, Problem> + Send + Sync>;
@@ -91,6 +93,26 @@ impl Renderer {
                 }
             }
         }
+    }
+
+    /// Runs `render` only for its hash. Returns `None` if that takes too many bytes or too long.
+    pub(crate) async fn hash<T: Send + 'static>(
+        &self,
+        cause: Cause,
+        render: &Render<T>,
+    ) -> Option<(T, u64)> {
+        let render = Arc::clone(render);
+        let job = move |meter: &Meter| {
+            let mut len = 0;
+            let mut measure = |chunk: Vec<u8>| {
+                len += chunk.len();
+                len <= HASHED_BYTES_MAX
+            };
+            let (value, hash) = Output::fill(meter, &mut measure, &*render)?;
+            Ok((value, hash.filter(|_| len <= HASHED_BYTES_MAX)))
+        };
+        let (value, hash) = self.workers.run(cause, job).await.ok()?;
+        Some((value, hash?))
     }
 
     /// Sends `content`, which came from `render`, as JSON.

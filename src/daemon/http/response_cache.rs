@@ -85,6 +85,8 @@ struct Rendered {
     hash: Option<u64>,
     body: Option<CountedBody>,
     is_claimed: bool,
+    /// Whether a blocking query has read it. Only then is an oversized result hashed.
+    is_watched: bool,
 }
 
 /// A body that counts towards a total while it is cached.
@@ -171,6 +173,7 @@ impl CachedRead<'_> {
         cause: Cause,
         version: u64,
     ) -> Result<(u64, Option<Content>), Problem> {
+        lock(&self.entry.rendered).watch();
         match self.find(cause, |rendered| rendered.since(version)).await? {
             Ok(found) => Ok(found),
             Err(claim) => {
@@ -234,8 +237,14 @@ impl CachedRead<'_> {
     async fn refresh(&self, cause: Cause, _claim: Claim<'_>) -> Result<(u64, Content), Problem> {
         lock(&self.entry.rendered).body = None;
         let (mut stamp, content) = self.cache.renderer.render(cause, &self.render).await?;
+        let is_watched = lock(&self.entry.rendered).is_watched;
         let hash = match &content {
             Content::Buffered(buffer) => buffer.hash,
+            Content::Oversized if is_watched => {
+                let hashed = self.cache.renderer.hash(cause, &self.render).await;
+                stamp = hashed.map_or(stamp, |(later, _)| later);
+                hashed.map(|(_, hash)| hash)
+            }
             Content::Oversized => None,
         };
         let body = Some(self.cache.count(content.clone()));
@@ -252,6 +261,13 @@ impl CachedRead<'_> {
 }
 
 impl Rendered {
+    /// Notes a blocking query. The first one renders a result again that has no hash yet.
+    fn watch(&mut self) {
+        if !std::mem::replace(&mut self.is_watched, true) && self.hash.is_none() {
+            self.stamp = None;
+        }
+    }
+
     fn since(&self, version: u64) -> Option<(u64, Option<Content>)> {
         let stamp = self.stamp.filter(|stamp| stamp.version >= version)?;
         Some((stamp.index, self.body.as_ref().map(|body| body.0.clone())))
@@ -335,6 +351,16 @@ mod tests {
                 let key = length.to_string();
                 assert_eq!(get(&cache, &key, 1, length).await, (1, length));
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_watched_oversized_result_keeps_its_index_while_it_is_equal() {
+        let (cache, length) = (cache(), 7 << 20);
+        assert_eq!(get(&cache, "a", 1, length).await, (1, length));
+        for (version, length, index) in [(1, length, 1), (2, length, 1), (3, length + 1, 3)] {
+            let read = read(&cache, "a", version, length);
+            assert_eq!(read.peek(Cause::Change, version).await.unwrap().0, index);
         }
     }
 
