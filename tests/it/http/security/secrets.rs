@@ -139,5 +139,5 @@ fn logs_and_responses_omit_the_secrets_of_webhooks_checks_and_requests() {
         &text.replace("['Bearer", "'Bearer").replace("x']", "x'"),
     );
     agent.signal(Signal::HUP);
-    assert_discreet(&logged("reload failed"), "headers.Authorization");
+    assert_discreet(&logged("reload failed"), "headers: invalid type");
 }
