@@ -46,8 +46,10 @@ pub(crate) enum Pool {
     Writers,
     /// Responses that are encoded while they are sent.
     Oversized,
-    /// The bytes of large heads and bodies.
-    RequestBytes,
+    /// The bytes of large heads, which blocking queries hold for long.
+    HeadBytes,
+    /// The bytes of large request bodies.
+    BodyBytes,
     /// The bytes of large responses, whether they are being built, cached or sent.
     ResponseBytes,
     /// The turn to compute for some milliseconds on a thread of the runtime.
@@ -60,7 +62,7 @@ pub(crate) enum Pool {
 
 impl Pool {
     /// In the order of their declaration.
-    const ALL: [Pool; 16] = [
+    const ALL: [Pool; 17] = [
         Pool::Blocked,
         Pool::Queued,
         Pool::Streams,
@@ -72,7 +74,8 @@ impl Pool {
         Pool::Resident,
         Pool::Writers,
         Pool::Oversized,
-        Pool::RequestBytes,
+        Pool::HeadBytes,
+        Pool::BodyBytes,
         Pool::ResponseBytes,
         Pool::InlineWork,
         Pool::ShortWork,
@@ -82,7 +85,7 @@ impl Pool {
     /// The metric label and the message for a request that the pool has no room for.
     fn refusal(self) -> (Refusal, &'static str) {
         match self {
-            Pool::RequestBytes => (
+            Pool::HeadBytes | Pool::BodyBytes => (
                 Refusal::Memory,
                 "the memory for requests is in use; retry later or send less",
             ),
@@ -121,7 +124,7 @@ impl Permits {
             Pool::Diagnoses => 16,
             Pool::RegistryReads => 8,
             Pool::StoreReads | Pool::Oversized => 4,
-            Pool::RequestBytes => 6 << 20,
+            Pool::HeadBytes | Pool::BodyBytes => 6 << 20,
             Pool::ResponseBytes => 16 << 20,
             Pool::InlineWork | Pool::ShortWork | Pool::LongWork => 1,
         };

@@ -165,7 +165,7 @@ impl Connection {
     fn charge_head(&mut self) -> io::Result<()> {
         if !ConnectionState::is_busy(self.update_phase()) && self.received > FREE_RECEIVED_BYTES {
             self.charge = None;
-            self.charge = self.permits.try_take(Pool::RequestBytes, 2 * self.received);
+            self.charge = self.permits.try_take(Pool::HeadBytes, 2 * self.received);
             if self.charge.is_none() {
                 self.metrics.counter(Refusal::Memory).increment(1);
                 return Err(io::ErrorKind::OutOfMemory.into());

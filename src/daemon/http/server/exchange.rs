@@ -69,7 +69,7 @@ impl Exchange {
         let may_refuse = method == Method::GET && request.uri().path() != "/metrics";
         let head = match head_cost(&request).saturating_sub(FREE_HEAD_BYTES) {
             0 => Some(None),
-            owed => permits.try_take(Pool::RequestBytes, owed).map(Some),
+            owed => permits.try_take(Pool::HeadBytes, owed).map(Some),
         };
         request.extensions_mut().insert(Arc::clone(state));
         let request = request.map(|body| match &intake {
@@ -80,14 +80,14 @@ impl Exchange {
         let (permits, state, upload) = (Arc::clone(permits), Arc::clone(state), intake.clone());
         let response = async move {
             let Some((_head, routed)) = routed else {
-                return closing(permits.refuse(Pool::RequestBytes).into_response());
+                return closing(permits.refuse(Pool::HeadBytes).into_response());
             };
             let Ok(response) = routed.await;
             let Some(rest) = upload.and_then(|intake| intake.finish()) else {
                 return charge(response, &permits, may_refuse);
             };
             Box::pin(discard(rest, &state)).await;
-            closing(permits.refuse(Pool::RequestBytes).into_response())
+            closing(permits.refuse(Pool::BodyBytes).into_response())
         };
         Exchange {
             response: Box::pin(response),
@@ -190,7 +190,7 @@ impl Upload {
         let owed = cost.saturating_sub(self.free);
         self.free -= cost - owed;
         if owed > 0 {
-            let permit = self.permits.try_take(Pool::RequestBytes, owed)?;
+            let permit = self.permits.try_take(Pool::BodyBytes, owed)?;
             lock(&self.intake.permits).push(permit);
         }
         Some(())

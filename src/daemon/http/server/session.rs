@@ -134,8 +134,8 @@ impl Sessions {
     {
         let permits = &self.app.permits;
         let pipelined = stream.unread_len().saturating_sub(FILL_BYTES);
-        let Some(_permit) = permits.try_take(Pool::RequestBytes, pipelined) else {
-            drop(permits.refuse(Pool::RequestBytes));
+        let Some(_permit) = permits.try_take(Pool::HeadBytes, pipelined) else {
+            drop(permits.refuse(Pool::HeadBytes));
             return false;
         };
         let disconnected = async {
