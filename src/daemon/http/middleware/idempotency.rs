@@ -15,6 +15,7 @@ use axum::response::{IntoResponse, Response};
 use crate::daemon::digest::fingerprint;
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::extract::body::collect;
+use crate::daemon::http::held::Charge;
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
 use crate::daemon::store::{Answer, Keyed, Outcome, Token};
@@ -92,9 +93,10 @@ pub(crate) async fn once(
     }
     // The task outlives a disconnected client, and shutdown waits for this lock.
     let working = rule.app.working.clone().read_owned().await;
+    let charge = request.extensions().get::<Charge>().cloned();
     let work = async move {
         let response = lease(App::clone(&rule.app), keyed, request, next).await;
-        drop(working);
+        drop((working, charge));
         response
     };
     let work = tokio::spawn(work);

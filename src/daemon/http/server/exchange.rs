@@ -18,7 +18,7 @@ use hyper_util::service::TowerToHyperService;
 
 use super::slots::ConnectionState;
 use crate::daemon::http::extract::body::{BODY_TIMEOUT, METADATA_BODY_BYTES_MAX};
-use crate::daemon::http::held::hold;
+use crate::daemon::http::held::{Charge, hold};
 use crate::daemon::http::permits::{Permit, Permits, Pool};
 use crate::daemon::http::render::SMALL_BYTES;
 use crate::daemon::http::state::Pending;
@@ -50,7 +50,7 @@ pub(super) struct Exchange {
 struct Intake {
     is_read: AtomicBool,
     /// Kept until the response exists, because the handler holds what it has parsed.
-    permits: Mutex<Vec<Permit>>,
+    charge: Charge,
     /// The rest of a body that the budget had no room for.
     refused: Mutex<Option<Incoming>>,
 }
@@ -67,19 +67,28 @@ impl Exchange {
         let intake = (!request.body().is_end_stream()).then(Arc::<Intake>::default);
         // A write has taken effect, and the metrics must show the shortage.
         let may_refuse = method == Method::GET && request.uri().path() != "/metrics";
-        let head = match head_cost(&request).saturating_sub(FREE_HEAD_BYTES) {
+        let mut head = match head_cost(&request).saturating_sub(FREE_HEAD_BYTES) {
             0 => Some(None),
             owed => permits.try_take(Pool::HeadBytes, owed).map(Some),
         };
+        let mut write_charge = None;
+        if method != Method::GET {
+            let kept = intake
+                .as_ref()
+                .map_or_else(Charge::default, |it| it.charge.clone());
+            kept.add(head.as_mut().and_then(Option::take));
+            request.extensions_mut().insert(kept.clone());
+            write_charge = Some(kept);
+        }
         request.extensions_mut().insert(Arc::clone(state));
         let request = request.map(|body| match &intake {
             Some(intake) => Body::new(Upload::new(body, permits, intake)),
             None => Body::empty(),
         });
-        let routed = head.map(|head| (head, Box::pin(router.call(request))));
+        let routed = head.map(|head| ((head, write_charge), Box::pin(router.call(request))));
         let (permits, state, upload) = (Arc::clone(permits), Arc::clone(state), intake.clone());
         let response = async move {
-            let Some((_head, routed)) = routed else {
+            let Some((_permits, routed)) = routed else {
                 return closing(permits.refuse(Pool::HeadBytes).into_response());
             };
             let Ok(response) = routed.await;
@@ -157,7 +166,7 @@ fn charge(response: Response, permits: &Permits, may_refuse: bool) -> Response {
 impl Intake {
     /// Frees the body's memory. Returns its rest if it was refused.
     fn finish(&self) -> Option<Incoming> {
-        lock(&self.permits).clear();
+        self.charge.release();
         lock(&self.refused).take()
     }
 }
@@ -191,7 +200,7 @@ impl Upload {
         self.free -= cost - owed;
         if owed > 0 {
             let permit = self.permits.try_take(Pool::BodyBytes, owed)?;
-            lock(&self.intake.permits).push(permit);
+            self.intake.charge.add([permit]);
         }
         Some(())
     }

@@ -13,10 +13,12 @@ use crate::daemon::digest::event_key;
 use crate::daemon::http::extract::body::RequiredBody;
 use crate::daemon::http::extract::query::Parameters;
 use crate::daemon::http::extract::values;
+use crate::daemon::http::held::Charge;
 use crate::daemon::http::middleware::idempotency::{is_final, respond};
 use crate::daemon::http::openapi::{Operation, headers};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::http::state::App;
+use crate::daemon::http::work;
 use crate::daemon::json::delivery;
 use crate::daemon::store::{Answer, Keyed, Outcome, Post, Verdict};
 use crate::daemon::telemetry::counters::KeyOutcome;
@@ -49,6 +51,7 @@ pub(crate) async fn publish(
     State(app): State<App>,
     query: Result<Parameters, Problem>,
     keyed: Option<Extension<Keyed>>,
+    charge: Option<Extension<Charge>>,
     body: Result<RequiredBody<EventBody>, Problem>,
 ) -> Response {
     let keyed = keyed.map(|Extension(keyed)| keyed);
@@ -70,7 +73,15 @@ pub(crate) async fn publish(
     if let (false, Err(answer)) = (is_keyed, &post.draft) {
         return respond(&app, Outcome::Done(answer.clone()));
     }
-    let outcome = app.store.post(post).await;
+    // The store keeps the payload in its queue even if the client disconnects.
+    let owner = app.clone();
+    let stored = tokio::spawn(async move {
+        let _charge = charge;
+        owner.store.post(post).await
+    });
+    let Ok(outcome) = stored.await else {
+        return work::interrupted().into_response();
+    };
     match &outcome {
         Outcome::Done(answer) if is_keyed => app.metrics.counter(word(answer)).increment(1),
         Outcome::Full if !is_keyed => return busy().into_response(),
