@@ -254,7 +254,7 @@ impl AgentConfig {
         let default_data_dir = env("RUMORD_DEFAULT_DATA_DIR").filter(|dir| !dir.is_empty());
         let overrides = environment::read(env)?.overridden_by(flags.raw()?);
         let paths = overrides.all("config").iter().map(|path| &path.text);
-        let raw = file::read(paths, phase)?.overridden_by(overrides);
+        let raw = file::read(paths, phase, &overrides)?;
         let mut config = raw.apply()?;
         addresses::resolve_listeners(&mut config, &raw)?;
         let mut config = config.validated(&raw)?;
@@ -273,7 +273,7 @@ impl AgentConfig {
     /// Validates files without flags or environment. The warnings include referenced files and
     /// programs that are missing on this host.
     pub(crate) fn check(paths: &[PathBuf]) -> Result<Self, SettingsError> {
-        let raw = file::read(paths, Phase::Startup)?;
+        let raw = file::read(paths, Phase::Startup, &RawSettings::default())?;
         let mut config = raw.apply()?.validated(&raw)?;
         config.warnings.extend(warnings::missing_files(&raw));
         Ok(config)
@@ -299,7 +299,11 @@ impl AgentConfig {
 /// # Errors
 /// The first invalid line, or the first conflict between values.
 pub fn check_file(path: impl AsRef<Path>) -> Result<Settings, SettingsError> {
-    assemble(&file::read([path], Phase::Startup)?)
+    assemble(&file::read(
+        [path],
+        Phase::Startup,
+        &RawSettings::default(),
+    )?)
 }
 
 /// Like [`check_file`], for the contents of a file. Used for fuzzing.

@@ -18,7 +18,7 @@ fn is_json(text: &str) -> bool {
         .starts_with('{')
 }
 
-fn has_hcl_name(path: &Path) -> bool {
+pub(super) fn has_hcl_name(path: &Path) -> bool {
     path.extension()
         .is_some_and(|extension| extension.eq_ignore_ascii_case("hcl"))
 }

@@ -12,18 +12,20 @@ use toml::de::{DeTable, DeValue};
 use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
 use super::sources::{RawSettings, Value};
-use super::{Phase, Profile, consul, services, suggest, targets};
+use super::{Phase, Profile, consul, services, suggest, targets, validate};
 
 /// Maximum size of one file, so that a wrong path cannot exhaust memory.
 const FILE_BYTES_MAX: usize = 16 << 20;
 
 /// Reads and merges `paths` in order. A directory stands for its `*.toml`, `*.json` and `*.hcl`
-/// files.
+/// files. `overrides` replace what they set.
 pub(super) fn read(
     paths: impl IntoIterator<Item = impl AsRef<Path>>,
     phase: Phase,
+    overrides: &RawSettings,
 ) -> Result<RawSettings, SettingsError> {
     let mut raw = RawSettings::default();
+    let mut optional = Vec::new();
     for path in paths {
         let path = path.as_ref();
         let (files, skipped) =
@@ -38,12 +40,66 @@ pub(super) fn read(
                 path.display()
             ));
         }
-        for path in &files {
-            let bytes = contents(path, phase)?;
-            let text = decode(path, &bytes)?;
-            File { path, text }.merge_into(&mut raw)?;
+        for file in files {
+            if file != path && consul::has_hcl_name(&file) {
+                optional.push(file);
+            } else {
+                merge(&file, phase, &mut raw)?;
+            }
         }
     }
+    let raw = raw.overridden_by(overrides.clone());
+    Ok(with_optional(raw, optional, phase))
+}
+
+fn merge(path: &Path, phase: Phase, raw: &mut RawSettings) -> Result<(), SettingsError> {
+    let bytes = contents(path, phase)?;
+    let text = decode(path, &bytes)?;
+    File { path, text }.merge_into(raw)
+}
+
+/// Adds those of `files` that are valid together with `raw`, and warns about the others. Earlier
+/// releases ignored the HCL files in a directory, so none of them may stop an agent.
+fn with_optional(mut raw: RawSettings, mut files: Vec<PathBuf>, phase: Phase) -> RawSettings {
+    if files.is_empty() {
+        return raw;
+    }
+    if let Ok(all) = extended(&raw, &files, phase) {
+        return all;
+    }
+    // A check may belong to a service in a later file, so repeat while files are accepted.
+    loop {
+        let (count, mut warnings) = (files.len(), Vec::new());
+        files.retain(
+            |file| match extended(&raw, std::slice::from_ref(file), phase) {
+                Ok(more) => {
+                    raw = more;
+                    false
+                }
+                Err(error) => {
+                    warnings.push(format!("skipped {}: {error}", file.display()));
+                    true
+                }
+            },
+        );
+        if files.len() == count {
+            raw.warnings.extend(warnings);
+            return raw;
+        }
+    }
+}
+
+/// A copy of `raw` with the definitions in `files`, if the result is valid.
+fn extended(
+    raw: &RawSettings,
+    files: &[PathBuf],
+    phase: Phase,
+) -> Result<RawSettings, SettingsError> {
+    let mut raw = raw.clone();
+    for file in files {
+        merge(file, phase, &mut raw)?;
+    }
+    validate::metadata(&raw.apply()?, &raw)?;
     Ok(raw)
 }
 

@@ -51,7 +51,7 @@ fn is_cause(name: &str, error: &ConfigError, raw: &RawSettings) -> bool {
             .is_ok_and(|without| without.protocol.check().as_ref() != Err(error))
 }
 
-fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
+pub(super) fn metadata(settings: &AgentConfig, raw: &RawSettings) -> Result<(), SettingsError> {
     let checked = settings.all_definitions().and_then(|all| {
         all.validate(&settings.tags)
             .map_err(|error| error.to_string())

@@ -97,8 +97,18 @@ fn whatever_is_not_read_is_reported() {
             "service.prot: unknown",
         ),
     ] {
-        dir.write("web.HCL", text);
+        let file = dir.write("web.HCL", text);
         let (code, stderr) = check();
-        assert!(code == Some(78) && stderr.contains(expected), "{stderr}");
+        assert!(code == Some(0) && stderr.contains(expected), "{stderr}");
+        let named = binary::run(&["config", "check", &file], &[]);
+        assert_eq!(named.status.code(), Some(78));
     }
+    dir.write("web.HCL", "service { name = \"web\", port = 80 }");
+    dir.write("web.json", r#"{"service": {"name": "web", "port": 80}}"#);
+    let (code, stderr) = check();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(
+        stderr.contains("web.HCL:1: service \"web\" is given twice"),
+        "{stderr}"
+    );
 }
