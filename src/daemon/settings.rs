@@ -26,6 +26,7 @@ mod validate;
 mod values;
 mod warnings;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
@@ -192,6 +193,8 @@ pub(crate) struct AgentConfig {
     pub(crate) event_retention_size: Option<u64>,
     /// Values that are valid but probably not what the operator meant.
     pub(crate) warnings: Vec<String>,
+    /// The invalid files that were left out, with their errors.
+    skipped: BTreeMap<PathBuf, String>,
     /// The keys that sign webhook requests.
     pub(crate) signing: Signing,
 }
@@ -218,6 +221,7 @@ impl From<Settings> for AgentConfig {
             http_reads: HttpReads::Open,
             event_retention_size: None,
             warnings: Vec::new(),
+            skipped: BTreeMap::new(),
             signing: Signing::new(),
         }
     }
@@ -282,7 +286,19 @@ impl AgentConfig {
     fn validated(mut self, raw: &RawSettings) -> Result<Self, SettingsError> {
         validate::all(&self, raw)?;
         self.warnings = warnings::suspicious_values(&self, raw);
+        self.skipped.clone_from(&raw.skipped);
         Ok(self)
+    }
+
+    /// Takes over the list of skipped files from `reloaded`. Fails if that skips a further one,
+    /// because a typing error must not remove a running service.
+    pub(crate) fn accept_skipped(&mut self, reloaded: &AgentConfig) -> Result<(), String> {
+        let mut skipped = reloaded.skipped.iter();
+        if let Some((_, error)) = skipped.find(|(file, _)| !self.skipped.contains_key(*file)) {
+            return Err(error.clone());
+        }
+        self.skipped.clone_from(&reloaded.skipped);
+        Ok(())
     }
 
     pub(crate) fn log_warnings(&self) {

@@ -53,7 +53,8 @@ impl Reloader {
         loop {
             asked.notified().await;
             self.supervisor.reloading();
-            match self.read().await {
+            let read = self.read().await;
+            match read.and_then(|read| settings.accept_skipped(&read).map(|()| read)) {
                 Ok(read) => {
                     self.apply(&mut settings, read).await;
                     self.reread_credentials().await;

@@ -69,7 +69,7 @@ fn with_optional(mut raw: RawSettings, mut files: Vec<PathBuf>, phase: Phase) ->
     }
     // A check may belong to a service in a later file, so repeat while files are accepted.
     loop {
-        let (count, mut warnings) = (files.len(), Vec::new());
+        let (count, mut skipped) = (files.len(), Vec::new());
         files.retain(
             |file| match extended(&raw, std::slice::from_ref(file), phase) {
                 Ok(more) => {
@@ -77,13 +77,17 @@ fn with_optional(mut raw: RawSettings, mut files: Vec<PathBuf>, phase: Phase) ->
                     false
                 }
                 Err(error) => {
-                    warnings.push(format!("skipped {}: {error}", file.display()));
+                    skipped.push((file.clone(), error.to_string()));
                     true
                 }
             },
         );
         if files.len() == count {
-            raw.warnings.extend(warnings);
+            for (file, error) in skipped {
+                raw.warnings
+                    .push(format!("skipped {}: {error}", file.display()));
+                raw.skipped.insert(file, error);
+            }
             return raw;
         }
     }

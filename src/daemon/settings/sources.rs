@@ -1,6 +1,7 @@
 //! Unparsed values from flags, variables and files, and the rules for merging them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use super::error::{Place, SettingsError};
 use super::keys::{self, Key, Kind};
@@ -32,6 +33,8 @@ pub(super) struct RawSettings {
     pub(super) definitions: Definitions,
     pub(super) last_definition: Option<Place>,
     pub(super) warnings: Vec<String>,
+    /// The invalid files that were left out, with their errors.
+    pub(super) skipped: BTreeMap<PathBuf, String>,
 }
 
 impl RawSettings {

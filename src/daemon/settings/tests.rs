@@ -504,3 +504,17 @@ fn a_long_name_is_shortened_and_kept_as_an_attribute() {
     assert_eq!(settings.tags[Attribute::FullName.key()], name);
     assert!(loaded(&["--name", &name[..63]], &[]).tags.is_empty());
 }
+
+#[test]
+fn a_reload_may_not_skip_a_further_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let load = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+        AgentConfig::check(&[dir.path().to_owned()]).unwrap()
+    };
+    let mut running = load("old.hcl", "service {");
+    let valid = load("web.hcl", "service { name = \"web\", port = 80 }");
+    assert_eq!(running.accept_skipped(&valid), Ok(()));
+    let error = running.accept_skipped(&load("web.hcl", "service {"));
+    assert!(error.unwrap_err().contains("web.hcl"));
+}
