@@ -23,7 +23,10 @@ pub(crate) type RestartReply = oneshot::Sender<Result<LeaveReport, String>>;
 
 /// An [`App`] with the parts that an embedded node lacks. A handler extracts either.
 #[derive(Clone)]
-pub(crate) struct Agent {
+pub(crate) struct Agent(Arc<AgentParts>);
+
+#[derive(Clone)]
+pub(crate) struct AgentParts {
     pub(crate) app: App,
     pub(crate) writes: Writes,
     pub(crate) credentials: Arc<Credentials>,
@@ -36,7 +39,21 @@ pub(crate) struct Agent {
     pub(crate) working: Arc<RwLock<()>>,
 }
 
+impl Agent {
+    pub(crate) fn new(parts: AgentParts) -> Self {
+        Agent(Arc::new(parts))
+    }
+}
+
 impl Deref for Agent {
+    type Target = AgentParts;
+
+    fn deref(&self) -> &AgentParts {
+        &self.0
+    }
+}
+
+impl Deref for AgentParts {
     type Target = App;
 
     fn deref(&self) -> &App {

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::access::Hosts;
-use super::agent::{Agent, Locks, RestartRequests};
+use super::agent::{Agent, AgentParts, Locks, RestartRequests};
 use super::permits::Permits;
 use super::render::Renderer;
 use super::response_cache::ResponseCache;
@@ -17,7 +17,7 @@ use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{Listener, connections_max};
-use super::state::{App, Membership, Writes};
+use super::state::{App, AppParts, Membership, Writes};
 use crate::daemon::credentials::Credentials;
 use crate::daemon::services::{Registry, Restored, Views};
 use crate::daemon::store::SqliteStore;
@@ -128,7 +128,7 @@ async fn run(
     );
     let permits = Arc::new(permits);
     let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
-    let app = App {
+    let app = App::new(AppParts {
         node: state.node,
         store: state.store,
         metrics: state.metrics,
@@ -141,9 +141,9 @@ async fn run(
         renderer,
         permits,
         stop,
-    };
+    });
     let drain_deadline = drain_deadline(app.clone());
-    let agent = Agent {
+    let agent = Agent::new(AgentParts {
         app,
         writes: state.writes,
         credentials: state.credentials,
@@ -155,7 +155,7 @@ async fn run(
         locks: subsystems.locks,
         restarts: subsystems.restarts,
         working: Arc::default(),
-    };
+    });
     let working = Arc::clone(&agent.working);
     let shutdown = async move {
         shutdown.await;

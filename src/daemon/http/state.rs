@@ -1,6 +1,7 @@
 //! State shared by the handlers, and the interface through which they reach the node.
 
 use std::net::SocketAddr;
+use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -229,9 +230,12 @@ pub enum Writes {
     Off,
 }
 
-/// The state of the read-only routes, which embedded nodes serve too.
+/// The state of the read-only routes, which embedded nodes serve too. It is one pointer, because
+/// the router clones it several times per request.
 #[derive(Clone)]
-pub(crate) struct App {
+pub(crate) struct App(Arc<AppParts>);
+
+pub(crate) struct AppParts {
     pub(crate) node: Arc<dyn Membership>,
     pub(crate) store: Arc<SqliteStore>,
     pub(crate) metrics: Arc<Metrics>,
@@ -244,7 +248,19 @@ pub(crate) struct App {
     pub(crate) stop: watch::Receiver<()>,
 }
 
+impl Deref for App {
+    type Target = AppParts;
+
+    fn deref(&self) -> &AppParts {
+        &self.0
+    }
+}
+
 impl App {
+    pub(crate) fn new(parts: AppParts) -> Self {
+        App(Arc::new(parts))
+    }
+
     /// The latest snapshot with its decoded services.
     pub(crate) fn view(&self) -> View {
         self.views.latest(|| self.node.snapshot())

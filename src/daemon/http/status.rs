@@ -19,7 +19,7 @@ use super::routes::events::stream::STREAMS_MAX;
 use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
 };
-use super::state::App;
+use super::state::{App, AppParts};
 use crate::daemon::services::Views;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -96,7 +96,7 @@ pub(in crate::daemon) fn router<S>(
     let views = Arc::new(Views::new(false, node.services.clone()));
     let permits = Arc::new(permits);
     let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
-    router.with_state(App {
+    router.with_state(App::new(AppParts {
         node: Arc::new(node.clone()),
         store: Arc::clone(store),
         metrics: Arc::clone(metrics),
@@ -109,7 +109,7 @@ pub(in crate::daemon) fn router<S>(
         renderer,
         permits,
         stop: follow(node.clone(), views),
-    })
+    }))
 }
 
 /// Keeps `views` current, and closes the returned channel when the node stops.

@@ -19,7 +19,7 @@ use http_body::{Frame, SizeHint};
 use super::auth::{Denial, Proof};
 use super::idempotency::Principal;
 use crate::daemon::credentials::scope::{MissingScope, Scope, Scopes};
-use crate::daemon::http::agent::Agent;
+use crate::daemon::http::agent::{Agent, AgentParts};
 use crate::daemon::http::problem::Problem;
 use crate::daemon::telemetry::counters::Refusal;
 
@@ -135,10 +135,10 @@ impl FromRequestParts<Agent> for Scoped {
 
     async fn from_request_parts(parts: &mut Parts, app: &Agent) -> Result<Self, Infallible> {
         let scopes = parts.extensions.get::<Scopes>().cloned();
-        Ok(Scoped(Agent {
+        Ok(Scoped(Agent::new(AgentParts {
             registry: app.registry.limited_to(scopes.unwrap_or_default()),
-            ..app.clone()
-        }))
+            ..AgentParts::clone(app)
+        })))
     }
 }
 
