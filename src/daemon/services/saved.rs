@@ -143,11 +143,15 @@ impl Saved {
             }
         }
         for (id, SavedCheck { service, check }) in self.checks {
-            if !state.checks.contains_key(&id)
-                && let Err(error) =
-                    state.put_check(id, service.as_deref(), &check.0, Origin::Persistent)
-            {
+            if state.checks.contains_key(&id) {
+                continue;
+            }
+            let service = service.as_deref();
+            if let Err(error) = state.put_check(id.clone(), service, &check.0, Origin::Persistent) {
                 tracing::warn!(%error, "skipped a saved health check");
+            } else if let Some(local) = state.checks.get_mut(&id) {
+                // The initial status applied to the registration, and may be long out of date.
+                local.await_first_result();
             }
         }
         let now = Instant::now();

@@ -460,6 +460,14 @@ impl LocalCheck {
         self.set(id, status, output);
     }
 
+    /// Makes a periodic check critical until its first result, whatever its initial status.
+    pub(super) fn await_first_result(&mut self) {
+        if !self.is_ttl() {
+            self.status = Health::Critical;
+            self.damper = Damper::new(false);
+        }
+    }
+
     /// Sets the state, and returns whether there is a change to gossip.
     pub(super) fn set(&mut self, id: &str, status: Health, output: String) -> bool {
         let is_first_reason =

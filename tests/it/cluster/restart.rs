@@ -161,3 +161,18 @@ fn a_restart_that_would_fail_is_refused() {
     fs::create_dir(cluster.dir.path("n1/restart.json.new")).unwrap();
     assert_refused(&agent, "cannot write to the data directory");
 }
+
+#[test]
+fn a_saved_check_does_not_return_to_its_initial_status() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    let check = json!({
+        "TCP": "127.0.0.1:1", "Interval": "1h", "Status": "passing", "FailuresBeforeCritical": 3
+    });
+    let service = json!({"Name": "web", "Port": 1, "Check": check}).to_string();
+    let response = agent.put("/v1/agent/service/register", &service);
+    assert_eq!(response.unwrap().status, 200);
+    agent.signal(Signal::TERM);
+    agent.wait_for_end();
+    assert_eq!(states(&cluster.launch(0, &[])), "web:critical");
+}
