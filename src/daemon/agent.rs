@@ -405,13 +405,28 @@ fn options(settings: &Settings, store: &Arc<SqliteStore>, metadata: Metadata) ->
     }
 }
 
-/// Combines the configured and the saved tags and services.
-fn restore_services(settings: &AgentConfig) -> Result<(Restored, Metadata), RunError> {
-    let data_dir = settings.data_dir.as_deref();
+fn valid_definitions(settings: &AgentConfig) -> Result<services::Definitions, StartError> {
     let definitions = settings.all_definitions().map_err(StartError::Instances)?;
     definitions
         .validate(&settings.tags)
         .map_err(|error| StartError::Instances(error.to_string()))?;
+    Ok(definitions)
+}
+
+/// Runs the startup checks that change nothing, so that a running agent can repeat them.
+fn check_startup(settings: &AgentConfig) -> Result<(), RunError> {
+    decide_writes(settings)?;
+    Credentials::load(&settings.http_security)?;
+    valid_definitions(settings)?;
+    let kept = settings.data_dir.as_deref().map(RingFile::of);
+    keyring::load(settings.key_file.as_deref(), kept.as_ref())?;
+    Ok(())
+}
+
+/// Combines the configured and the saved tags and services.
+fn restore_services(settings: &AgentConfig) -> Result<(Restored, Metadata), RunError> {
+    let data_dir = settings.data_dir.as_deref();
+    let definitions = valid_definitions(settings)?;
     Restored::load(&settings.tags, &definitions, data_dir).map_err(|error| {
         RunError::Store(StoreError::File {
             path: settings

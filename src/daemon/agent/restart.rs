@@ -1,13 +1,20 @@
 //! Accepts requests for an announced restart, and prepares the next start.
 
+use std::env;
+use std::path::Path;
 use std::sync::Arc;
 
+use rustix::fs::{Access, access};
 use tokio::sync::mpsc;
 
+use super::check_startup;
 use crate::daemon::http::{RestartReply, RestartRequests};
 use crate::daemon::services::{Handover, Registry};
 use crate::daemon::settings::{Loader, Settings};
 use crate::node::{Node, Readiness};
+
+/// The directories that `execvp` searches if `PATH` is not set.
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// The agent's side of `POST /v1/restart`.
 pub(super) struct Restarter {
@@ -61,9 +68,13 @@ impl Restarter {
             );
         };
         let reread = Arc::clone(&self.reread);
-        let read = move || reread().map(drop).map_err(|error| error.to_string());
-        let settings = tokio::task::spawn_blocking(read).await;
-        settings
+        let checked = tokio::task::spawn_blocking(move || {
+            let settings = reread().map_err(|error| error.to_string())?;
+            check_startup(&settings).map_err(|error| error.to_string())?;
+            check_program()
+        });
+        checked
+            .await
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|error| format!("the agent would not start again: {error}"))?;
         let written = handover.write(&self.registry).await;
@@ -91,4 +102,23 @@ impl Restarter {
             tracing::warn!(%error, "cannot save the health of services for the restart");
         }
     }
+}
+
+/// Checks that the name by which this process was started still resolves to an executable file.
+fn check_program() -> Result<(), String> {
+    let program = env::args_os().next().unwrap_or_default();
+    let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    let is_found = if program.as_encoded_bytes().contains(&b'/') {
+        is_executable(Path::new(&program))
+    } else {
+        let dirs = env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
+        env::split_paths(&dirs).any(|dir| is_executable(&dir.join(&program)))
+    };
+    if is_found {
+        return Ok(());
+    }
+    Err(format!(
+        "{} is not an executable file; restore it, or stop the agent and start it yourself",
+        program.display()
+    ))
 }

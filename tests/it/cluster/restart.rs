@@ -1,6 +1,7 @@
 //! Announced restarts of real agents.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -154,12 +155,22 @@ fn a_restart_that_would_fail_is_refused() {
     let cluster = Cluster::new(&[]).persistent();
     let config = cluster.dir.path("n1.toml");
     fs::write(&config, "# valid").unwrap();
-    let agent = cluster.launch(0, &["--config", &config]);
+    let (link, keys) = (cluster.dir.path("link"), cluster.dir.path("keys"));
+    symlink(env!("CARGO_BIN_EXE_rumord"), &link).unwrap();
+    let key = support::keygen();
+    fs::write(&keys, &key).unwrap();
+    fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).unwrap();
+    let agent = cluster.launch_program(&link, 0, &["--config", &config, "--key-file", &keys]);
+    fs::write(&keys, "malformed").unwrap();
+    assert_refused(&agent, &keys);
+    fs::write(&keys, &key).unwrap();
     fs::write(&config, "mistyped = 1").unwrap();
     assert_refused(&agent, "mistyped");
     fs::write(&config, "# valid").unwrap();
     fs::create_dir(cluster.dir.path("n1/restart.json.new")).unwrap();
     assert_refused(&agent, "cannot write to the data directory");
+    fs::remove_file(&link).unwrap();
+    assert_refused(&agent, "is not an executable file");
 }
 
 #[test]
