@@ -32,7 +32,7 @@ pub(super) fn delivery_key(node_id: NodeId, target: &str, content: &[u8]) -> Str
 }
 
 /// Hashes length-prefixed parts, so that part boundaries are unambiguous.
-fn sum(parts: &[&[u8]]) -> Sum {
+pub(super) fn sum(parts: &[&[u8]]) -> Sum {
     let mut digest = Sha256::new();
     for part in parts {
         digest.update((part.len() as u64).to_be_bytes());

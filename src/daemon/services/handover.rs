@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::definition::Definition;
 use super::error::RegistryError;
 use super::registry::Registry;
-use super::state::{Origin, Output, State};
+use super::state::{Origin, Output, State, target_digest};
 use crate::daemon::checks::Check;
+use crate::daemon::digest::Sum;
 use crate::daemon::files::{PRIVATE, write_atomically};
 use crate::member::{self, Health, ServiceInstance};
 
@@ -43,6 +44,8 @@ struct HandedInstance {
 struct HandedCheck {
     /// `None` for a check from the settings, the only place that may define a command.
     check: Option<Check>,
+    /// The digest of the target that `status` describes.
+    target: Sum,
     service: Option<String>,
     origin: Origin,
     status: Health,
@@ -93,7 +96,11 @@ impl Handover {
         }
         for (id, handed) in contents.checks {
             if let Some(check) = state.checks.get_mut(&id) {
-                check.resume(&id, handed.status, handed.output);
+                if handed.target == target_digest(&check.definition) {
+                    check.resume(&id, handed.status, handed.output);
+                } else {
+                    check.await_first_result();
+                }
             }
         }
     }
@@ -109,6 +116,7 @@ impl Contents {
         let checks = state.checks.iter().map(|(id, local)| {
             let handed = HandedCheck {
                 check: (local.origin != Origin::Settings).then(|| Check::clone(&local.definition)),
+                target: target_digest(&local.definition),
                 service: local.service.clone(),
                 origin: local.origin,
                 status: local.status,

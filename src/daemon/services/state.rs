@@ -10,6 +10,7 @@ use super::damping::Damper;
 use super::definition::{Definition, Definitions};
 use super::error::RegistryError;
 use crate::daemon::checks::{Check, Kind, Outcome};
+use crate::daemon::digest::{self, Sum};
 use crate::member::{self, Health, ServiceChange, ServiceError, ServiceInstance, ServiceSet, Tags};
 
 pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
@@ -181,6 +182,9 @@ impl State {
         self.unpublished.insert(local.service.clone());
         local.origin = origin;
         if *local.definition != *check {
+            if target_digest(&local.definition) != target_digest(check) {
+                local.damper = Damper::new(false);
+            }
             local.definition = Arc::new(check.clone());
         }
         local.expires = expiry(check);
@@ -507,6 +511,17 @@ impl LocalCheck {
             },
         }
     }
+}
+
+/// Identifies the kind and target of a check. Results count only for the target that gave them.
+pub(super) fn target_digest(check: &Check) -> Sum {
+    let spec = &check.spec;
+    let target = serde_json::json!([
+        [spec.http, spec.method, spec.headers, spec.body],
+        [spec.tcp, spec.grpc, spec.command],
+        [spec.grpc_use_tls, spec.tls_server_name],
+    ]);
+    digest::sum(&[target.to_string().as_bytes()])
 }
 
 /// The end of a TTL that starts now.
