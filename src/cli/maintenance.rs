@@ -34,7 +34,7 @@ pub(super) enum Command {
 pub(super) struct OnArguments {
     #[command(flatten)]
     target: Target,
-    /// Duration, such as 60s or 2h, up to 24h. Restarting the agent also ends maintenance
+    /// Duration, such as 60s or 2h, up to 24h. An unannounced restart also ends maintenance
     #[arg(long = "for", value_name = "DURATION", value_parser = super::input::duration)]
     duration: Duration,
     /// Reason to show to other operators

@@ -164,6 +164,7 @@ pub(crate) async fn run_configured(
         ..options(&settings, &store, metadata)
     };
     let node = start_node(&settings, options).await?;
+    restart::resume_window(&node, restored.window.as_ref()).await;
     // Started at once, so that the first queries find their handlers.
     let callers = Callers::start_on(&node, &settings.targets, &settings.signing, store.clone());
     node.sample_on_demand().await;

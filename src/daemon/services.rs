@@ -47,7 +47,7 @@ pub(crate) use self::{
     definition::{Definition, Definitions, ServiceSpec, TagsSpec},
     directory::Directory,
     error::RegistryError,
-    handover::Handover,
+    handover::{Handover, Window},
     registry::{Registration, Registry, Restored},
     saved::FILE_NAME,
     state::Origin,

@@ -3,13 +3,14 @@
 use std::env;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rustix::fs::{Access, access};
 use tokio::sync::mpsc;
 
 use super::check_startup;
 use crate::daemon::http::{RestartReply, RestartRequests};
-use crate::daemon::services::{Handover, Registry};
+use crate::daemon::services::{Handover, Registry, Window};
 use crate::daemon::settings::{Loader, Settings};
 use crate::node::{Node, Readiness};
 
@@ -77,7 +78,7 @@ impl Restarter {
             .await
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|error| format!("the agent would not start again: {error}"))?;
-        let written = handover.write(&self.registry).await;
+        let written = handover.write(&self.registry, None).await;
         handover.discard().await;
         written.map_err(|error| {
             format!("cannot write to the data directory ({error}); check the disk and try again")
@@ -95,12 +96,34 @@ impl Restarter {
     }
 
     /// Saves the registry for the next start. Call this once nothing can change it any more.
-    pub(super) async fn hand_over(&self) {
+    pub(super) async fn hand_over(&self, node: &Node) {
         if let Some(handover) = &self.handover
-            && let Err(error) = handover.write(&self.registry).await
+            && let Err(error) = handover.write(&self.registry, window(node)).await
         {
             tracing::warn!(%error, "cannot save the health of services for the restart");
         }
+    }
+}
+
+/// The rest of the node's maintenance window, if it is in one.
+fn window(node: &Node) -> Option<Window> {
+    let snapshot = node.snapshot();
+    let own = snapshot.members.iter().find(|member| member.local)?;
+    let lease = own.metadata.as_ref()?.maintenance.as_ref()?;
+    let until = own.maintenance_until?;
+    let remaining = until.duration_since(SystemTime::now()).ok()?;
+    Some(Window {
+        reason: lease.reason.clone(),
+        remaining: remaining.min(lease.length),
+    })
+}
+
+/// Continues the maintenance window of the previous process.
+pub(super) async fn resume_window(node: &Node, window: Option<&Window>) {
+    if let Some(Window { reason, remaining }) = window
+        && let Err(error) = node.begin_maintenance(*remaining, reason.as_str()).await
+    {
+        tracing::warn!(%error, "cannot resume the maintenance window; start it again");
     }
 }
 

@@ -117,7 +117,7 @@ impl Serving {
         }
         drop(self.names);
         if is_restart && !has_left(node) {
-            self.restarter.hand_over().await;
+            self.restarter.hand_over(node).await;
         }
         self.registry.flush().await;
         let store = self.store;

@@ -1,7 +1,8 @@
 //! Carries the registry across an announced restart, in `restart.json`.
 //!
-//! The file adds what `services.json` omits: transient registrations and the states of all checks.
-//! It is used only by a start that follows soon, because later these would be out of date.
+//! The file adds what `services.json` omits: transient registrations, the states of all checks and
+//! the maintenance window. It is used only by a start that follows soon, because later these would
+//! be out of date.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,14 @@ struct Contents {
     written: SystemTime,
     instances: Vec<HandedInstance>,
     checks: BTreeMap<String, HandedCheck>,
+    window: Option<Window>,
+}
+
+/// The rest of the node's maintenance window.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Window {
+    pub(crate) reason: String,
+    pub(crate) remaining: Duration,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,9 +66,9 @@ impl Handover {
         Handover(data_dir.join(FILE_NAME))
     }
 
-    /// Saves the current state of `registry`.
-    pub(crate) async fn write(&self, registry: &Registry) -> io::Result<()> {
-        let contents = Contents::of(&registry.committer.live.lock().await.state);
+    /// Saves the current state of `registry`, and the maintenance window.
+    pub(crate) async fn write(&self, registry: &Registry, window: Option<Window>) -> io::Result<()> {
+        let contents = Contents::of(&registry.committer.live.lock().await.state, window);
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(&contents)?);
         tokio::task::spawn_blocking(move || write_atomically(&path, &bytes, PRIVATE)).await?
     }
@@ -72,19 +81,25 @@ impl Handover {
     }
 
     /// Adds the file's contents to `state`, which holds the settings and the saved registrations.
-    /// A file that cannot be used does not prevent the start.
-    pub(super) fn resume(&self, state: &mut State) {
+    /// Returns the maintenance window to continue. A file that cannot be used does not prevent the
+    /// start.
+    pub(super) fn resume(&self, state: &mut State) -> Option<Window> {
         let path = self.0.display();
         let contents: Contents = match fs::read(&self.0).map(|it| serde_json::from_slice(&it)) {
             Ok(Ok(contents)) => contents,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             // The message of a parse error could quote a check's credentials.
-            _ => return tracing::warn!(%path, "cannot read the state from before the restart"),
+            _ => {
+                tracing::warn!(%path, "cannot read the state from before the restart");
+                return None;
+            }
         };
         // The clock may have been set back.
         let age = contents.written.elapsed();
-        if age.unwrap_or_else(|ahead| ahead.duration()) > AGE_MAX {
-            return tracing::info!(%path, "the announced restart is too long ago to resume");
+        let age = age.unwrap_or_else(|ahead| ahead.duration());
+        if age > AGE_MAX {
+            tracing::info!(%path, "the announced restart is too long ago to resume");
+            return None;
         }
         let mut resumed = state.clone();
         match contents.register(&mut resumed) {
@@ -103,11 +118,14 @@ impl Handover {
                 }
             }
         }
+        let mut window = contents.window?;
+        window.remaining = window.remaining.saturating_sub(age);
+        (!window.remaining.is_zero()).then_some(window)
     }
 }
 
 impl Contents {
-    fn of(state: &State) -> Self {
+    fn of(state: &State, window: Option<Window>) -> Self {
         let instances = state.instances.values().map(|local| HandedInstance {
             instance: ServiceInstance::clone(&local.instance),
             origin: local.origin,
@@ -128,6 +146,7 @@ impl Contents {
             written: SystemTime::now(),
             instances: instances.collect(),
             checks: checks.collect(),
+            window,
         }
     }
 
@@ -183,7 +202,7 @@ mod tests {
         let written = |ago| {
             let contents = Contents {
                 written: SystemTime::now() - ago,
-                ..Contents::of(&before)
+                ..Contents::of(&before, None)
             };
             serde_json::to_string(&contents).unwrap()
         };

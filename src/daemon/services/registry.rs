@@ -16,7 +16,7 @@ use super::commit::{Committer, Edit, Publication};
 use super::definition::{Definition, Definitions, standalone_id};
 use super::error::RegistryError;
 use super::files::Files;
-use super::handover::Handover;
+use super::handover::{Handover, Window};
 use super::overflow;
 use super::state::{Origin, Output, State};
 use crate::daemon::checks::{Check, Outcome};
@@ -58,6 +58,8 @@ pub(crate) struct Registration {
 pub(crate) struct Restored {
     state: State,
     files: Option<Files>,
+    /// The maintenance window that an announced restart interrupted.
+    pub(crate) window: Option<Window>,
 }
 
 impl Restored {
@@ -73,16 +75,17 @@ impl Restored {
             .configure(&Definitions::default(), definitions)
             .map_err(io::Error::other)?;
         let files = data_dir.map(Files::open).transpose()?;
+        let mut window = None;
         if let Some((files, data_dir)) = files.as_ref().zip(data_dir) {
             let configured = state.clone();
             files.contents().restore(&mut state);
             state = overflow::fit(state, configured, data_dir)?;
-            Handover::in_dir(data_dir).resume(&mut state);
+            window = Handover::in_dir(data_dir).resume(&mut state);
         }
         let metadata =
             member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped));
         Ok((
-            Restored { state, files },
+            Restored { state, files, window },
             metadata.map_err(io::Error::other)?,
         ))
     }
@@ -90,7 +93,7 @@ impl Restored {
 
 impl Registry {
     pub(crate) fn new(
-        Restored { state, files }: Restored,
+        Restored { state, files, .. }: Restored,
         publish: impl Fn(Vec<ServiceChange>, Expected) -> Publication + Send + Sync + 'static,
     ) -> Self {
         Registry {

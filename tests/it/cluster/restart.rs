@@ -216,3 +216,15 @@ fn the_first_result_of_a_changed_target_applies_at_once() {
     agent.wait_for_end();
     await_state(&cluster.launch(0, &["--config", &config]), "web:critical");
 }
+
+#[test]
+fn a_maintenance_window_outlasts_an_announced_restart() {
+    let cluster = Cluster::new(&[]).persistent();
+    let mut agent = cluster.launch(0, &[]);
+    run(&agent, "maintenance on --for 10m --reason upgrade");
+    agent.signal(Signal::USR2);
+    agent.wait_for_end();
+    cluster.launch(0, &[]).wait_for("the window", |table| {
+        member(table, "n1")["maintenance"]["reason"] == "upgrade"
+    });
+}

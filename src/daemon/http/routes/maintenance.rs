@@ -59,7 +59,7 @@ pub(crate) async fn begin(
 
 pub(crate) fn begin_doc() -> Operation {
     Operation::new("beginMaintenance", "Start or replace a maintenance window")
-        .description("Restarting the agent ends the window.")
+        .description("A restart of the agent ends the window, unless it is announced.")
         .body::<MaintenanceBody>()
         .json_or_null::<api::Maintenance<'_>>(200, "The window, or null if it has already ended.")
 }
