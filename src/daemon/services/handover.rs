@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::definition::Definition;
 use super::error::RegistryError;
@@ -23,6 +24,8 @@ use crate::member::{self, Health, ServiceInstance};
 const FILE_NAME: &str = "restart.json";
 /// The age above which the file is ignored. No member waits longer for a restart.
 const AGE_MAX: Duration = Duration::from_secs(60);
+/// The longest wait for the disk to write or remove the file.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The file in a data directory.
 pub(crate) struct Handover(PathBuf);
@@ -70,14 +73,14 @@ impl Handover {
     pub(crate) async fn write(&self, registry: &Registry, window: Option<Window>) -> io::Result<()> {
         let contents = Contents::of(&registry.committer.live.lock().await.state, window);
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(&contents)?);
-        tokio::task::spawn_blocking(move || write_atomically(&path, &bytes, PRIVATE)).await?
+        on_disk(move || write_atomically(&path, &bytes, PRIVATE)).await
     }
 
     /// Removes the file, so that no later start resumes from it.
     pub(crate) async fn discard(&self) {
         let path = self.0.clone();
         // The file is usually absent, and expires if it remains.
-        let _ = tokio::task::spawn_blocking(move || fs::remove_file(path)).await;
+        let _ = on_disk(move || fs::remove_file(path)).await;
     }
 
     /// Adds the file's contents to `state`, which holds the settings and the saved registrations.
@@ -122,6 +125,11 @@ impl Handover {
         window.remaining = window.remaining.saturating_sub(age);
         (!window.remaining.is_zero()).then_some(window)
     }
+}
+
+/// Runs `work` on a blocking thread, and stops waiting for it if the disk hangs.
+async fn on_disk(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
+    timeout(DISK_TIMEOUT, tokio::task::spawn_blocking(work)).await??
 }
 
 impl Contents {
@@ -192,6 +200,13 @@ mod tests {
             .configure(&Definitions::default(), &definitions)
             .unwrap();
         state
+    }
+
+    #[tokio::test]
+    async fn the_wait_for_a_hanging_disk_ends() {
+        let (_release, blocked) = std::sync::mpsc::channel::<()>();
+        let outcome = on_disk(move || blocked.recv().map_err(io::Error::other)).await;
+        assert_eq!(outcome.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
     #[test]
