@@ -97,9 +97,14 @@ impl Restarter {
 
     /// Saves the registry for the next start. Call this once nothing can change it any more.
     pub(super) async fn hand_over(&self, node: &Node) {
-        if let Some(handover) = &self.handover
-            && let Err(error) = handover.write(&self.registry, window(node)).await
-        {
+        let Some(handover) = &self.handover else {
+            tracing::warn!(
+                "the restart loses check states, registrations and maintenance; start the agent \
+                 with --data-dir to keep them"
+            );
+            return;
+        };
+        if let Err(error) = handover.write(&self.registry, window(node)).await {
             tracing::warn!(%error, "cannot save the health of services for the restart");
         }
     }
