@@ -70,7 +70,11 @@ impl Handover {
     }
 
     /// Saves the current state of `registry`, and the maintenance window.
-    pub(crate) async fn write(&self, registry: &Registry, window: Option<Window>) -> io::Result<()> {
+    pub(crate) async fn write(
+        &self,
+        registry: &Registry,
+        window: Option<Window>,
+    ) -> io::Result<()> {
         let contents = Contents::of(&registry.committer.live.lock().await.state, window);
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(&contents)?);
         on_disk(move || write_atomically(&path, &bytes, PRIVATE)).await

@@ -85,7 +85,11 @@ impl Restored {
         let metadata =
             member::initial_metadata(&state.tags(), &state.service_set(Output::Gossiped));
         Ok((
-            Restored { state, files, window },
+            Restored {
+                state,
+                files,
+                window,
+            },
             metadata.map_err(io::Error::other)?,
         ))
     }
