@@ -27,11 +27,11 @@ use super::process::ready::Ready;
 use super::process::reload::{Reloader, Reread};
 use super::process::signals::{Hangups, Requests, Restarts, StdinRole};
 use super::process::supervisor::{self, Supervisor};
-use super::services::{self, Registry, Restored, Views};
+use super::services::{self, Registry, Restored, Views, Window};
 use super::settings::{AgentConfig, Loader, Settings};
 use super::store::{SqliteStore, StoreError};
 use super::telemetry::{self, LoggingError, Metrics, Telemetry};
-use crate::member::{Generation, Keyring, Metadata, NodeId};
+use crate::member::{Generation, Keyring, Lease, Metadata, NodeId};
 use crate::node::{Fault, Node, Options, Prepared, StartError, Store};
 
 /// The length of the accept queue. All watchers may connect at once after a restart.
@@ -163,8 +163,7 @@ pub(crate) async fn run_configured(
         observer: telemetry,
         ..options(&settings, &store, metadata)
     };
-    let node = start_node(&settings, options).await?;
-    restart::resume_window(&node, restored.window.as_ref()).await;
+    let node = start_node(&settings, options, restored.window.as_ref()).await?;
     // Started at once, so that the first queries find their handlers.
     let callers = Callers::start_on(&node, &settings.targets, &settings.signing, store.clone());
     node.sample_on_demand().await;
@@ -379,11 +378,19 @@ fn start_telemetry(store: &SqliteStore) -> Result<(Arc<Telemetry>, Arc<Metrics>)
 }
 
 /// Starts the protocol on its own thread, where no other work of the agent can delay it.
-async fn start_node(settings: &AgentConfig, options: Options) -> Result<Node, StartError> {
+async fn start_node(
+    settings: &AgentConfig,
+    options: Options,
+    window: Option<&Window>,
+) -> Result<Node, StartError> {
     let prepared = Prepared {
         addresses: settings.gossip.clone(),
         exit_detection: settings.exit_detection,
         dedicated_thread: true,
+        maintenance: window.map(|window| Lease {
+            length: window.remaining,
+            reason: window.reason.clone(),
+        }),
         options,
     };
     prepared.start().await

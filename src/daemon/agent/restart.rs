@@ -123,15 +123,6 @@ fn window(node: &Node) -> Option<Window> {
     })
 }
 
-/// Continues the maintenance window of the previous process.
-pub(super) async fn resume_window(node: &Node, window: Option<&Window>) {
-    if let Some(Window { reason, remaining }) = window
-        && let Err(error) = node.begin_maintenance(*remaining, reason.as_str()).await
-    {
-        tracing::warn!(%error, "cannot resume the maintenance window; start it again");
-    }
-}
-
 /// Checks that the name by which this process was started still resolves to an executable file.
 fn check_program() -> Result<(), String> {
     let program = env::args_os().next().unwrap_or_default();

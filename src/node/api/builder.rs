@@ -221,6 +221,7 @@ impl Builder {
             addresses: self.addresses.clone(),
             exit_detection: self.exit_detection,
             dedicated_thread: self.dedicated_thread,
+            maintenance: None,
             options: self.into_options()?,
         })
     }

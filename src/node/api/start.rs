@@ -7,6 +7,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::handle::Node;
 use super::thread;
+use crate::member::Lease;
 use crate::node::crypto::encryption::Encryption;
 use crate::node::discovery::resolve::{self, Family};
 use crate::node::driver::clock::Clock;
@@ -24,7 +25,9 @@ use crate::node::net::channels::Channels;
 use crate::node::net::sockets::Sockets;
 use crate::node::options::Options;
 use crate::node::snapshot::service_cache::ServiceCache;
-use crate::protocol::{self, Bootstrap, Command, Effects, Identity, Input, NodeError, Outbox};
+use crate::protocol::{
+    self, Bootstrap, Command, Effects, Identity, Input, MetadataChange, NodeError, Outbox,
+};
 use crate::wire::{ClusterTag, Sealer};
 
 /// Whether nodes watch each other for process exits unless configured otherwise.
@@ -58,6 +61,7 @@ pub async fn start(options: Options) -> Result<Node, StartError> {
         addresses: GossipAddresses::literal(options.bind, options.advertise),
         exit_detection: EXIT_DETECTION_DEFAULT,
         dedicated_thread: false,
+        maintenance: None,
         options,
     };
     prepared.start().await
@@ -69,6 +73,8 @@ pub(crate) struct Prepared {
     pub(crate) addresses: GossipAddresses,
     pub(crate) exit_detection: bool,
     pub(crate) dedicated_thread: bool,
+    /// A maintenance window that is in force before the first gossip.
+    pub(crate) maintenance: Option<Lease>,
     pub(crate) options: Options,
 }
 
@@ -76,11 +82,10 @@ impl Prepared {
     pub(crate) async fn start(self) -> Result<Node, StartError> {
         // Sockets, tasks and the handle's timeouts would panic without a runtime.
         tokio::runtime::Handle::try_current().map_err(|_| StartError::NoRuntime)?;
-        let assembly = assemble(self.addresses, self.exit_detection, self.options);
         if self.dedicated_thread {
-            return thread::start(assembly).await;
+            return thread::start(assemble(self)).await;
         }
-        let (node, event_loop) = assembly.await?;
+        let (node, event_loop) = assemble(self).await?;
         tokio::spawn(event_loop);
         Ok(node)
     }
@@ -88,12 +93,11 @@ impl Prepared {
 
 /// Binds the sockets on the current runtime, and returns the handle and the driver's event loop.
 async fn assemble(
-    addresses: GossipAddresses,
-    exit_detection: bool,
-    options: Options,
+    prepared: Prepared,
 ) -> Result<(Node, impl Future<Output = ()> + Send + use<>), StartError> {
+    let options = prepared.options;
     resolve::check(&options.join)?;
-    let (sockets, advertised) = listen(addresses, &options.join).await?;
+    let (sockets, advertised) = listen(prepared.addresses, &options.join).await?;
     let address = advertised.address();
     let bound = sockets.listening.reported(address);
     let clock = Clock::start()?;
@@ -102,8 +106,12 @@ async fn assemble(
     let rng_seed = random()?;
     tracing::debug!(rng_seed, %bound, %address, "starting the node");
     let mut core = core(identity, &options, &restored, rng_seed, &clock)?;
-    if exit_detection {
+    if prepared.exit_detection {
         core.handle_command(clock.now(), Command::EnableWatches, &mut Effects::new());
+    }
+    if let Some(lease) = prepared.maintenance {
+        let change = &MetadataChange::BeginMaintenance(lease);
+        core.handle(clock.now(), Input::Describe { change }, &mut Outbox::new());
     }
     let encryption = encryption(&options, bound);
     let publisher = Publisher::new(&core, &options, bound, &clock, &encryption);
