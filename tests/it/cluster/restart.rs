@@ -192,26 +192,26 @@ fn a_saved_check_does_not_return_to_its_initial_status() {
 fn the_first_result_of_a_changed_target_applies_at_once() {
     let cluster = Cluster::new(&[]).persistent();
     let config = cluster.dir.path("n1.toml");
-    let configure = |program: &str| {
+    let configure = |status: u8| {
         let service = format!(
             "[[service]]\nname = 'web'\nport = 1\n[service.check]\ninterval = '1s'\n\
-             rise = 1000\nfall = 1000\ncommand = ['{program}']\n"
+             rise = 1000\nfall = 1000\ncommand = ['sh', '-c', 'exit {status}']\n"
         );
         fs::write(&config, service).unwrap();
     };
     let await_state = |agent: &Agent, expected: &str| {
         poll(expected, || (states(agent) == expected).then_some(()));
     };
-    configure("true");
+    configure(0);
     let mut agent = cluster.launch(0, &["--config", &config]);
     await_state(&agent, "web:passing");
-    configure("false");
+    configure(2);
     agent.signal(Signal::HUP);
     await_state(&agent, "web:critical");
-    configure("true");
+    configure(0);
     agent.signal(Signal::HUP);
     await_state(&agent, "web:passing");
-    configure("false");
+    configure(2);
     agent.signal(Signal::USR2);
     agent.wait_for_end();
     await_state(&cluster.launch(0, &["--config", &config]), "web:critical");
