@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::events::Sending;
 use super::fault::Fault;
+use super::inject::ANNOUNCE_RESTART;
 use super::key_changes::Step;
 use super::metadata::What;
 use super::operations::Kind;
@@ -128,6 +129,7 @@ impl Coverage {
     pub fn missing(&self) -> Vec<Item> {
         let mut listed: Vec<Item> = Vec::new();
         listed.extend(Fault::WORDS.map(|word| ("fault", word)));
+        listed.push(("fault", ANNOUNCE_RESTART));
         listed.extend(What::WORDS.map(|word| ("saying", word)));
         listed.extend(Kind::ALL.map(|kind| ("command", kind.label())));
         listed.extend(["patched", "fetched"].map(|word| ("metadata", word)));

@@ -29,8 +29,6 @@ pub enum Fault {
     Restart(Slot, Restart),
     /// The node announces that it leaves, and ends.
     Leave(Slot),
-    /// The node announces a restart, and ends.
-    AnnounceRestart(Slot),
     /// The process is suspended.
     Pause(Slot, Duration),
     /// The process is suspended and its incoming packets are dropped.
@@ -71,7 +69,7 @@ pub enum Fault {
 
 impl Fault {
     /// All coverage labels.
-    pub const WORDS: [&'static str; 22] = [
+    pub const WORDS: [&'static str; 21] = [
         "crash",
         "restart",
         "leave",
@@ -93,7 +91,6 @@ impl Fault {
         "twin",
         "crowd",
         "forget",
-        "announce-restart",
     ];
 
     /// The coverage label.
@@ -121,7 +118,6 @@ impl Fault {
             Fault::Twin(..) => 18,
             Fault::Crowd(..) => 19,
             Fault::Forget(..) => 20,
-            Fault::AnnounceRestart(..) => 21,
         };
         Self::WORDS[place]
     }
@@ -131,10 +127,7 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.word())?;
         match self {
-            Fault::Crash(slot)
-            | Fault::Leave(slot)
-            | Fault::AnnounceRestart(slot)
-            | Fault::Crowd(slot) => {
+            Fault::Crash(slot) | Fault::Leave(slot) | Fault::Crowd(slot) => {
                 write!(f, " {}", name(*slot))
             }
             Fault::Restart(slot, way) => write!(f, " {} {way}", name(*slot)),

@@ -27,8 +27,6 @@ const TICK: Duration = Duration::from_micros(15_625);
 const STEP_LOG2_MAX: f64 = 29.0;
 /// Longest time between two restarts of a rolling deployment.
 const DEPLOY_MS_MAX: u64 = 4000;
-/// A restart is announced up to two to the power of this in milliseconds ahead, 4 s.
-const ANNOUNCED_LOG2_MS_MAX: u32 = 12;
 /// A generation that a clock far behind gives.
 const EARLY_GENERATION: Generation = Generation(RELEASE_UNIX_SECONDS + 60);
 
@@ -56,25 +54,8 @@ pub fn draw_faults(
         }
         faults.push(Planned { at, fault });
     }
-    faults.extend(draw_announcements(&faults, &mut rng.clone()));
     faults.sort_by_key(|planned| planned.at);
     faults
-}
-
-/// Announces half of the crashes and restarts, some too late for the acks to arrive. They have a
-/// generator of their own, so that they do not affect the rest of a seed's plan.
-fn draw_announcements(faults: &[Planned], rng: &mut Xoshiro256PlusPlus) -> Vec<Planned> {
-    let announce = |planned: &Planned| match planned.fault {
-        Fault::Crash(slot) | Fault::Restart(slot, _) if rng.random_bool(0.5) => {
-            let lead = Duration::from_millis(1 << rng.random_range(0..=ANNOUNCED_LOG2_MS_MAX));
-            Some(Planned {
-                at: planned.at.saturating_sub(lead),
-                fault: Fault::AnnounceRestart(slot),
-            })
-        }
-        _ => None,
-    };
-    faults.iter().filter_map(announce).collect()
 }
 
 fn draw_fault(nodes: usize, tolerance: Duration, rng: &mut Xoshiro256PlusPlus) -> Fault {

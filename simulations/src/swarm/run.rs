@@ -65,6 +65,7 @@ impl Manner {
 pub(super) enum Action {
     Start(Slot),
     Begin(usize),
+    AnnounceRestart(Slot),
     Say(usize),
     Send(usize),
     Rekey(usize),
@@ -167,6 +168,7 @@ impl<'a> Run<'a> {
         }
         for (number, planned) in plan.faults.iter().enumerate() {
             run.plan_at(Instant::ORIGIN + planned.at, Action::Begin(number));
+            run.plan_announcement(planned);
         }
         for (number, saying) in plan.sayings.iter().enumerate() {
             run.plan_at(Instant::ORIGIN + saying.at, Action::Say(number));
@@ -213,6 +215,7 @@ impl<'a> Run<'a> {
                 let fault: &Fault = &self.plan.faults[number].fault;
                 self.begin(fault);
             }
+            Action::AnnounceRestart(slot) => self.announce_restart(slot),
             Action::Say(number) => self.say(number)?,
             Action::Operate(operation) => self.operate(operation)?,
             Action::Send(number) => self.send(number),
