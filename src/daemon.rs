@@ -32,6 +32,8 @@ mod json;
 pub mod keyring;
 #[cfg(feature = "locks")]
 pub(crate) mod locks;
+#[cfg(feature = "store")]
+mod mutex;
 #[cfg(feature = "daemon")]
 mod process;
 #[cfg(feature = "status")]

@@ -27,7 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for plain reads, which the agent answers immediately.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often, and after what pause, a read is repeated if the agent asks for that.
+/// Maximum retries of a read that a busy agent has refused, and the pause before each.
 const BUSY_RETRIES: usize = 3;
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// Added to the wait time of a blocking query to get its timeout.

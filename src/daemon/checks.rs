@@ -34,7 +34,7 @@ impl Target {
         }
     }
 
-    /// What a run puts load on: a host and port, or the program of a command.
+    /// The backend that the check contacts: a host and port, or the program of a command.
     pub(crate) fn backend(&self) -> String {
         match self {
             Target::Http(check) => check.endpoint().to_string(),

@@ -19,8 +19,6 @@ mod tcp;
 mod transport;
 mod voter;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub(crate) use self::error::LockError;
 pub use self::fuzz::check_lock_messages;
 pub(crate) use self::gateway::Gateway;
@@ -28,10 +26,6 @@ pub(crate) use self::gateway::overview::{GroupState, Overview, Role};
 pub(crate) use self::group::GroupId;
 pub(crate) use self::service::Service;
 pub(crate) use self::table::{Claim, Command, LOCKS_MAX, Lock, Outcome};
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 #[cfg(test)]
 mod tests;

@@ -5,8 +5,11 @@
 //! saves those exit statuses for [`Child::wait`].
 
 use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -18,12 +21,24 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The service manager's variables, which are meant for the agent alone.
 const MANAGER_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 
+/// The directories that `execvp` searches if `PATH` is not set.
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
+
 /// The pid of every live [`Child`], with its exit status if the reaper has collected it.
 type Statuses = BTreeMap<RawPid, Option<ExitStatus>>;
 
 fn statuses() -> MutexGuard<'static, Statuses> {
     static STATUSES: Mutex<Statuses> = Mutex::new(BTreeMap::new());
     STATUSES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether `program`, looked up as `execvp` does, names a file that `is_executable` accepts.
+pub(super) fn resolves(program: &OsStr, is_executable: impl Fn(&Path) -> bool) -> bool {
+    if program.as_encoded_bytes().contains(&b'/') {
+        return is_executable(Path::new(program));
+    }
+    let dirs = env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
+    env::split_paths(&dirs).any(|dir| is_executable(&dir.join(program)))
 }
 
 /// The reason why a program did not start.

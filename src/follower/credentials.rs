@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use super::{Agent, FollowError};
 use crate::connector::Encryption;
 
-/// What a follower presents to its agents, and whom it trusts. The default sends nothing and
+/// A follower's token, client certificate and trusted CAs. The default sends no credentials and
 /// verifies `https` agents with the system's CA certificates.
 ///
 /// ```no_run

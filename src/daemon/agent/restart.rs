@@ -12,10 +12,8 @@ use super::check_startup;
 use crate::daemon::http::{RestartReply, RestartRequests};
 use crate::daemon::services::{Handover, Registry, Window};
 use crate::daemon::settings::{Loader, Settings};
+use crate::daemon::subprocess;
 use crate::node::{Node, Readiness};
-
-/// The directories that `execvp` searches if `PATH` is not set.
-const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// The agent's side of `POST /v1/restart`.
 pub(super) struct Restarter {
@@ -127,13 +125,7 @@ fn window(node: &Node) -> Option<Window> {
 fn check_program() -> Result<(), String> {
     let program = env::args_os().next().unwrap_or_default();
     let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-    let is_found = if program.as_encoded_bytes().contains(&b'/') {
-        is_executable(Path::new(&program))
-    } else {
-        let dirs = env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
-        env::split_paths(&dirs).any(|dir| is_executable(&dir.join(&program)))
-    };
-    if is_found {
+    if subprocess::resolves(&program, is_executable) {
         return Ok(());
     }
     Err(format!(

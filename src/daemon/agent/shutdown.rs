@@ -33,11 +33,11 @@ pub(super) struct Serving {
     pub(super) leave_timeout: Duration,
 }
 
-/// What the process does once the agent has stopped.
+/// The process's next step after the agent has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ending {
     Exit,
-    /// It executes itself again.
+    /// The process executes its own program again.
     Restart,
 }
 

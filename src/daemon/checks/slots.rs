@@ -13,13 +13,14 @@ mod tests;
 
 use std::future::pending;
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Outcome;
+use crate::daemon::mutex::locked;
 
 /// The minimum gives every quota a slot. The maximum bounds memory and child processes.
 const SLOTS_MIN: usize = 32;
@@ -45,7 +46,7 @@ pub(crate) struct Slots {
     warned: Mutex<Option<Instant>>,
 }
 
-/// What one check needs from the [`Slots`].
+/// A check's cost, timing and state, from which [`Slots`] decides when it may run.
 pub(crate) struct Demand {
     /// The number of slots that a run takes.
     pub(crate) cost: u32,
@@ -55,7 +56,7 @@ pub(crate) struct Demand {
     pub(crate) history: History,
 }
 
-/// How a check's latest run ended.
+/// The outcome of a check's latest run.
 #[derive(Clone, Copy)]
 pub(crate) enum History {
     /// The check is new, or was quick until its latest attempt.
@@ -143,7 +144,7 @@ impl Slots {
     }
 
     fn warn(&self) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = locked(&self.warned);
         if warned.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
             *warned = Some(Instant::now());
             tracing::warn!(

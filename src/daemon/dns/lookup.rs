@@ -99,7 +99,7 @@ enum Target<'a> {
     Unknown,
 }
 
-/// Where an instance is reached.
+/// The network location of a service instance.
 enum Location {
     /// The address of its member.
     Member(IpAddr),

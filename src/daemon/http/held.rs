@@ -1,11 +1,12 @@
 //! Bytes that keep their share of a budget until they have been written to the socket, and
 //! requests that keep theirs until their work ends.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::body::Bytes;
 
 use super::permits::Permit;
+use crate::daemon::mutex::locked;
 
 /// The permits for a request's memory, which is an extension of every request but `GET`. Work that
 /// continues after the client has gone must keep a clone.
@@ -23,7 +24,7 @@ impl Charge {
     }
 
     fn permits(&self) -> MutexGuard<'_, Vec<Permit>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 }
 

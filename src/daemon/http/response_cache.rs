@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use axum::response::Response;
 use tokio::sync::Notify;
@@ -15,6 +15,7 @@ use super::permits::{Permits, Pool};
 use super::problem::Problem;
 use super::render::{Content, Output, Render, Renderer};
 use super::work::Cause;
+use crate::daemon::mutex::locked;
 use crate::node::Snapshot;
 
 /// The bodies are dropped when they would exceed this size. Their indexes are kept.
@@ -55,7 +56,7 @@ struct Claim<'a>(&'a Entry);
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        lock(&self.0.rendered).is_claimed = false;
+        locked(&self.0.rendered).is_claimed = false;
         self.0.done.notify_waiters();
     }
 }
@@ -131,7 +132,7 @@ impl ResponseCache {
     ) -> CachedRead<'_> {
         CachedRead {
             cache: self,
-            entry: lock(&self.entries).get(key),
+            entry: locked(&self.entries).get(key),
             render: Arc::new(move |output: &mut Output<'_>| {
                 output.enable_hash();
                 render(output)
@@ -142,7 +143,7 @@ impl ResponseCache {
     /// A version for results that show any part of the snapshot from `load`. The snapshot's own
     /// index does not cover its samples.
     pub(crate) fn version_of(&self, load: impl FnOnce() -> Arc<Snapshot>) -> u64 {
-        let mut held = lock(&self.snapshot);
+        let mut held = locked(&self.snapshot);
         let snapshot = load();
         if !std::ptr::eq(held.0.as_ptr(), Arc::as_ptr(&snapshot)) {
             *held = (Arc::downgrade(&snapshot), held.1 + 1);
@@ -154,16 +155,12 @@ impl ResponseCache {
     fn count(&self, content: Content) -> CountedBody {
         let size = size(&content);
         if self.body_bytes.fetch_add(size, Ordering::Relaxed) + size > BODY_BYTES_MAX {
-            for (entry, _) in lock(&self.entries).by_key.values() {
-                lock(&entry.rendered).body = None;
+            for (entry, _) in locked(&self.entries).by_key.values() {
+                locked(&entry.rendered).body = None;
             }
         }
         CountedBody(content, Arc::clone(&self.body_bytes))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl CachedRead<'_> {
@@ -173,7 +170,7 @@ impl CachedRead<'_> {
         cause: Cause,
         version: u64,
     ) -> Result<(u64, Option<Content>), Problem> {
-        lock(&self.entry.rendered).watch();
+        locked(&self.entry.rendered).watch();
         match self.find(cause, |rendered| rendered.since(version)).await? {
             Ok(found) => Ok(found),
             Err(claim) => {
@@ -202,14 +199,15 @@ impl CachedRead<'_> {
         Box::pin(self.cache.renderer.respond(content, &self.render)).await
     }
 
-    /// What `pick` finds in the entry, or else the claim to render it.
+    /// Returns the cached value that `pick` selects. On a miss, it waits for any rendering in
+    /// progress, and returns the claim to render the entry if the value is still missing.
     async fn find<T>(
         &self,
         cause: Cause,
         pick: impl Fn(&Rendered) -> Option<T>,
     ) -> Result<Result<T, Claim<'_>>, Problem> {
         let attempt = || {
-            let mut rendered = lock(&self.entry.rendered);
+            let mut rendered = locked(&self.entry.rendered);
             match pick(&rendered) {
                 Some(found) => Some(Ok(found)),
                 None if std::mem::replace(&mut rendered.is_claimed, true) => None,
@@ -235,9 +233,9 @@ impl CachedRead<'_> {
     }
 
     async fn refresh(&self, cause: Cause, _claim: Claim<'_>) -> Result<(u64, Content), Problem> {
-        lock(&self.entry.rendered).body = None;
+        locked(&self.entry.rendered).body = None;
         let (mut stamp, content) = self.cache.renderer.render(cause, &self.render).await?;
-        let is_watched = lock(&self.entry.rendered).is_watched;
+        let is_watched = locked(&self.entry.rendered).is_watched;
         let hash = match &content {
             Content::Buffered(buffer) => buffer.hash,
             Content::Oversized if is_watched => {
@@ -248,7 +246,7 @@ impl CachedRead<'_> {
             Content::Oversized => None,
         };
         let body = Some(self.cache.count(content.clone()));
-        let mut rendered = lock(&self.entry.rendered);
+        let mut rendered = locked(&self.entry.rendered);
         if let Some(old) = rendered.stamp
             && hash.is_some()
             && hash == rendered.hash
@@ -373,7 +371,7 @@ mod tests {
         for number in 0..4 * ENTRY_BYTES_MAX / 1024 {
             get(&cache, &format!("{number:01024}"), 1, 4096).await;
             assert!(cache.body_bytes.load(Ordering::Relaxed) <= BODY_BYTES_MAX);
-            assert!(lock(&cache.entries).by_key.len() <= 2 * ENTRY_BYTES_MAX / 1024);
+            assert!(locked(&cache.entries).by_key.len() <= 2 * ENTRY_BYTES_MAX / 1024);
         }
         assert_eq!(get(&cache, "held", 2, 1).await, (1, 1));
         assert_eq!(get(&cache, "idle", 2, 1).await, (2, 1));

@@ -11,13 +11,11 @@ use tokio::task::JoinSet;
 use super::access::Hosts;
 use super::agent::{Agent, AgentParts, Locks, RestartRequests};
 use super::permits::Permits;
-use super::render::Renderer;
-use super::response_cache::ResponseCache;
 use super::router::router;
 use super::routes::events::stream::STREAMS_MAX;
 use super::server;
 use super::server::connection::{Listener, connections_max};
-use super::state::{App, AppParts, Membership, Writes};
+use super::state::{App, Membership, Writes};
 use crate::daemon::credentials::Credentials;
 use crate::daemon::services::{Registry, Restored, Views};
 use crate::daemon::store::SqliteStore;
@@ -126,22 +124,15 @@ async fn run(
         STREAMS_MAX,
         Arc::clone(&state.metrics),
     );
-    let permits = Arc::new(permits);
-    let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
-    let app = App::new(AppParts {
-        node: state.node,
-        store: state.store,
-        metrics: state.metrics,
-        dns: state.dns,
-        views: subsystems.views,
-        responses: Arc::new(ResponseCache::new(
-            Arc::clone(&permits),
-            Arc::clone(&renderer),
-        )),
-        renderer,
+    let app = App::new(
+        state.node,
+        state.store,
+        state.metrics,
+        state.dns,
+        subsystems.views,
         permits,
         stop,
-    });
+    );
     let drain_deadline = drain_deadline(app.clone());
     let agent = Agent::new(AgentParts {
         app,

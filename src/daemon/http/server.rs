@@ -1,7 +1,7 @@
 //! Accepts connections and serves the routes on them, until told to stop.
 
 pub(crate) mod connection;
-mod exchange;
+pub(crate) mod exchange;
 mod parse_errors;
 mod rewind;
 mod session;

@@ -257,8 +257,29 @@ impl Deref for App {
 }
 
 impl App {
-    pub(crate) fn new(parts: AppParts) -> Self {
-        App(Arc::new(parts))
+    pub(crate) fn new(
+        node: Arc<dyn Membership>,
+        store: Arc<SqliteStore>,
+        metrics: Arc<Metrics>,
+        dns: Option<SocketAddr>,
+        views: Arc<Views>,
+        permits: Permits,
+        stop: watch::Receiver<()>,
+    ) -> Self {
+        let permits = Arc::new(permits);
+        let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
+        let responses = ResponseCache::new(Arc::clone(&permits), Arc::clone(&renderer));
+        App(Arc::new(AppParts {
+            node,
+            store,
+            metrics,
+            dns,
+            views,
+            permits,
+            renderer,
+            responses: Arc::new(responses),
+            stop,
+        }))
     }
 
     /// The latest snapshot with its decoded services.

@@ -13,13 +13,11 @@ use super::openapi::{Operation, document};
 use super::page;
 use super::permits::Permits;
 use super::problem::Problem;
-use super::render::Renderer;
-use super::response_cache::ResponseCache;
 use super::routes::events::stream::STREAMS_MAX;
 use super::routes::{
     events, explain, health, local, members, reachability, ring, scrape, services,
 };
-use super::state::{App, AppParts};
+use super::state::App;
 use crate::daemon::services::Views;
 use crate::daemon::store::SqliteStore;
 use crate::daemon::telemetry::Metrics;
@@ -94,22 +92,16 @@ pub(in crate::daemon) fn router<S>(
     }
     let permits = Permits::new(BLOCKED_READS_MAX, STREAMS_MAX, Arc::clone(metrics));
     let views = Arc::new(Views::new(false, node.services.clone()));
-    let permits = Arc::new(permits);
-    let renderer = Arc::new(Renderer::new(Arc::clone(&permits)));
-    router.with_state(App::new(AppParts {
-        node: Arc::new(node.clone()),
-        store: Arc::clone(store),
-        metrics: Arc::clone(metrics),
-        dns: None,
-        views: Arc::clone(&views),
-        responses: Arc::new(ResponseCache::new(
-            Arc::clone(&permits),
-            Arc::clone(&renderer),
-        )),
-        renderer,
+    let stop = follow(node.clone(), Arc::clone(&views));
+    router.with_state(App::new(
+        Arc::new(node.clone()),
+        Arc::clone(store),
+        Arc::clone(metrics),
+        None,
+        views,
         permits,
-        stop: follow(node.clone(), views),
-    }))
+        stop,
+    ))
 }
 
 /// Keeps `views` current, and closes the returned channel when the node stops.

@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::error::LockError;
 use super::group::{GroupId, VoterId};
-use super::locked;
 use super::message::{Reply, Request, Response, Status, WAIT_MAX};
 use super::pin::GroupPin;
 use super::table::{Command, Lock, Outcome};
 use super::transport::{Transport, call};
+use crate::daemon::mutex::locked;
 
 /// How long a request waits for a leader. This covers a normal election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -11,11 +11,11 @@ use tokio::time::{Instant, timeout};
 
 use super::error::LockError;
 use super::group::{Advertisement, VoterId};
-use super::locked;
 use super::message::{Envelope, REQUEST_TIMEOUT, Reply, Request};
 use super::transport::{Peer, PendingReply, Transport};
 use super::voter::Voter;
 use crate::daemon::descriptors;
+use crate::daemon::mutex::locked;
 use crate::member::{Attribute, Status};
 use crate::node::{Channel, MemberView, Node};
 

@@ -10,6 +10,7 @@ use super::sources::{RawSettings, Value};
 use super::{AgentConfig, Profile, tag_list_warning};
 use crate::daemon::credentials::file::misplaced_secret;
 use crate::daemon::handlers::Action;
+use crate::daemon::subprocess;
 
 /// Warnings that depend only on the values, not on this host.
 pub(super) fn suspicious_values(config: &AgentConfig, raw: &RawSettings) -> Vec<String> {
@@ -116,9 +117,5 @@ fn is_runnable(program: &str) -> bool {
         fs::metadata(path)
             .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
     };
-    if program.contains('/') {
-        return is_executable(Path::new(program));
-    }
-    let path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
-    std::env::split_paths(&path).any(|dir| is_executable(&dir.join(program)))
+    subprocess::resolves(program.as_ref(), is_executable)
 }

@@ -3,11 +3,12 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::daemon::keyring::RingFile;
+use crate::daemon::mutex::locked;
 use crate::member::Keyring;
 
 /// Delay before a failed write is retried.
@@ -84,10 +85,6 @@ impl Unsaved {
         let retry_at = Instant::now() + RETRY_PERIOD;
         Unsaved { ring, retry_at }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -24,8 +24,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon",
-        "choice descriptors digest files subprocess json credentials telemetry keyring checks \
-         handlers store services consul_format dns settings locks http process embedded agent",
+        "choice descriptors digest files mutex subprocess json credentials telemetry keyring \
+         checks handlers store services consul_format dns settings locks http process embedded \
+         agent",
     ),
     (
         "crate::daemon::locks",

@@ -11,7 +11,7 @@ use axum::Extension;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http_body::{Frame, SizeHint};
@@ -21,6 +21,7 @@ use crate::daemon::http::access::{Hosts, is_loopback};
 use crate::daemon::http::agent::Agent;
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::problem::Problem;
+use crate::daemon::http::server::exchange::{closing, head_bytes};
 use crate::daemon::http::server::slots::{ConnectionState, Unread};
 use crate::daemon::http::state::Writes;
 use crate::daemon::telemetry::counters::Refusal;
@@ -78,7 +79,7 @@ pub(crate) async fn admit(
     if head_bytes(&request) <= LARGE_HEAD_BYTES {
         return next.run(request).await;
     }
-    let mut response = match app.permits.take(Pool::LargeHeads) {
+    let response = match app.permits.take(Pool::LargeHeads) {
         Some(_permit) => next.run(request).await,
         None => {
             let detail = "too many requests with large headers; retry later or shorten them";
@@ -86,21 +87,7 @@ pub(crate) async fn admit(
         }
     };
     // An idle connection would keep its enlarged buffer.
-    response
-        .headers_mut()
-        .insert(header::CONNECTION, HeaderValue::from_static("close"));
-    response
-}
-
-fn head_bytes(request: &Request) -> usize {
-    let target = request
-        .uri()
-        .path_and_query()
-        .map_or(0, |it| it.as_str().len());
-    let headers = request.headers().iter();
-    headers.fold(target, |sum, (name, value)| {
-        sum + name.as_str().len() + value.len()
-    })
+    closing(response)
 }
 
 /// Refuses a write that is disabled or cross-origin.

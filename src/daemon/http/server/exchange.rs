@@ -3,7 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use axum::Router;
@@ -22,6 +22,7 @@ use crate::daemon::http::held::{Charge, hold};
 use crate::daemon::http::permits::{Permit, Permits, Pool};
 use crate::daemon::http::render::SMALL_BYTES;
 use crate::daemon::http::state::Pending;
+use crate::daemon::mutex::locked;
 
 /// The costs of a head and of a body that are not charged, so that small requests always run.
 const FREE_HEAD_BYTES: usize = 4 * 1024;
@@ -122,19 +123,25 @@ pub(super) fn closes(headers: &header::HeaderMap) -> bool {
 }
 
 /// Makes `response` the last on its connection.
-pub(super) fn closing(mut response: Response) -> Response {
+pub(crate) fn closing(mut response: Response) -> Response {
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(header::CONNECTION, close);
     response
 }
 
-fn head_cost(request: &Request<Incoming>) -> usize {
+/// The size of a request's target and headers.
+pub(crate) fn head_bytes<B>(request: &Request<B>) -> usize {
     let target = request.uri().path_and_query().map_or("", |it| it.as_str());
     let headers = request.headers().iter();
     let headers = headers.map(|(name, value)| name.as_str().len() + value.len());
+    target.len() + headers.sum::<usize>()
+}
+
+fn head_cost(request: &Request<Incoming>) -> usize {
+    let target = request.uri().path_and_query().map_or("", |it| it.as_str());
     let parameters = target.bytes().filter(|&byte| byte == b'&').count();
     let items = parameters + request.headers().len();
-    HEAD_COPIES * (target.len() + headers.sum::<usize>()) + ITEM_BYTES * items
+    HEAD_COPIES * head_bytes(request) + ITEM_BYTES * items
 }
 
 /// Reads the rest of a refused body. Closing at once would reset the connection, and the client
@@ -167,12 +174,8 @@ impl Intake {
     /// Frees the body's memory. Returns its rest if it was refused.
     fn finish(&self) -> Option<Incoming> {
         self.charge.release();
-        lock(&self.refused).take()
+        locked(&self.refused).take()
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A request body that is charged as it arrives, so that announcing one reserves nothing.
@@ -225,7 +228,7 @@ impl HttpBody for Upload {
         let frame = frame.map_err(io::Error::other)?;
         if self.pay(frame.data_ref().map_or(0, Bytes::len)).is_none() {
             let rest = self.body.take();
-            *lock(&self.intake.refused) = rest;
+            *locked(&self.intake.refused) = rest;
             return refused();
         }
         // Even one byte of the original would keep a whole read buffer alive.

@@ -22,17 +22,18 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-use super::exchange::{Exchange, closes, closing, lock};
+use super::exchange::{Exchange, closes, closing};
 use super::parse_errors::WithErrorBodies;
 use super::rewind::{FILL_BYTES, Rewind};
 use super::slots::ConnectionState;
 use crate::daemon::http::permits::Pool;
 use crate::daemon::http::state::App;
+use crate::daemon::mutex::locked;
 
 /// Maximum size of a request's headers. Also limits each connection's buffers.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 
-/// What the sessions of one server share.
+/// The router and HTTP settings that all connections of one server share.
 pub(super) struct Sessions {
     app: App,
     router: TowerToHyperService<Router>,
@@ -111,7 +112,7 @@ impl Sessions {
                 if Pin::new(&mut served).poll(context).is_ready() {
                     return Poll::Ready(None);
                 }
-                if let Some(exchange) = lock(&detached).take() {
+                if let Some(exchange) = locked(&detached).take() {
                     return Poll::Ready(Some(exchange));
                 }
                 if is_stopping || stopping.as_mut().poll(context).is_pending() {
@@ -169,7 +170,7 @@ impl Sessions {
         let response = Mutex::new(Some(if is_last { closing(response) } else { response }));
         let service = service_fn(move |_: Request<Incoming>| {
             ready(Ok::<_, Infallible>(
-                lock(&response).take().unwrap_or_default(),
+                locked(&response).take().unwrap_or_default(),
             ))
         });
         let io = TokioIo::new(tokio::io::join(head.as_bytes(), stream));
@@ -205,7 +206,7 @@ fn respond_or_detach(
             Poll::Pending if is_resident && exchange.method != Method::GET => return Poll::Pending,
             Poll::Pending => {}
         }
-        *lock(&detached) = running.take();
+        *locked(&detached) = running.take();
         Poll::Pending
     })
 }

@@ -13,7 +13,7 @@ use super::machine::Machine;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{Entry, EntryData, LogId, LogIdData, Types, Vote, VoteData};
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::locks::locked;
+use crate::daemon::mutex::locked;
 
 const VOTE_KEY: &str = "vote";
 const PURGED_KEY: &str = "purged";

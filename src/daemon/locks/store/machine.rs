@@ -15,8 +15,8 @@ use crate::daemon::locks::format::{
     Entry, LogId, SnapshotHeader, SnapshotMeta, StoredMembership, Types,
 };
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::locks::locked;
 use crate::daemon::locks::table::{Outcome, Table};
+use crate::daemon::mutex::locked;
 
 const HEADER_KEY: &str = "snapshot";
 const TABLE_KEY: &str = "table";

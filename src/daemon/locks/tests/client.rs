@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::history::{Answer, Call, View};
 use super::world::{Tenure, World, pause};
 use crate::daemon::locks::lease::{Lease, TTL_MIN};
-use crate::daemon::locks::{Claim, Command, Gateway, Lock, LockError, Outcome, locked};
+use crate::daemon::locks::{Claim, Command, Gateway, Lock, LockError, Outcome};
+use crate::daemon::mutex::locked;
 
 /// The slowest client clock that the guarantee allows.
 const CLOCK_RATE: f64 = 0.9901;

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::client::Client;
 use super::world::{World, pause};
-use crate::daemon::locks::locked;
+use crate::daemon::mutex::locked;
 
 const LENGTH: Duration = Duration::from_secs(90);
 

@@ -3,7 +3,8 @@
 use super::client::Client;
 use super::history::{Answer, Call};
 use super::world::{World, pause};
-use crate::daemon::locks::{Command, locked};
+use crate::daemon::locks::Command;
+use crate::daemon::mutex::locked;
 
 const NOT_LINEARIZABLE: [(bool, Result<(), &str>); 2] =
     [(false, Ok(())), (true, Err("not linearizable"))];

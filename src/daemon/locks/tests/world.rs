@@ -16,7 +16,8 @@ use crate::daemon::locks::pin::GroupPin;
 use crate::daemon::locks::store::database::{Database, prepare};
 use crate::daemon::locks::transport::{Peer, PendingReply, Transport};
 use crate::daemon::locks::voter::{Tuning, Voter};
-use crate::daemon::locks::{Command, Gateway, LockError, Role, locked};
+use crate::daemon::locks::{Command, Gateway, LockError, Role};
+use crate::daemon::mutex::locked;
 
 pub(super) async fn pause(milliseconds: u64) {
     sleep(Duration::from_millis(milliseconds)).await;
