@@ -139,7 +139,7 @@ impl Instance<'_> {
             && self.check_health() != Health::Critical
     }
 
-    fn availability(&self) -> Availability {
+    pub(crate) fn availability(&self) -> Availability {
         Availability::of(
             self.host.status,
             self.host.is_in_maintenance(),

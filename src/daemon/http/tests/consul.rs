@@ -175,6 +175,24 @@ async fn health_follows_status_and_maintenance() {
 }
 
 #[tokio::test]
+async fn a_suspect_member_is_critical_only_while_another_instance_is_available() {
+    let api = serve().await;
+    // n3 is alive, n4 suspect, n5 dead and n7 in maintenance.
+    for (nodes, statuses) in [
+        ("n[43]", &["warning", "critical"][..]),
+        ("n[457]", &["warning"]),
+    ] {
+        let path = format!("/v1/health/service/web?filter=Node.Node+matches+%22{nodes}%22");
+        let entries = api.get(&path).await.json();
+        let position = each(&entries, "/Node/Node")
+            .iter()
+            .position(|it| it == "n4");
+        let checks = &entries[position.expect("n4 is listed")]["Checks"];
+        assert_eq!(each(checks, "/Status"), statuses, "{nodes}");
+    }
+}
+
+#[tokio::test]
 async fn filters_narrow_and_near_sorts() {
     let api = serve().await;
     api.node.change(|shown| {

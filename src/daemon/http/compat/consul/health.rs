@@ -13,7 +13,7 @@ use crate::daemon::http::problem::{Problem, isolated};
 use crate::daemon::http::route::Route;
 use crate::daemon::services::Scope;
 use crate::daemon::services::catalog::{Instance, routable};
-use crate::member::Health;
+use crate::member::{Availability, Health};
 
 /// No check is ever `unknown`, but Consul accepts the word.
 const STATES: [&str; 5] = ["any", "passing", "warning", "critical", "unknown"];
@@ -46,7 +46,10 @@ async fn service(name: Named, lookup: Lookup) -> Answer {
                 return Err(isolated());
             }
         }
-        output.list(instances.into_iter().map(entry).map(Ok))
+        let is_available = |one: &Instance<'_>| one.availability() == Availability::Available;
+        let has_alternative = instances.iter().any(is_available);
+        let entries = instances.into_iter().map(entry);
+        output.list(entries.map(|entry| Ok(entry.bypassing_suspects(has_alternative))))
     });
     answer.await
 }

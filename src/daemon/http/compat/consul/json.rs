@@ -34,7 +34,11 @@ enum Address<'a> {
 }
 
 /// The checks of an instance's member, followed by its own.
-struct Checks<'a>(Instance<'a>);
+struct Checks<'a> {
+    instance: Instance<'a>,
+    /// Whether its member is suspect and other instances take its traffic.
+    is_bypassed: bool,
+}
 
 /// A catalog node.
 #[derive(Serialize, ToSchema)]
@@ -187,7 +191,8 @@ pub(super) struct HealthEntry<'a> {
 pub(super) struct CheckJson<'a> {
     node: &'a str,
     /// `serfHealth` is passing, warning or critical for an alive, suspect or dead member.
-    /// `_node_maintenance` exists, and is critical, during maintenance.
+    /// `_node_maintenance` exists, and is critical, during maintenance. So is `_suspicion` while
+    /// other instances take the traffic of a suspect member.
     #[serde(rename = "CheckID")]
     #[schema(value_type = schema::ConsulCheckId)]
     pub(super) check_id: &'a str,
@@ -308,8 +313,19 @@ impl<'a> HealthEntry<'a> {
         HealthEntry {
             node: NodeJson::new(catalog, instance.host),
             service: ServiceJson::new(instance),
-            checks: Checks(instance),
+            checks: Checks {
+                instance,
+                is_bypassed: false,
+            },
         }
+    }
+
+    /// Adds a critical check if the member is suspect. Clients that select instances themselves,
+    /// such as Traefik, route to those with a warning.
+    pub(super) fn bypassing_suspects(mut self, has_alternative: bool) -> Self {
+        self.checks.is_bypassed =
+            has_alternative && self.checks.instance.host.status == Status::Suspect;
+        self
     }
 }
 
@@ -398,6 +414,16 @@ impl<'a> CheckJson<'a> {
         })
     }
 
+    fn suspicion(Instance { host, service, .. }: Instance<'a>) -> Self {
+        let check = CheckJson {
+            output: "suspected of being dead; other instances are available",
+            ..Self::new(host.member, "_suspicion", "Suspicion", Health::Critical)
+        };
+        check
+            .for_service(service)
+            .with_version(host.versions().status)
+    }
+
     fn of_instance(instance: Instance<'a>) -> impl Iterator<Item = Self> {
         Self::of_service(instance.host.member, instance.service)
             .zip(instance.check_versions())
@@ -465,8 +491,10 @@ impl<'a> Address<'a> {
 
 impl Serialize for Checks<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let own = CheckJson::of_instance(self.0);
-        serializer.collect_seq(CheckJson::of_host(self.0.host).chain(own))
+        let instance = self.instance;
+        let suspicion = self.is_bypassed.then(|| CheckJson::suspicion(instance));
+        let own = CheckJson::of_instance(instance).chain(suspicion);
+        serializer.collect_seq(CheckJson::of_host(instance.host).chain(own))
     }
 }
 
