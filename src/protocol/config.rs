@@ -220,8 +220,8 @@ impl Config {
         }
     }
 
-    /// The preset for round trips of tens to hundreds of milliseconds. Detects a crash in 10 to 12
-    /// s.
+    /// The preset for round trips of tens to hundreds of milliseconds. Detects a crash after the
+    /// pause tolerance of 10 s and a few round trips: in about 14 s at 300 ms, and 19 s at 600 ms.
     #[must_use]
     pub fn wan() -> Self {
         Config {

@@ -18,6 +18,9 @@ const MEASURED_PERIODS: u32 = 32;
 /// The longest wait for a distant member's ack, and the wait for a relay, in path delays.
 const ACK_DELAYS: u32 = 3;
 const RELAY_DELAYS: u32 = 4;
+/// The longest wait that a path can justify, in configured ack timeouts. On a LAN, a member that
+/// answers more slowly is faulty rather than distant.
+const DISTANT_TIMEOUTS: u32 = 25;
 /// The wait for a random ping on an unmeasured path, in configured ack timeouts.
 const UNMEASURED_TIMEOUTS: u32 = 10;
 
@@ -151,7 +154,8 @@ pub fn relay_timeout(cx: &Context, member: NameHash) -> Duration {
 /// probes.
 fn path_delays(cx: &Context, member: NameHash, count: u32) -> Duration {
     let delay = measured(cx, member).map_or(Duration::ZERO, |it| it.path_delay.get());
-    (delay * count).min(cx.config.pause_tolerance / 2)
+    let longest = DISTANT_TIMEOUTS * cx.config.ack_timeout;
+    (delay * count).min(longest.min(cx.config.pause_tolerance / 2))
 }
 
 /// The contact state of `member`, unless its measurements are outdated.

@@ -64,3 +64,31 @@ fn the_crash_of_a_distant_member_is_detected() {
     let is_timely = |time: &Option<Duration>| time.is_some_and(|time| time < bound);
     assert!(times.iter().all(is_timely), "{times:?}");
 }
+
+#[test]
+fn a_slow_period_on_a_lan_delays_a_later_verdict_by_little() {
+    for (seed, count) in (1..).zip([3, 10, 100]) {
+        for round_trip in [0.2, 0.7] {
+            let mut world = World::new(Options::seeded(seed));
+            let slow = world.start_full(count)[1];
+            let hosts = Hosts::one(world.address(slow));
+            let latency = Latency {
+                median: seconds(round_trip),
+                sigma: 0.0,
+            };
+            let link = Link {
+                latency,
+                ..Link::LAN
+            };
+            world.set_link(hosts.clone(), Hosts::All, link);
+            world.run_for(seconds(20.0));
+            world.set_link(hosts, Hosts::All, Link::LAN);
+            world.run_for(seconds(2.0));
+            world.crash(slow);
+            let time = world.run_until(seconds(60.0), |world| world.everyone_buries(slow));
+            let bound = Config::lan().pause_tolerance + seconds(2.5);
+            let case = format!("{count} members, {round_trip} s: {time:?}");
+            assert!(time.is_some_and(|time| time < bound), "{case}");
+        }
+    }
+}
