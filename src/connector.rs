@@ -7,7 +7,7 @@ mod error;
 mod http1;
 #[cfg(feature = "daemon")]
 pub(crate) mod request;
-#[cfg(feature = "daemon")]
+#[cfg(any(feature = "daemon", feature = "follower-tls"))]
 pub(crate) mod tls;
 #[cfg(feature = "daemon")]
 pub(crate) mod url;

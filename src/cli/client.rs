@@ -380,10 +380,13 @@ impl Client {
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let base = &self.base;
         if let Some(reason) = tls_error(error) {
-            let message = format!(
-                "TLS connection to {base} failed ({reason}); use --ca-file to trust the agent's \
-                 CA, and --client-cert if it requires a client certificate"
-            );
+            let remedy = if reason.contains("CaUsedAsEndEntity") {
+                "the agent's certificate is marked as a CA; reissue it with basicConstraints=CA:FALSE"
+            } else {
+                "use --ca-file to trust the agent's CA, and --client-cert if it requires a client \
+                 certificate"
+            };
+            let message = format!("TLS connection to {base} failed ({reason}); {remedy}");
             return Failure::new(EXIT_UNREACHABLE, message);
         }
         let reason = match error {

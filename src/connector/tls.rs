@@ -1,83 +1,46 @@
 //! TLS for outgoing connections.
 
-mod verifier;
+#[cfg(feature = "daemon")]
+mod system;
+pub(crate) mod verifier;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, ClientConfig, Error, PeerIncompatible, crypto};
+use rustls::{AlertDescription, ClientConfig, ConfigBuilder, Error, PeerIncompatible, crypto};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use self::verifier::{AnyServer, TrustStore};
-use super::{Encryption, Handshake, Stream};
+#[cfg(feature = "daemon")]
+pub(crate) use self::system::Tls;
+use super::Stream;
 
-/// How long the system's CA certificates are cached. They can change while the agent runs.
-const ROOTS_LIFETIME: Duration = Duration::from_secs(60);
-
-/// The options of a TLS client. By default, it verifies the host with the system's CA certificates.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Tls {
-    /// The name to expect in the certificate, if it is not the host.
-    pub(crate) server_name: Option<ServerName<'static>>,
-    pub(crate) skip_verify: bool,
+/// Starts the configuration of a client that accepts the servers that `verifier` does.
+pub(crate) fn client(
+    verifier: Arc<dyn ServerCertVerifier>,
+) -> io::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?;
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(verifier))
 }
 
-impl Encryption for Tls {
-    fn handshake<'a>(
-        &'a self,
-        stream: TcpStream,
-        host: &'a str,
-        protocol: &'a str,
-    ) -> Handshake<'a> {
-        Box::pin(async move {
-            let name = match &self.server_name {
-                Some(name) => name.clone(),
-                None => ServerName::try_from(host.to_owned()).map_err(io::Error::other)?,
-            };
-            let mut config = self.config().await?;
-            config.alpn_protocols = vec![protocol.into()];
-            let stream = TlsConnector::from(Arc::new(config)).connect(name, stream);
-            Ok(Box::new(stream.await.map_err(explain)?) as Box<dyn Stream>)
-        })
-    }
+pub(crate) fn server_name(host: &str) -> io::Result<ServerName<'static>> {
+    ServerName::try_from(host.to_owned()).map_err(io::Error::other)
 }
 
-impl Tls {
-    async fn config(&self) -> io::Result<ClientConfig> {
-        let verifier: Arc<dyn ServerCertVerifier> = if self.skip_verify {
-            Arc::new(AnyServer)
-        } else {
-            tokio::task::spawn_blocking(system_roots).await??
-        };
-        let builder =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .map_err(io::Error::other)?;
-        let builder = builder
-            .dangerous()
-            .with_custom_certificate_verifier(verifier);
-        Ok(builder.with_no_client_auth())
-    }
-}
-
-/// Loads the system's CA certificates, or those in `SSL_CERT_FILE`.
-fn system_roots() -> io::Result<Arc<TrustStore>> {
-    static CACHE: Mutex<Option<(Instant, Arc<TrustStore>)>> = Mutex::new(None);
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    cache.take_if(|(loaded, roots)| loaded.elapsed() > ROOTS_LIFETIME || roots.is_empty());
-    let (_, roots) = cache.get_or_insert_with(|| {
-        let roots = TrustStore::new(rustls_native_certs::load_native_certs().certs);
-        (Instant::now(), Arc::new(roots))
-    });
-    if roots.is_empty() {
-        let problem = "no CA certificates found; install ca-certificates or set SSL_CERT_FILE";
-        return Err(io::Error::other(problem));
-    }
-    Ok(Arc::clone(roots))
+pub(crate) async fn connect(
+    config: Arc<ClientConfig>,
+    name: ServerName<'static>,
+    stream: TcpStream,
+) -> io::Result<Box<dyn Stream>> {
+    let stream = TlsConnector::from(config).connect(name, stream);
+    Ok(Box::new(stream.await.map_err(explain)?))
 }
 
 /// Says what is unsupported, where TLS reports only that the handshake failed.

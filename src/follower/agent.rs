@@ -60,6 +60,12 @@ impl AgentError {
 impl Agent {
     /// Reads `host:port`, with or without a scheme.
     pub(super) fn parse(text: &str) -> Result<Self, FollowError> {
+        if let Some((_, address)) = text.rsplit_once('@') {
+            return Err(FollowError::Address {
+                address: address.to_owned(),
+                reason: "follows a user name or password; give a token in `Credentials` instead",
+            });
+        }
         let refuse = |reason| {
             Err(FollowError::Address {
                 address: text.to_owned(),
@@ -171,5 +177,7 @@ mod tests {
             let error = Agent::parse(wrong).expect_err(wrong).to_string();
             assert!(error.contains(&format!("{wrong:?}")), "{error}");
         }
+        let error = Agent::parse("http://me:secret@n1:1").expect_err("a password");
+        assert!(!error.to_string().contains("secret"), "{error}");
     }
 }

@@ -24,14 +24,14 @@ const RSA_KEY_BYTES_MIN: usize = 256;
 
 /// Accepts the certificates in a trust store, and those that they have issued.
 #[derive(Debug)]
-pub(super) struct TrustStore {
+pub(crate) struct TrustStore {
     roots: RootCertStore,
     fingerprints: BTreeSet<[u8; 32]>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl TrustStore {
-    pub(super) fn new(certificates: Vec<CertificateDer<'_>>) -> Self {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'_>>) -> Self {
         let mut store = TrustStore {
             roots: RootCertStore::empty(),
             fingerprints: certificates.iter().map(fingerprint).collect(),
@@ -41,7 +41,7 @@ impl TrustStore {
         store
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.roots.is_empty()
     }
 }
@@ -110,7 +110,7 @@ impl ServerCertVerifier for TrustStore {
     }
 }
 
-fn algorithms() -> WebPkiSupportedAlgorithms {
+pub(super) fn algorithms() -> WebPkiSupportedAlgorithms {
     crypto::ring::default_provider().signature_verification_algorithms
 }
 
@@ -171,7 +171,7 @@ fn explain_chain(error: &Error, der: &CertificateDer<'_>) -> Option<String> {
     let certificate = Certificate::from_der(der).ok()?;
     let fields = certificate.tbs_certificate();
     if fields.issuer() == fields.subject() {
-        return Some("the certificate is self-signed; add it to the agent's trust store".into());
+        return Some("the certificate is self-signed; add it to the trust store".into());
     }
     if fields.version() == Version::V1 {
         return Some("the certificate is X.509 version 1; reissue it with a subjectAltName".into());
@@ -210,48 +210,4 @@ fn explain_signature(der: &CertificateDer<'_>, signed: &DigitallySignedStruct) -
             signed.scheme
         ),
     })
-}
-
-/// Accepts any server. Its signature would prove nothing, so any type of key will do.
-#[derive(Debug)]
-pub(super) struct AnyServer;
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _der: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _der: &CertificateDer<'_>,
-        _signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _message: &[u8],
-        _der: &CertificateDer<'_>,
-        _signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let mut schemes = algorithms().supported_schemes();
-        schemes.extend([
-            SignatureScheme::ECDSA_NISTP521_SHA512,
-            SignatureScheme::ED448,
-        ]);
-        schemes
-    }
 }

@@ -1,17 +1,17 @@
 //! The TLS client of a follower.
 
-use std::io;
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 use super::{Agent, Credentials, FollowError};
-use crate::connector::{Encryption, Handshake, Stream};
+use crate::connector::tls::verifier::TrustStore;
+use crate::connector::tls::{client, connect, server_name};
+use crate::connector::{Encryption, Handshake};
 
 /// Certificates and a key in PEM format.
 #[derive(Clone, Default)]
@@ -21,7 +21,8 @@ pub(super) struct Certificates {
 }
 
 impl Credentials {
-    /// Trusts the CA certificates in `pem` instead of the system's. All agents must use `https`.
+    /// Trusts the CA or self-signed certificates in `pem` instead of the system's. All agents must
+    /// use `https`.
     #[must_use]
     pub fn ca_certificates(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.certificates.trusted = Some(pem.into());
@@ -59,47 +60,39 @@ impl Certificates {
             return Ok(None);
         }
         let config = self.config().map_err(FollowError::Credentials)?;
-        Ok(Some(Box::new(TlsConnector::from(Arc::new(config)))))
+        Ok(Some(Box::new(Arc::new(config))))
     }
 
     fn config(&self) -> Result<ClientConfig, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.trusted {
-            Some(pem) => certificates(pem),
+        let roots = TrustStore::new(match &self.trusted {
+            Some(pem) => certificates(pem)?,
             None => rustls_native_certs::load_native_certs().certs,
         });
         if roots.is_empty() {
             return Err("no CA certificates found; give some in PEM format".into());
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(roots);
+        let builder = client(Arc::new(roots)).map_err(|error| error.to_string())?;
         let Some((chain, key)) = &self.own else {
             return Ok(builder.with_no_client_auth());
         };
         // The parser's error could quote part of the key.
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|_| "no private key found; give one in PEM format, without a passphrase")?;
-        let config = builder.with_client_auth_cert(certificates(chain), key);
+        let config = builder.with_client_auth_cert(certificates(chain)?, key);
         config.map_err(|error| {
             format!("the client certificate is unusable ({error}); give it with its own key")
         })
     }
 }
 
-fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    let sections = CertificateDer::pem_slice_iter(pem);
-    sections.map_while(Result::ok).collect()
+fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    let sections: Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
+    sections.map_err(|_| "a certificate has malformed PEM; copy it again")
 }
 
 /// Negotiates no protocol, which means HTTP/1.1.
-impl Encryption for TlsConnector {
+impl Encryption for Arc<ClientConfig> {
     fn handshake<'a>(&'a self, stream: TcpStream, host: &'a str, _: &'a str) -> Handshake<'a> {
-        Box::pin(async move {
-            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            Ok(Box::new(self.connect(name, stream).await?) as Box<dyn Stream>)
-        })
+        Box::pin(async move { connect(Arc::clone(self), server_name(host)?, stream).await })
     }
 }

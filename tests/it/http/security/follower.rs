@@ -3,7 +3,7 @@
 use std::fs;
 
 use rumord::follower::{Credentials, Follower};
-use support::{Agent, Dir, poll};
+use support::{Agent, Dir, binary, poll, tools};
 
 use super::files::Authority;
 
@@ -61,7 +61,13 @@ fn a_follower_verifies_the_agent_and_proves_itself() {
     assert!(follow(&agent, &trusting).is_err());
 
     let mismatched = trusting.clone().client_certificate(own, read(&key));
+    let broken = [&read(&ca), &b"-----BEGIN CERTIFICATE-----\n?"[..]].concat();
     for (scheme, credentials, expected) in [
+        (
+            "https",
+            trusting.clone().ca_certificates(broken),
+            "malformed",
+        ),
         ("http", trusting.clone(), "would not use TLS"),
         ("https", trusting.clone().token("a\nb"), "one word"),
         ("https", trusting.ca_certificates("text"), "no CA"),
@@ -71,4 +77,29 @@ fn a_follower_verifies_the_agent_and_proves_itself() {
         let error = refused.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_follower_trusts_a_certificate_as_openssl_makes_it() {
+    if !tools::has("openssl", "openssl") {
+        return;
+    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _context = runtime.enter();
+    let dir = Dir::new();
+    let (certificate, key) = (dir.path("cert"), dir.path("key"));
+    let request =
+        "req -x509 -nodes -newkey rsa:2048 -subj /CN=n1 -addext subjectAltName=IP:127.0.0.1";
+    let files = ["-keyout", &key, "-out", &certificate];
+    let arguments: Vec<_> = request.split(' ').chain(files).collect();
+    tools::clean(&tools::run("openssl", &arguments, ""));
+    let tls = ["--tls-cert", &certificate, "--tls-key", &key];
+    let agent = Agent::start("n1", &[&tls[..], &["--http", "127.0.0.1:0"]].concat());
+    let trusting = Credentials::default().ca_certificates(fs::read(&certificate).unwrap());
+    assert_eq!(follow(&agent, &trusting), Ok(()));
+
+    let url = format!("https://{}", agent.http);
+    let refused = binary::run(&["members", "--http", &url, "--ca-file", &certificate], &[]);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(error.contains("CA:FALSE"), "{error}");
 }
