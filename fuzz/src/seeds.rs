@@ -85,6 +85,8 @@ const SETTINGS: &[&str] = &[
     "datagram_bytes_max = 0x578\nhttp_writes = true\n",
     "[[webhook]]\nurl = \"http://127.0.0.1:9/x\"\nkinds = [\"user\"]\n",
     "[[handler]]\ncommand = [\"/bin/true\", \"a\"]\n",
+    r#"{"service": [{"name": "web", "port": 80, "check": {"ttl": "1s"}}]}"#,
+    "service {\n name = \"web\" # a\n tags = [\"${a}\"]\n check = { ttl = \"1s\", notes = <<E\nb\nE\n}\n}",
 ];
 
 /// The golden messages, as whole frames.

@@ -1,13 +1,21 @@
 //! Fuzzes the configuration parser, which must return valid settings or a one-line error.
 
-use rumord::daemon::settings::check_text;
+use std::path::Path;
 
-/// Checks a text as `rumord config check` does.
+use rumord::daemon::settings::check_text_as;
+
+/// Checks a text as `rumord config check` does, as TOML or JSON and as HCL.
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
-    match check_text(text) {
+    for name in ["rumord.toml", "services.hcl"] {
+        check(Path::new(name), text);
+    }
+}
+
+fn check(path: &Path, text: &str) {
+    match check_text_as(path, text) {
         Ok(settings) => {
             assert_eq!(settings.protocol.check(), Ok(()));
             assert!(settings.tags.len() <= rumord::member::METADATA_ENTRIES_MAX);

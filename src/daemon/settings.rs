@@ -328,7 +328,16 @@ pub fn check_file(path: impl AsRef<Path>) -> Result<Settings, SettingsError> {
 /// As for [`check_file`].
 #[doc(hidden)]
 pub fn check_text(text: &str) -> Result<Settings, SettingsError> {
-    assemble(&file::parse(Path::new("rumord.toml"), text)?)
+    check_text_as(Path::new("rumord.toml"), text)
+}
+
+/// Like [`check_text`], in the format that `path` selects.
+///
+/// # Errors
+/// As for [`check_file`].
+#[doc(hidden)]
+pub fn check_text_as(path: &Path, text: &str) -> Result<Settings, SettingsError> {
+    assemble(&file::parse(path, text)?)
 }
 
 fn assemble(raw: &RawSettings) -> Result<Settings, SettingsError> {

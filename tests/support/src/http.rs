@@ -44,6 +44,7 @@ pub fn config() -> ConfigBuilder<AgentScope> {
 
 /// A client of one server that keeps its connection open. Requests return `None` if there is no
 /// complete response.
+#[derive(Clone)]
 pub struct Client {
     address: String,
     agent: ureq::Agent,

@@ -36,6 +36,10 @@ impl Program {
         }
     }
 
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Asserts that the process is still running.
     pub fn must_run(&mut self) {
         let ended = self.process.try_wait().unwrap();

@@ -8,10 +8,10 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 use serde_json::{Value, json};
 use support::http::Client;
-use support::{Agent, BOUND, Dir, own_address, poll};
+use support::{Agent, BOUND, Dir, Starting, own_address, poll};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
@@ -22,12 +22,13 @@ use super::find;
 const OK: &str = "200 OK\r\nContent-Length: 0\r\n\r\n";
 const UNAVAILABLE: &str = "503 Unavailable\r\nContent-Length: 0\r\n\r\n";
 
-/// The agent API of rumord or Consul.
-struct Api(Client);
+/// The agent API of rumord or Consul, and its process id.
+#[derive(Clone)]
+struct Api(Client, u32);
 
 impl Api {
     fn of(agent: &Agent) -> Self {
-        Api(agent.client())
+        Api(agent.client(), agent.pid())
     }
 
     fn put(&self, path: &str, body: &Value) {
@@ -55,14 +56,19 @@ impl Api {
 }
 
 fn with_both(case: impl Fn(&Api) + Sync) {
-    let Some(program) = find("consul") else {
-        return case(&Api::of(&Agent::start("n1", &[])));
-    };
+    with_both_by(&["env"], case);
+}
+
+/// Starts the agents through `wrapper`.
+fn with_both_by(wrapper: &[&str], case: impl Fn(&Api) + Sync) {
     let definitions = Dir::new();
-    let pair = Pair::start(&program, &definitions);
+    let Some(program) = find("consul") else {
+        return case(&Api::of(&Starting::spawn_by(wrapper, "n1", &[]).ready()));
+    };
+    let pair = Pair::start_by(wrapper, &program, &definitions);
     thread::scope(|scope| {
         for (name, server) in ["Consul", "rumord"].into_iter().zip(&pair.servers) {
-            let run = || case(&Api(Client::new(&server.http)));
+            let run = || case(&Api(Client::new(&server.http), server.pid));
             let thread = thread::Builder::new().name(name.into());
             thread.spawn_scoped(scope, run).unwrap();
         }
@@ -190,30 +196,39 @@ fn a_service_with_an_explicit_status_may_listen_late() {
     });
 }
 
-#[test]
-fn an_explicit_status_obeys_the_counts() {
-    let agent = Agent::start("n1", &[]);
-    let api = Api::of(&agent);
-    for (initial, response, result) in [
-        ("passing", UNAVAILABLE, "critical"),
-        ("critical", OK, "passing"),
+/// Asserts that a check keeps its status for three opposite results, after `agreeing` equal ones.
+fn assert_three_results_change_a_status(api: &Api, agreeing: usize) {
+    for (initial, [same, opposite], result) in [
+        ("passing", [OK, UNAVAILABLE], "critical"),
+        ("critical", [UNAVAILABLE, OK], "passing"),
     ] {
-        let (client, (report, seen)) = (Api::of(&agent), mpsc::channel());
+        let (client, (report, seen)) = (api.clone(), mpsc::channel());
+        let mut responses = std::iter::repeat_n(same, agreeing);
         let backend = Backend::start(move |_| {
             let _ = report.send(client.check(initial)["Status"].take());
-            response
+            responses.next().unwrap_or(opposite)
         });
         let check = json!({
             "HTTP": backend.url(""), "Interval": "1s", "Timeout": "1m",
             "Status": initial, "FailuresBeforeCritical": 3, "SuccessBeforePassing": 3,
         });
         api.register(initial, &check);
-        for _ in 0..3 {
-            assert_eq!(seen.recv_timeout(BOUND).unwrap(), initial);
+        for status in std::iter::repeat_n(initial, agreeing + 3).chain([result]) {
+            assert_eq!(seen.recv_timeout(BOUND).unwrap(), status);
         }
-        api.wait_for(initial, result);
         api.put(&format!("service/deregister/{initial}"), &json!({}));
     }
+}
+
+#[test]
+fn a_status_changes_after_the_counts() {
+    with_both(|api| assert_three_results_change_a_status(api, 1));
+}
+
+/// Consul applies the first result at once.
+#[test]
+fn an_explicit_status_obeys_the_counts() {
+    assert_three_results_change_a_status(&Api::of(&Agent::start("n1", &[])), 0);
 }
 
 #[test]
@@ -261,6 +276,25 @@ fn slow_registering_again_restarts_the_time_until_deregistration() {
 }
 
 #[test]
+fn deregistering_works_when_no_file_can_be_written() {
+    with_both_by(&["sh", "-c", r#"trap '' XFSZ; exec "$@""#, "sh"], |api| {
+        api.register("web", &json!({"TTL": "1h", "Status": "passing"}));
+        let wait_for_instances = |count: usize| {
+            poll("the catalog", || {
+                let instances = api.0.json("/v1/health/service/web?passing")?;
+                (instances.as_array()?.len() == count).then_some(())
+            });
+        };
+        wait_for_instances(1);
+        let (current, maximum) = (Some(0), Some(0));
+        let pid = Pid::from_raw(api.1.try_into().unwrap());
+        prlimit(pid, Resource::Fsize, Rlimit { current, maximum }).unwrap();
+        api.put("service/deregister/web", &json!({}));
+        wait_for_instances(0);
+    });
+}
+
+#[test]
 fn a_reload_restores_configured_services_and_checks() {
     let definitions = json!({
         "services": [
@@ -286,7 +320,7 @@ fn a_reload_restores_configured_services_and_checks() {
 
     if let Some(program) = find("consul") {
         let pair = Pair::start(&program, &dir);
-        let api = Api(Client::new(&pair.servers[0].http));
+        let api = Api(Client::new(&pair.servers[0].http), pair.servers[0].pid);
         assert_restored(&api, &|| api.put("reload", &json!({})));
     }
 }

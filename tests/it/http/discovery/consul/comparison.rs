@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use support::http::Client;
 use support::tools::has;
-use support::{Agent, Answer, BOUND, Dir, own_address, poll};
+use support::{Agent, Answer, BOUND, Dir, Starting, own_address, poll};
 
 use super::{dig, find};
 use crate::http::discovery::programs::Program;
@@ -21,6 +21,7 @@ const IGNORED: [&str; 4] = ["CreateIndex", "ModifyIndex", "ContentHash", "consul
 pub(super) struct Server {
     pub(super) http: String,
     dns: String,
+    pub(super) pid: u32,
 }
 
 impl Server {
@@ -78,16 +79,24 @@ pub(super) struct Pair {
 impl Pair {
     /// Starts both with the files in `definitions`.
     pub(super) fn start(program: &Path, definitions: &Dir) -> Self {
+        Self::start_by(&["env"], program, definitions)
+    }
+
+    /// Like `start`, but appends both command lines to `wrapper`.
+    pub(super) fn start_by(wrapper: &[&str], program: &Path, definitions: &Dir) -> Self {
         let (address, dir, definitions) = (own_address(), Dir::new(), definitions.path(""));
-        let (process, consul) = start_consul(program, address, &dir, &definitions);
+        let (process, consul) = start_consul(wrapper, program, address, &dir, &definitions);
         let flags = format!(
             "--cluster dc1 --tag zone=a --dns-zone consul --bind {address} --dns {address} --config"
         );
-        let flags: Vec<_> = flags.split(' ').chain([definitions.as_str()]).collect();
-        let agent = Agent::start("n1", &flags);
+        let data = dir.path("rumord");
+        let paths = [&definitions, "--data-dir", &data];
+        let flags: Vec<_> = flags.split(' ').chain(paths).collect();
+        let agent = Starting::spawn_by(wrapper, "n1", &flags).ready();
         let rumord = Server {
             http: agent.http.clone(),
             dns: agent.dns.clone(),
+            pid: agent.pid(),
         };
         Pair {
             servers: [consul, rumord],
@@ -99,6 +108,7 @@ impl Pair {
 }
 
 fn start_consul(
+    wrapper: &[&str],
     program: &Path,
     address: SocketAddr,
     dir: &Dir,
@@ -113,22 +123,24 @@ fn start_consul(
     let settings = json!({
         "node_name": "n1", "node_meta": {"zone": "a"}, "disable_update_check": true,
         "bind_addr": address.ip(), "client_addr": address.ip(), "log_level": "warn",
+        "data_dir": dir.path("consul"),
         "ports": {
             "http": http.port(), "dns": dns.port(), "server": server.port(),
             "serf_lan": serf.port(), "serf_wan": -1, "grpc": -1,
         },
     });
     let file = dir.write("consul.json", &settings.to_string());
-    let arguments = [
+    let line = [
+        program.to_str().unwrap(),
         "agent",
         "-dev",
         "-config-file",
         &file,
         "-config-dir",
         definitions,
-    ]
-    .map(str::to_owned);
-    let mut consul = Program::start(program, &arguments, dir);
+    ];
+    let arguments = wrapper[1..].iter().chain(&line).map(ToString::to_string);
+    let mut consul = Program::start(Path::new(wrapper[0]), &Vec::from_iter(arguments), dir);
     poll("Consul's first sync", || {
         consul.must_run();
         Client::new(&http.to_string())
@@ -137,7 +149,8 @@ fn start_consul(
             .cloned()
     });
     let [http, dns] = [http, dns].map(|address| address.to_string());
-    (consul, Server { http, dns })
+    let pid = consul.pid();
+    (consul, Server { http, dns, pid })
 }
 
 /// Repeats a read until the answers are equal, because Consul updates its catalog asynchronously.

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::json;
 use support::{Agent, Dir, Starting, tools};
 
-use super::{Api, with_both};
+use super::{Api, with_both, with_both_by};
 use crate::http::discovery::programs::{Program, free};
 
 const RSA: &str = "-newkey rsa:2048";
@@ -22,12 +22,14 @@ struct Server {
 }
 
 impl Server {
-    /// `script` writes the files `key` and `cert`, and `ca` if that is the one to trust.
+    /// `script` writes the files `key` and `cert`, and `ca` if that is the one to trust. `$IP`
+    /// is the server's address.
     fn start(script: &str, option: &str) -> Self {
         let (dir, address) = (Dir::new(), free());
         let script = format!(
-            "cd {} && {script} && (test -e ca || cp cert ca)",
-            dir.path("")
+            "cd {} && IP={} && {script} && (test -e ca || cp cert ca)",
+            dir.path(""),
+            address.split_once(':').unwrap().0
         );
         tools::clean(&tools::run("sh", &["-c", &script], ""));
         let (key, cert) = (dir.path("key"), dir.path("cert"));
@@ -95,6 +97,22 @@ fn any_certificate_passes_if_verification_is_skipped() {
         }
         for number in 0..servers.len() {
             api.wait_for(&format!("s{number}"), "passing");
+        }
+    });
+}
+
+#[test]
+fn a_self_signed_certificate_passes_only_if_trusted() {
+    if !tools::has("openssl", "openssl") {
+        return;
+    }
+    let script = self_signed(&format!("{RSA} -addext subjectAltName=IP:$IP"));
+    let [trusted, unknown] = [(); 2].map(|()| Server::start(&script, ""));
+    let trust = format!("SSL_CERT_FILE={}", trusted.dir.path("ca"));
+    with_both_by(&["env", &trust], |api| {
+        for (server, status) in [(&trusted, "passing"), (&unknown, "critical")] {
+            api.register(status, &json!({"HTTP": server.url, "Interval": "1s"}));
+            api.wait_for(status, status);
         }
     });
 }
