@@ -17,6 +17,9 @@ use support::usage::field;
 use support::{BOUND, Cluster, Dir, Process, own_address, poll};
 
 const PHASE: Duration = Duration::from_secs(8);
+const WAITERS: usize = 200;
+/// How long a waiter holds the lock, so that a queue forms.
+const HOLD: Duration = Duration::from_millis(10);
 const HOLDER: &str = "benchmark-holder";
 
 /// A running group of three.
@@ -108,6 +111,42 @@ fn post(api: &Api, path: &str, body: &Value) -> Option<Value> {
     (status == 200).then_some(body)
 }
 
+/// Has each waiter take and release one lock. Every replicated command uses up a token.
+fn contend(address: &str) {
+    let began = Instant::now();
+    let waiter = |number: usize| {
+        let (api, holder) = (Api::new(address), format!("{HOLDER}-{number}"));
+        let grant = poll("the lock", || {
+            post(
+                &api,
+                "/v1/locks/contended?wait=10s",
+                &json!({"holder": holder}),
+            )
+        });
+        let token = grant["token"].as_u64().expect("a token");
+        thread::sleep(HOLD);
+        let path = format!("/v1/locks/contended?holder={holder}&token={token}");
+        api.send("DELETE", &path, &Value::Null);
+        token
+    };
+    let mut tokens: Vec<u64> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..WAITERS)
+            .map(|number| scope.spawn(move || waiter(number)))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().expect("a waiter panicked"))
+            .collect()
+    });
+    tokens.sort_unstable();
+    let commands = (tokens[WAITERS - 1] - tokens[0]) as f64 / (WAITERS - 1) as f64;
+    let label = format!("{WAITERS} waiters for one lock");
+    println!(
+        "  {label:28}{commands:.2} commands per grant, {:.2?} in all",
+        began.elapsed()
+    );
+}
+
 fn rumord(dir: &Dir) {
     let [agents @ .., plain] = Cluster::within(dir.clone(), &[]).voters(3).start::<4>();
     voters(&agents[0], &["init", "n1", "n2", "n3"]);
@@ -134,6 +173,8 @@ fn rumord(dir: &Dir) {
         "idle agent without --voter",
         resident_mib(plain.pid())
     );
+    // Last, so that its connections do not count towards the memory above.
+    contend(&plain.http);
 }
 
 fn etcd(dir: &Dir) {

@@ -161,6 +161,16 @@ groups:
           description: "Without a majority of the voters, no lock is granted or renewed."
           runbook: "Run `rumord voters`, then start, reconnect or replace the missing voters."
 
+      - alert: RumordLockGroupMissing
+        expr: rumord_lock_group_missing == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Voter {{ $labels.instance }} finds no lock group"
+          description: "The voters have lost their data, or the group was never formed."
+          runbook: "Run `rumord voters`, which names the command that forms or replaces the group."
+
       - alert: RumordClockWrong
         expr: abs(rumord_clock_skew_seconds) > 60
         for: 10m

@@ -265,3 +265,19 @@ tests:
               summary: Voter a is not part of a lock quorum
               description: Without a majority of the voters, no lock is granted or renewed.
               runbook: Run `rumord voters`, then start, reconnect or replace the missing voters.
+
+  - name: voters without a group alert, and a prompt init does not
+    interval: 1m
+    input_series:
+      - {series: 'rumord_lock_group_missing{job="rumord", instance="a"}', values: 1 1 0 1x6}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RumordLockGroupMissing
+      - eval_time: 9m
+        alertname: RumordLockGroupMissing
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rumord, instance: a}
+            exp_annotations:
+              summary: Voter a finds no lock group
+              description: The voters have lost their data, or the group was never formed.
+              runbook: Run `rumord voters`, which names the command that forms or replaces the group.

@@ -1,6 +1,6 @@
 //! Fuzzes the messages between agents and lock voters.
 
-const REQUESTS: [&str; 16] = [
+const REQUESTS: [&str; 20] = [
     r#"{"Write":{"Acquire":{"name":"a","holder":"h","ttl_ms":5000,"value":"v","member":"n1"}}}"#,
     r#"{"Write":{"Acquire":{"name":"a","holder":"i","ttl_ms":5000,"value":"","member":"n2"}}}"#,
     r#"{"Write":{"Renew":{"name":"a","holder":"h","token":2}}}"#,
@@ -10,6 +10,10 @@ const REQUESTS: [&str; 16] = [
     r#""Status""#,
     r#""Initialize""#,
     r#""List""#,
+    r#""Pinned""#,
+    r#""Status","via":2"#,
+    r#"{"SetVoters":{"1":"n1","2":"n2","3":"n3"}}"#,
+    r#"{"Read":{"name":"a","token":0,"wait":{"secs":1,"nanos":0},"waiter":"i"}}"#,
     r#"{"Bind":{"founders":{"1":"n1","2":"n2"},"replaces":5,"token_floor":9}}"#,
     r#"{"Replace":{"old":"n1","new":4,"name":"n4"}}"#,
     r#"{"Read":{"name":"a","token":2,"wait":{"secs":18446744073709551615,"nanos":999999999}}}"#,
@@ -28,9 +32,12 @@ const REQUESTS: [&str; 16] = [
         r#""chunk":[123,125],"done":true}}}"#,
     ),
 ];
-const REPLIES: [&str; 3] = [
+const REPLIES: [&str; 6] = [
     r#"[{"Ok":{"Written":"Lost"}},true]"#,
     r#"[{"Ok":{"Raft":{"AppendedUpTo":[2,1,8]}}},true]"#,
+    r#"[{"Ok":"Turn"},true]"#,
+    r#"[{"Ok":{"Queued":null}},true]"#,
+    r#"[{"Ok":{"Pinned":7}},true]"#,
     r#"[{"Err":{"Refused":"reason"}},false]"#,
 ];
 

@@ -22,6 +22,10 @@ pub(crate) struct Problem<'a> {
     /// The result for each address of a failed join.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     pub(crate) results: &'a [JoinResult],
+    /// The current lock, if a request for it was refused because it is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Object)]
+    pub(crate) lock: Option<&'a serde_json::Value>,
 }
 
 /// The result of joining through one address.

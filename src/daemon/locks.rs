@@ -11,11 +11,14 @@ mod gateway;
 mod group;
 pub(crate) mod lease;
 mod message;
+mod monitor;
 mod pin;
 mod service;
+mod single_flight;
 mod store;
 mod table;
 mod tcp;
+mod timing;
 mod transport;
 mod voter;
 

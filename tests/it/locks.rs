@@ -2,6 +2,7 @@
 
 mod api;
 mod command;
+mod faults;
 
 use support::locks::voters;
 use support::{Agent, Cluster};

@@ -29,12 +29,18 @@ fn checks(overview: &Overview) -> Vec<Check> {
     if overview.changing {
         checks.push(Check::note(
             "locks",
-            "the replacement of a voter is unfinished",
-            "repeat `rumord voters replace`",
+            "a change of the voters is unfinished",
+            "repeat `rumord voters replace` or `set`",
         ));
     }
     checks.extend(overview.voters.iter().map(|voter| {
+        let problem = voter.problem.as_deref().unwrap_or_default();
+        let (detail, remedy) = problem.rsplit_once("; ").unwrap_or((problem, ""));
         let check = match voter.role {
+            Role::Failed if !problem.is_empty() => {
+                Check::fail("voter", "voter-failed", detail, remedy)
+            }
+            _ if !problem.is_empty() => Check::fail("voter", "voter-impaired", detail, remedy),
             Role::Leader => Check::ok("voter", "leader"),
             Role::Follower => Check::ok("voter", "follower"),
             Role::Learner => Check::note("voter", "catching up", ""),

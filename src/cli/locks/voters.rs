@@ -60,6 +60,14 @@ enum Change {
         #[command(flatten)]
         common: Common,
     },
+    /// Grow the group to five voters, or shrink it to three
+    Set {
+        /// All three or five voters after the change
+        #[arg(required = true, value_name = "MEMBER")]
+        voters: Vec<String>,
+        #[command(flatten)]
+        common: Common,
+    },
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -78,6 +86,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
             common,
             Some(("/v1/voters/replace", json!({"old": old, "new": new}))),
         ),
+        Some(Change::Set { voters, common }) => {
+            (common, Some(("/v1/voters/set", json!({"voters": voters}))))
+        }
     };
     let client = common.target.client()?;
     let overview = match change {
@@ -109,7 +120,12 @@ fn describe(overview: &Value) -> String {
     let state = overview["problem"].as_str().unwrap_or("ready");
     text += &escape(state.trim_end_matches("; see `rumord voters`"));
     if overview["changing"] == true {
-        text += "\na replacement is unfinished; repeat `rumord voters replace`";
+        text += "\na change is unfinished; repeat `rumord voters replace` or `set`";
+    }
+    for voter in overview["voters"].as_array().into_iter().flatten() {
+        if let Some(problem) = voter["problem"].as_str() {
+            text += &format!("\n{}: {}", cell(&voter["name"]), escape(problem));
+        }
     }
     text + "\n"
 }

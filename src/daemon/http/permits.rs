@@ -30,7 +30,7 @@ pub(crate) enum Pool {
     Queued,
     /// Event streams.
     Streams,
-    /// Blocking reads of locks, which put load on the voters.
+    /// Blocking reads and acquisitions of locks, which put load on the voters.
     LockReads,
     /// Path diagnoses. `rumord doctor` must work while all blocking queries are taken.
     Diagnoses,

@@ -21,6 +21,7 @@ pub(crate) struct Problem {
     detail: String,
     state: Option<&'static str>,
     results: Vec<api::JoinResult>,
+    lock: Option<Box<serde_json::Value>>,
     retry_after: Option<u32>,
     challenge: Option<&'static str>,
 }
@@ -32,6 +33,7 @@ impl Problem {
             detail: detail.into(),
             state: None,
             results: Vec::new(),
+            lock: None,
             retry_after: None,
             challenge: None,
         }
@@ -53,6 +55,15 @@ impl Problem {
         }
     }
 
+    /// Adds the lock that somebody else holds.
+    #[cfg(feature = "locks")]
+    pub(crate) fn with_lock(self, lock: serde_json::Value) -> Self {
+        Problem {
+            lock: Some(Box::new(lock)),
+            ..self
+        }
+    }
+
     fn document(&self) -> Vec<u8> {
         let document = api::Problem {
             kind: "about:blank",
@@ -61,6 +72,7 @@ impl Problem {
             detail: &self.detail,
             state: self.state,
             results: &self.results,
+            lock: self.lock.as_deref(),
         };
         // Strings and integers always serialize.
         serde_json::to_vec(&document).unwrap_or_default()

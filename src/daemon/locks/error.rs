@@ -35,9 +35,16 @@ pub(crate) enum LockError {
     Storage(String),
     #[error("voter {0} does not answer; check that it is running and repeat the command")]
     Unreachable(String),
-    /// This agent has no descriptor for the request. Voters never send this.
+    /// Descriptors or queue places are exhausted. Release 0.2.0 cannot decode this, so voters send
+    /// it only for relayed and queued requests.
     #[error("too many lock requests are in progress; retry, or raise the limit on open files")]
     Busy,
+    /// Voters never send this.
+    #[error(
+        "no running voter has the data of lock group {0}; start its voters, or if their data is \
+         lost, run `rumord voters init` with --replaces {0}"
+    )]
+    DataLost(GroupId),
     /// A change of the voters conflicts with the state of the cluster.
     #[error("{0}")]
     Refused(String),

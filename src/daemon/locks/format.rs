@@ -72,6 +72,19 @@ pub(super) struct MembershipData {
     pub(super) names: BTreeMap<VoterId, String>,
 }
 
+impl MembershipData {
+    pub(super) fn voter_ids(&self) -> BTreeSet<VoterId> {
+        self.voters.iter().flatten().copied().collect()
+    }
+
+    /// Whether the voters that satisfy `counts` are a majority of every set.
+    pub(super) fn has_majority(&self, counts: impl Fn(VoterId) -> bool) -> bool {
+        let is_majority =
+            |set: &BTreeSet<VoterId>| set.iter().filter(|id| counts(**id)).count() > set.len() / 2;
+        !self.voters.is_empty() && self.voters.iter().all(is_majority)
+    }
+}
+
 impl From<&Membership> for MembershipData {
     fn from(membership: &Membership) -> Self {
         MembershipData {

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use super::format::{Entry, SnapshotMeta};
 use super::message::{Envelope, RaftRequest, Reply, Request};
 use super::table::{Command, Outcome, Table};
+use super::timing::Timing;
 
 /// Reads one request or reply per line, and returns the number of malformed lines.
 ///
@@ -45,7 +46,7 @@ struct Model {
 
 impl Model {
     fn handle(&mut self, request: Request) {
-        assert!(!request.timeout().is_zero());
+        assert!(!request.timeout(&Timing::WAN).is_zero());
         match request {
             Request::Write(command) => self.apply(command),
             Request::Raft(RaftRequest::Append { entries, .. }) => {

@@ -2,20 +2,22 @@
 
 pub(super) mod overview;
 mod setup;
+mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::survey::Survey;
 use super::error::LockError;
-use super::group::{GroupId, VoterId};
+use super::group::GroupId;
 use super::message::{Reply, Request, Response, Status, WAIT_MAX};
 use super::pin::GroupPin;
-use super::table::{Command, Lock, Outcome};
-use super::transport::{Transport, call};
+use super::single_flight::SingleFlight;
+use super::table::{Claim, Command, Lock, Outcome};
+use super::transport::{Route, Transport, call};
 use crate::daemon::mutex::locked;
 
 /// How long a request waits for a leader. This covers a normal election.
@@ -23,12 +25,17 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The minimum interval between the reads of one blocking query.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for a waiter, which has to return before its place expires.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long requests are relayed before the direct route is tried again.
+const RELAY_LIFETIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Gateway {
     transport: Arc<dyn Transport>,
     pin: Arc<GroupPin>,
-    /// The voter that served the last request.
-    leader: Mutex<Option<VoterId>>,
+    /// The route to the leader and the time when it was found, until a request fails.
+    leader: Mutex<Option<(Route, Instant)>>,
+    search: SingleFlight<Option<Route>>,
 }
 
 impl Gateway {
@@ -37,6 +44,7 @@ impl Gateway {
             transport,
             pin,
             leader: Mutex::default(),
+            search: SingleFlight::default(),
         }
     }
 
@@ -48,6 +56,61 @@ impl Gateway {
         {
             Response::Written(outcome) => Ok(outcome),
             _ => Err(LockError::OutcomeUnknown),
+        }
+    }
+
+    /// Acquires a lock, after waiting up to `wait` behind earlier callers. The lease counts from
+    /// the start of this call.
+    pub(crate) async fn acquire(&self, claim: Claim, wait: Duration) -> Result<Outcome, LockError> {
+        if wait.is_zero() {
+            return self.write(Command::Acquire(claim)).await;
+        }
+        let (deadline, mut seen) = (Instant::now() + wait, None);
+        let last_attempt = deadline.max(Instant::now() + LEADER_TIMEOUT);
+        loop {
+            let began = Instant::now();
+            let result = self.contend(&claim, seen, deadline - began).await;
+            let is_late = Instant::now() >= deadline;
+            match result {
+                Ok(Some(Outcome::Held(lock))) if !is_late => {
+                    if seen.replace(lock.token) == Some(lock.token) {
+                        sleep_until(deadline.min(began + QUEUE_POLL_INTERVAL)).await;
+                    }
+                }
+                Ok(Some(outcome)) => return Ok(outcome),
+                Ok(None) => sleep_until(began + RETRY_PAUSE).await,
+                Err(LockError::NotExecuted | LockError::OutcomeUnknown)
+                    if Instant::now() < last_attempt =>
+                {
+                    sleep(RETRY_PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Waits once for the turn of `claim`, and sends it if that comes. `seen` is the token of the
+    /// last known holder. Returns `None` if the lock is passing to an earlier waiter.
+    async fn contend(
+        &self,
+        claim: &Claim,
+        seen: Option<u64>,
+        wait: Duration,
+    ) -> Result<Option<Outcome>, LockError> {
+        let request = Request::Read {
+            name: claim.name.clone(),
+            token: seen.unwrap_or(u64::MAX),
+            wait: wait.min(WAIT_MAX),
+            waiter: Some(claim.holder.clone()),
+        };
+        match self.forward(request, Duration::ZERO).await? {
+            Response::Queued(lock) => Ok(lock.map(Outcome::Held)),
+            // A leader of release 0.2.0 has no queue. The first claim finds out whether the lock
+            // already belongs to this holder.
+            Response::Locks(mut locks) if seen.is_some() && !locks.is_empty() => {
+                Ok(locks.pop().map(Outcome::Held))
+            }
+            _ => self.write(Command::Acquire(claim.clone())).await.map(Some),
         }
     }
 
@@ -70,6 +133,7 @@ impl Gateway {
                 name: name.into(),
                 token,
                 wait,
+                waiter: None,
             };
             let lock = self.fetch(request, wait + LEADER_TIMEOUT).await?.pop();
             if lock.as_ref().map_or(0, |lock| lock.token) != token || Instant::now() >= deadline {
@@ -112,11 +176,7 @@ impl Gateway {
     }
 
     async fn attempt(&self, group: GroupId, request: Request) -> Reply {
-        let known = *locked(&self.leader);
-        let leader = match known {
-            Some(leader) => leader,
-            None => self.find_leader(group).await?,
-        };
+        let leader = self.route(group).await.ok_or(LockError::NotExecuted)?;
         let reply = match call(Arc::clone(&self.transport), group, leader, request).await {
             Ok(Response::Status(Status { leads: false, .. })) | Err(LockError::Storage(_)) => {
                 Err(LockError::NotExecuted)
@@ -124,38 +184,48 @@ impl Gateway {
             Err(LockError::Busy) => return Err(LockError::Busy),
             reply => reply,
         };
-        *locked(&self.leader) = reply.is_ok().then_some(leader);
+        if reply.is_err() {
+            locked(&self.leader).take_if(|(route, _)| *route == leader);
+        }
         reply
     }
 
-    async fn find_leader(&self, group: GroupId) -> Result<VoterId, LockError> {
-        let mut replies = self.survey(group);
-        while let Some(reply) = replies.join_next().await {
-            if let Ok((voter, Ok(Response::Status(Status { leads: true, .. })))) = reply {
-                return Ok(voter);
-            }
+    async fn route(&self, group: GroupId) -> Option<Route> {
+        if let Some((route, found)) = *locked(&self.leader)
+            && (route.via.is_none() || found.elapsed() < RELAY_LIFETIME)
+        {
+            return Some(route);
         }
-        Err(LockError::NotExecuted)
+        let search = async {
+            let route = Survey::start(&self.transport, group).find_leader().await;
+            *locked(&self.leader) = route.map(|route| (route, Instant::now()));
+            route
+        };
+        self.search.join(search).await
     }
 
-    /// Asks all voters for their status, including those that gossip considers dead.
-    fn survey(&self, group: GroupId) -> JoinSet<(VoterId, Reply)> {
-        let mut replies = JoinSet::new();
-        for peer in self.transport.peers().iter() {
-            let voter = peer.advertisement.voter;
-            let reply = call(Arc::clone(&self.transport), group, voter, Request::Status);
-            replies.spawn(async move { (voter, reply.await) });
+    /// Explains why no live voter belongs to a group, if that is so.
+    pub(super) async fn missing_group(&self) -> Option<LockError> {
+        let peers = self.transport.peers();
+        if peers
+            .iter()
+            .any(|peer| peer.is_live && peer.advertisement.group.is_some())
+        {
+            return None;
         }
-        replies
+        Some(match self.pin.get().await {
+            Ok(pinned) => pinned.map_or(LockError::NoGroup, LockError::DataLost),
+            Err(error) => error,
+        })
     }
 
     /// The one group that this agent may use.
     async fn group(&self) -> Result<GroupId, LockError> {
         let peers = self.transport.peers();
-        let mut live: BTreeMap<GroupId, Option<GroupId>> = peers
+        let mut live: BTreeMap<GroupId, &[GroupId]> = peers
             .iter()
             .filter(|peer| peer.is_live)
-            .filter_map(|peer| Some((peer.advertisement.group?, peer.advertisement.replaces)))
+            .filter_map(|peer| Some((peer.advertisement.group?, &peer.advertisement.replaces[..])))
             .collect();
         match (live.pop_first(), live.pop_first()) {
             (Some((one, _)), Some((other, _))) => Err(LockError::TwoGroups(one, other)),

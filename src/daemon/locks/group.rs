@@ -39,9 +39,23 @@ pub(super) struct GroupSpec {
     pub(super) founders: BTreeMap<VoterId, String>,
     pub(super) replaces: Option<GroupId>,
     pub(super) token_floor: u64,
+    /// Other lost groups that agents still remembered when this one replaced `replaces`.
+    #[serde(default)]
+    pub(super) earlier: Vec<GroupId>,
 }
 
 impl GroupSpec {
+    /// The groups whose agents may move to this one.
+    pub(super) fn predecessors(&self) -> Vec<GroupId> {
+        self.replaces.iter().chain(&self.earlier).copied().collect()
+    }
+
+    /// Ignores `earlier`, which can change between two runs of the same command.
+    pub(super) fn has_same_arguments(&self, other: &GroupSpec) -> bool {
+        (&self.founders, self.replaces, self.token_floor)
+            == (&other.founders, other.replaces, other.token_floor)
+    }
+
     pub(super) fn id(&self) -> GroupId {
         let mut hasher = SipHasher24::new();
         for id in self.founders.keys() {
@@ -51,12 +65,12 @@ impl GroupSpec {
     }
 }
 
-/// The voter and group ids in a voter's gossiped metadata, as `VOTER[/GROUP[/REPLACED]]`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// The voter and group ids in a voter's gossiped metadata, as `VOTER[/GROUP[/REPLACED]...]`.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Advertisement {
     pub(super) voter: VoterId,
     pub(super) group: Option<GroupId>,
-    pub(super) replaces: Option<GroupId>,
+    pub(super) replaces: Vec<GroupId>,
 }
 
 impl Advertisement {
@@ -65,7 +79,7 @@ impl Advertisement {
         Some(Advertisement {
             voter: u64::from_str_radix(parts.next()?, 16).ok()?,
             group: parts.next().map(str::parse).transpose().ok()?,
-            replaces: parts.next().map(str::parse).transpose().ok()?,
+            replaces: parts.map_while(|part| part.parse().ok()).collect(),
         })
     }
 }

@@ -1,5 +1,8 @@
 //! Requests to a voter and its responses. They travel as JSON.
+//!
+//! Release 0.2.0 ignores unknown fields, but closes the channel on an unknown variant.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -8,6 +11,7 @@ use super::error::LockError;
 use super::format::{EntryData, LogIdData, MembershipData, SnapshotHeader, VoteData};
 use super::group::{GroupId, GroupSpec, VoterId};
 use super::table::{Command, Lock, Outcome};
+use super::timing::Timing;
 
 /// The longest that a voter holds a blocking read. Gateways repeat it for longer waits.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -21,6 +25,9 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Envelope {
     pub(super) group: GroupId,
     pub(super) to: VoterId,
+    /// A voter that passes the request on, because the sender cannot reach the recipient.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) via: Option<VoterId>,
     pub(super) request: Request,
 }
 
@@ -28,6 +35,8 @@ pub(super) struct Envelope {
 pub(super) enum Request {
     Raft(RaftRequest),
     Status,
+    /// Asks for the group that the voter's agent has used.
+    Pinned,
     Bind(GroupSpec),
     Initialize,
     Replace {
@@ -35,6 +44,8 @@ pub(super) enum Request {
         new: VoterId,
         name: String,
     },
+    /// Makes exactly these members the voters.
+    SetVoters(BTreeMap<VoterId, String>),
     Write(Command),
     List,
     /// Reads a lock, after waiting up to `wait` while it has `token`. A free lock has token 0.
@@ -42,16 +53,23 @@ pub(super) enum Request {
         name: String,
         token: u64,
         wait: Duration,
+        /// Queues this holder and waits for its turn instead. Release 0.2.0 still uses `token`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        waiter: Option<String>,
     },
 }
 
 impl Request {
-    pub(super) fn timeout(&self) -> Duration {
+    pub(super) fn timeout(&self, timing: &Timing) -> Duration {
+        let usual = REQUEST_TIMEOUT * timing.scale;
         match self {
-            Request::Status => STATUS_TIMEOUT,
-            Request::Bind(_) | Request::Initialize | Request::Replace { .. } => SETUP_TIMEOUT,
-            Request::Read { wait, .. } => WAIT_MAX.min(*wait) + REQUEST_TIMEOUT,
-            Request::Raft(_) | Request::Write(_) | Request::List => REQUEST_TIMEOUT,
+            Request::Status => STATUS_TIMEOUT * timing.scale,
+            Request::Bind(_)
+            | Request::Initialize
+            | Request::Replace { .. }
+            | Request::SetVoters(_) => SETUP_TIMEOUT,
+            Request::Read { wait, .. } => WAIT_MAX.min(*wait) + usual,
+            Request::Raft(_) | Request::Pinned | Request::Write(_) | Request::List => usual,
         }
     }
 }
@@ -79,6 +97,13 @@ pub(super) enum RaftRequest {
 
 pub(super) type Reply = Result<Response, LockError>;
 
+pub(super) fn status_of(reply: &Reply) -> Option<&Status> {
+    match reply {
+        Ok(Response::Status(status)) => Some(status),
+        _ => None,
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Response {
     Raft(RaftResponse),
@@ -86,6 +111,11 @@ pub(super) enum Response {
     Done,
     Written(Outcome),
     Locks(Vec<Lock>),
+    Pinned(Option<GroupId>),
+    /// The waiter may send its claim.
+    Turn,
+    /// The waiter must go on waiting. A free lock is about to go to an earlier waiter.
+    Queued(Option<Lock>),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -114,4 +144,22 @@ pub(super) struct Status {
     pub(super) is_open: bool,
     pub(super) applied: Option<u64>,
     pub(super) locks: usize,
+    /// Release 0.2.0 omits this and the following fields.
+    pub(super) term: Option<u64>,
+    /// The leader from which this voter has recently heard.
+    pub(super) follows: Option<VoterId>,
+    pub(super) latency: Option<Latency>,
+}
+
+/// The round-trip time in which a voter reaches a majority.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Latency {
+    pub(super) round_trip: Duration,
+    pub(super) limit: Duration,
+}
+
+impl Latency {
+    pub(super) fn is_excessive(self) -> bool {
+        self.round_trip >= self.limit
+    }
 }

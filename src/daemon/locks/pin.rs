@@ -33,15 +33,11 @@ impl GroupPin {
     }
 
     /// Pins `found`, unless another group is pinned that it does not replace.
-    pub(super) async fn set(
-        &self,
-        found: GroupId,
-        replaces: Option<GroupId>,
-    ) -> Result<(), LockError> {
+    pub(super) async fn set(&self, found: GroupId, replaces: &[GroupId]) -> Result<(), LockError> {
         let mut group = self.load().await?;
         match *group {
             Some(pinned) if pinned == found => return Ok(()),
-            Some(pinned) if Some(pinned) != replaces => {
+            Some(pinned) if !replaces.contains(&pinned) => {
                 return Err(LockError::Pinned { pinned, found });
             }
             _ => {}
@@ -52,13 +48,9 @@ impl GroupPin {
     }
 
     /// Refuses to set up `new` if that would bypass the leases of the pinned group.
-    pub(super) async fn admit(
-        &self,
-        new: GroupId,
-        replaces: Option<GroupId>,
-    ) -> Result<(), LockError> {
+    pub(super) async fn admit(&self, new: GroupId, replaces: &[GroupId]) -> Result<(), LockError> {
         match self.get().await? {
-            Some(old) if old != new && Some(old) != replaces => Err(already_exists(old)),
+            Some(old) if old != new && !replaces.contains(&old) => Err(already_exists(old)),
             _ => Ok(()),
         }
     }

@@ -3,6 +3,7 @@
 //! They share one file so that they are lost together: a voter that has forgotten its promises has
 //! also forgotten the id under which it made them.
 
+mod checksums;
 pub(super) mod database;
 pub(super) mod log;
 pub(super) mod machine;

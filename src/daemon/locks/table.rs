@@ -93,6 +93,10 @@ impl Table {
         self.grants.get(name).map(|grant| &grant.lock)
     }
 
+    pub(super) fn holder(&self, name: &str) -> Option<&str> {
+        self.grants.get(name).map(|grant| grant.holder.as_str())
+    }
+
     pub(super) fn locks(&self) -> impl ExactSizeIterator<Item = &Lock> {
         self.grants.values().map(|grant| &grant.lock)
     }

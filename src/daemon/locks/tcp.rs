@@ -1,5 +1,6 @@
 //! Carries requests to voters over pooled channels to their gossip ports.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -11,8 +12,10 @@ use tokio::time::{Instant, timeout};
 
 use super::error::LockError;
 use super::group::{Advertisement, VoterId};
-use super::message::{Envelope, REQUEST_TIMEOUT, Reply, Request};
-use super::transport::{Peer, PendingReply, Transport};
+use super::message::{Envelope, REQUEST_TIMEOUT, RaftRequest, Reply, Request};
+use super::single_flight::SingleFlight;
+use super::timing::Timing;
+use super::transport::{Peer, PendingReply, Transport, duplicates};
 use super::voter::Voter;
 use crate::daemon::descriptors;
 use crate::daemon::mutex::locked;
@@ -26,6 +29,40 @@ const IDLE_MAX: usize = 32;
 const INBOUND_MAX: usize = 384;
 /// With fewer free slots than this, only Raft's channels stay open between requests.
 const INBOUND_RESERVE: usize = 128;
+/// Maximum requests of one kind that are in progress to one voter, apart from those of clients.
+const LANE_MAX: usize = 8;
+
+/// Limits the descriptors that a slow or unreachable voter can tie up.
+struct Destination {
+    /// Whether a connection attempt has succeeded.
+    dial: SingleFlight<bool>,
+    /// Reads cause heartbeats, which must not crowd out votes and log entries.
+    heartbeats: Arc<Semaphore>,
+    raft: Arc<Semaphore>,
+    control: Arc<Semaphore>,
+}
+
+impl Destination {
+    fn new() -> Self {
+        let lane = || Arc::new(Semaphore::new(LANE_MAX));
+        Destination {
+            dial: SingleFlight::default(),
+            heartbeats: lane(),
+            raft: lane(),
+            control: lane(),
+        }
+    }
+
+    fn lane(&self, request: &Request) -> Arc<Semaphore> {
+        Arc::clone(match request {
+            Request::Raft(RaftRequest::Append { entries, .. }) if entries.is_empty() => {
+                &self.heartbeats
+            }
+            Request::Raft(_) => &self.raft,
+            _ => &self.control,
+        })
+    }
+}
 
 struct Idle {
     address: SocketAddr,
@@ -35,23 +72,27 @@ struct Idle {
 
 pub(super) struct Tcp {
     node: Node,
+    timing: Timing,
     /// This agent's voter, which is called directly.
     local: OnceLock<Weak<Voter>>,
     /// The peers as of a snapshot index.
     peers: Mutex<Option<(u64, Arc<[Peer]>)>>,
     idle: Mutex<Vec<Idle>>,
+    destinations: Mutex<BTreeMap<SocketAddr, Arc<Destination>>>,
     /// Connections for clients. Reads may block, so writes have permits of their own.
     reads: Semaphore,
     writes: Semaphore,
 }
 
 impl Tcp {
-    pub(super) fn new(node: Node) -> Self {
+    pub(super) fn new(node: Node, timing: Timing) -> Self {
         let connections = descriptors::shares().locks / 2;
         Tcp {
             reads: Semaphore::new(connections),
             writes: Semaphore::new(connections),
             node,
+            timing,
+            destinations: Mutex::default(),
             local: OnceLock::new(),
             peers: Mutex::default(),
             idle: Mutex::default(),
@@ -83,12 +124,18 @@ impl Tcp {
     /// `None` also if two live members have the id, which means that a database was copied.
     fn address(&self, voter: VoterId) -> Option<SocketAddr> {
         let peers = self.peers();
-        let mut matching = peers
+        let matching = peers
             .iter()
             .filter(|peer| peer.advertisement.voter == voter);
-        let mut live = matching.clone().filter(|peer| peer.is_live);
-        let peer = live.next().or_else(|| matching.next())?;
-        live.next().is_none().then_some(peer.address)
+        let peer = matching.min_by_key(|peer| !peer.is_live)?;
+        duplicates(&peers, voter).is_none().then_some(peer.address)
+    }
+
+    fn destination(&self, address: SocketAddr) -> Arc<Destination> {
+        let mut destinations = locked(&self.destinations);
+        destinations.retain(|_, destination| Arc::strong_count(destination) > 1);
+        let entry = destinations.entry(address);
+        Arc::clone(entry.or_insert_with(|| Arc::new(Destination::new())))
     }
 
     fn reuse(&self, address: SocketAddr) -> Option<Channel> {
@@ -98,16 +145,36 @@ impl Tcp {
         Some(pool.remove(index).channel)
     }
 
-    async fn exchange(self: Arc<Self>, envelope: Envelope) -> Reply {
-        let address = self.address(envelope.to).ok_or(LockError::NotExecuted)?;
-        let mut channel = match self.reuse(address) {
-            Some(channel) => channel,
-            None => match timeout(CONNECT_TIMEOUT, self.node.channels().connect(address)).await {
-                Ok(Ok(channel)) => channel,
-                _ => return Err(LockError::NotExecuted),
-            },
+    async fn connect(&self, address: SocketAddr) -> Option<Channel> {
+        let limit = CONNECT_TIMEOUT * self.timing.scale;
+        let connected = timeout(limit, self.node.channels().connect(address)).await;
+        connected.ok()?.ok()
+    }
+
+    /// Concurrent callers wait for one connection attempt, and make their own only if it succeeds.
+    async fn open(&self, address: SocketAddr) -> Option<Channel> {
+        if let Some(channel) = self.reuse(address) {
+            return Some(channel);
+        }
+        let (destination, mut own) = (self.destination(address), None);
+        let attempt = async {
+            own = self.connect(address).await;
+            own.is_some()
         };
-        let result = timeout(envelope.request.timeout(), request(&mut channel, &envelope)).await;
+        let is_reachable = destination.dial.join(attempt).await;
+        match own.or_else(|| self.reuse(address)) {
+            None if is_reachable => self.connect(address).await,
+            channel => channel,
+        }
+    }
+
+    async fn exchange(&self, address: SocketAddr, envelope: Envelope) -> Reply {
+        let mut channel = self.open(address).await.ok_or(LockError::NotExecuted)?;
+        let result = timeout(
+            envelope.request.timeout(&self.timing),
+            request(&mut channel, &envelope),
+        )
+        .await;
         let mut pool = locked(&self.idle);
         let Ok(Ok((reply, stays_open))) = result else {
             pool.retain(|idle| idle.address != address);
@@ -141,14 +208,20 @@ impl Transport for Tcp {
         Arc::clone(&cache.get_or_insert_with(list).1)
     }
 
+    fn timing(&self) -> Timing {
+        self.timing.clone()
+    }
+
     fn send(self: Arc<Self>, envelope: Envelope) -> PendingReply {
         let local = self.local.get().and_then(Weak::upgrade);
         Box::pin(async move {
-            if let Some(voter) = local.filter(|voter| voter.id() == envelope.to) {
+            let next = envelope.via.unwrap_or(envelope.to);
+            if let Some(voter) = local.filter(|voter| voter.id() == next) {
                 return voter.handle(envelope).await;
             }
+            let address = self.address(next).ok_or(LockError::NotExecuted)?;
             let permits = match envelope.request {
-                Request::Read { .. } => Some(&self.reads),
+                Request::Read { .. } | Request::List => Some(&self.reads),
                 Request::Write(_) => Some(&self.writes),
                 _ => None,
             };
@@ -156,13 +229,17 @@ impl Transport for Tcp {
                 let Ok(Ok(_permit)) = timeout(CONNECT_TIMEOUT, permits.acquire()).await else {
                     return Err(LockError::Busy);
                 };
-                return Arc::clone(&self).exchange(envelope).await;
+                return self.exchange(address, envelope).await;
             }
+            let destination = self.destination(address);
+            let permit = destination.lane(&envelope.request).acquire_owned().await;
             // Raft abandons a call after one heartbeat. The task still returns the channel to the
             // pool, so that the retry on a slow link needs no new handshake.
-            tokio::spawn(self.exchange(envelope))
-                .await
-                .unwrap_or(Err(LockError::OutcomeUnknown))
+            let exchange = tokio::spawn(async move {
+                let _held = (destination, permit);
+                self.exchange(address, envelope).await
+            });
+            exchange.await.unwrap_or(Err(LockError::OutcomeUnknown))
         })
     }
 }
@@ -191,7 +268,7 @@ async fn serve(mut channel: Channel, voter: &Voter, slots: &Semaphore) -> io::Re
             serde_json::from_slice(&timeout(limit, channel.receive()).await??)?;
         let stays_open = matches!(envelope.request, Request::Raft(_))
             || slots.available_permits() >= INBOUND_RESERVE;
-        let reply = voter.handle(envelope).await;
+        let reply = voter.handle_remote(envelope).await;
         channel
             .send(&serde_json::to_vec(&(reply, stays_open))?)
             .await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::error::LockError;
 use super::group::{Advertisement, GroupId, VoterId};
 use super::message::{Envelope, Reply, Request};
+use super::timing::Timing;
 
 /// A member that was started with `--voter`, according to gossip.
 #[derive(Clone, Debug)]
@@ -17,10 +18,43 @@ pub(super) struct Peer {
     pub(super) advertisement: Advertisement,
 }
 
+/// The names of the live members that have the id `voter`, if a database was copied.
+pub(super) fn duplicates(peers: &[Peer], voter: VoterId) -> Option<Vec<&str>> {
+    let names: Vec<&str> = peers
+        .iter()
+        .filter(|peer| peer.is_live && peer.advertisement.voter == voter)
+        .map(|peer| peer.name.as_str())
+        .collect();
+    (names.len() > 1).then_some(names)
+}
+
+/// Describes [`duplicates`] for operators.
+pub(super) fn duplicate_problem(peers: &[Peer], voter: VoterId) -> Option<String> {
+    Some(format!(
+        "{} have the same voter id, so none of them votes; stop the copy and delete its locks.db",
+        duplicates(peers, voter)?.join(" and ")
+    ))
+}
+
+/// The way to a voter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Route {
+    pub(super) to: VoterId,
+    pub(super) via: Option<VoterId>,
+}
+
+impl From<VoterId> for Route {
+    fn from(to: VoterId) -> Self {
+        Route { to, via: None }
+    }
+}
+
 pub(super) type PendingReply = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
 pub(super) trait Transport: Send + Sync + 'static {
     fn peers(&self) -> Arc<[Peer]>;
+
+    fn timing(&self) -> Timing;
 
     /// Delivers a request at most once. Fails with [`LockError::NotExecuted`] only if it was not
     /// sent.
@@ -31,11 +65,19 @@ pub(super) trait Transport: Send + Sync + 'static {
 pub(super) async fn call(
     transport: Arc<dyn Transport>,
     group: GroupId,
-    to: VoterId,
+    Route { to, via }: Route,
     request: Request,
 ) -> Reply {
-    let limit = request.timeout();
-    tokio::time::timeout(limit, transport.send(Envelope { group, to, request }))
-        .await
-        .unwrap_or(Err(LockError::OutcomeUnknown))
+    let limit = request.timeout(&transport.timing());
+    tokio::time::timeout(
+        limit,
+        transport.send(Envelope {
+            group,
+            to,
+            via,
+            request,
+        }),
+    )
+    .await
+    .unwrap_or(Err(LockError::OutcomeUnknown))
 }

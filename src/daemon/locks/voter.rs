@@ -1,7 +1,10 @@
 //! A voter: binds to one group for life, and then serves that group's requests.
 
+mod contacts;
 mod expiry;
+mod office;
 mod proposals;
+mod queues;
 mod replace;
 mod replica;
 mod rpc;
@@ -10,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::replica::Replica;
 pub(super) use self::replica::Tuning;
@@ -19,7 +22,7 @@ use super::group::{Advertisement, GroupSpec, VoterId};
 use super::message::{Envelope, Reply, Request, Response, Status};
 use super::pin::GroupPin;
 use super::store::database::{Database, get, put};
-use super::transport::Transport;
+use super::transport::{Transport, call, duplicate_problem};
 
 const GROUP_KEY: &str = "group";
 
@@ -79,7 +82,9 @@ impl Voter {
         Advertisement {
             voter: self.id(),
             group: status.as_ref().map(|status| status.spec.id()),
-            replaces: status.and_then(|status| status.spec.replaces),
+            replaces: status
+                .map(|status| status.spec.predecessors())
+                .unwrap_or_default(),
         }
     }
 
@@ -89,13 +94,40 @@ impl Voter {
         self.replica.get().map_or(Ok(()), |replica| replica.check())
     }
 
-    pub(super) async fn handle(&self, envelope: Envelope) -> Reply {
-        timeout(envelope.request.timeout(), self.dispatch(envelope))
-            .await
-            .unwrap_or(Err(LockError::OutcomeUnknown))
+    /// Describes the conflict if another member runs with a copy of this voter's database.
+    pub(super) fn duplicate_problem(&self) -> Option<String> {
+        duplicate_problem(&self.transport.peers(), self.id())
     }
 
-    async fn dispatch(&self, Envelope { group, to, request }: Envelope) -> Reply {
+    /// Handles a request from another agent.
+    pub(super) async fn handle_remote(&self, envelope: Envelope) -> Reply {
+        if let (Request::Status, Some(replica)) = (&envelope.request, self.replica.get()) {
+            replica.contacts().probed = Instant::now();
+        }
+        self.handle(envelope).await
+    }
+
+    pub(super) async fn handle(&self, envelope: Envelope) -> Reply {
+        timeout(
+            envelope.request.timeout(&self.transport.timing()),
+            self.dispatch(envelope),
+        )
+        .await
+        .unwrap_or(Err(LockError::OutcomeUnknown))
+    }
+
+    async fn dispatch(
+        &self,
+        Envelope {
+            group,
+            to,
+            via,
+            request,
+        }: Envelope,
+    ) -> Reply {
+        if via == Some(self.id()) {
+            return call(Arc::clone(&self.transport), group, to.into(), request).await;
+        }
         if to != self.id() {
             return Err(LockError::NotExecuted);
         }
@@ -106,28 +138,36 @@ impl Voter {
             .filter(|replica| replica.spec.id() == group);
         let replica = replica.ok_or(LockError::NotExecuted);
         match request {
+            Request::Pinned => self.pin.get().await.map(Response::Pinned),
             Request::Bind(spec) => self.bind(spec).await,
-            Request::Raft(request) => rpc::serve(&replica?.raft, request)
-                .await
-                .map(Response::Raft),
+            Request::Raft(request) => replica?.replicate(request).await,
             Request::Status => Ok(Response::Status(replica?.status())),
             Request::Initialize => replica?.initialize().await,
             Request::Replace { old, new, name } => replace::run(replica?, &old, new, name).await,
+            Request::SetVoters(voters) => replace::set(replica?, voters).await,
             Request::Write(command) => replica?.write(command).await,
             Request::List => replica?.list().await,
-            Request::Read { name, token, wait } => replica?.read(&name, token, wait).await,
+            Request::Read {
+                name,
+                token,
+                wait,
+                waiter,
+            } => match waiter {
+                Some(holder) => replica?.await_turn(&name, &holder, wait).await,
+                None => replica?.read(&name, token, wait).await,
+            },
         }
     }
 
     async fn bind(&self, spec: GroupSpec) -> Reply {
-        self.pin.admit(spec.id(), spec.replaces).await?;
+        self.pin.admit(spec.id(), &spec.predecessors()).await?;
         let offered = spec.clone();
         let bind = self.database.run(move |db| match get(db, GROUP_KEY)? {
             Some(bound) => Ok(bound),
             None => put(db, GROUP_KEY, &offered).map(|()| offered),
         });
         let bound: GroupSpec = bind.await?;
-        if bound != spec {
+        if !bound.has_same_arguments(&spec) {
             let names: Vec<&str> = bound.founders.values().map(String::as_str).collect();
             return Err(LockError::Refused(format!(
                 "an init of {} has already bound it to lock group {}; repeat that command with \
@@ -136,7 +176,7 @@ impl Voter {
                 bound.id()
             )));
         }
-        self.start_replica(spec).await?;
+        self.start_replica(bound).await?;
         Ok(Response::Done)
     }
 
@@ -148,6 +188,7 @@ impl Voter {
                 Replica::start(spec, database, transport, self.tuning, &mut tasks).await?;
             let replica = self.replica.get_or_init(|| Arc::new(replica));
             tasks.spawn(expiry::run(Arc::clone(replica), self.tuning.wall_clock));
+            tasks.spawn(office::run(Arc::clone(replica)));
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ pub(in crate::daemon) struct LockGauges {
     pub(in crate::daemon) is_leader: bool,
     pub(in crate::daemon) has_quorum: bool,
     pub(in crate::daemon) held: usize,
+    pub(in crate::daemon) lacks_group: bool,
 }
 
 impl LockGauges {
@@ -28,6 +29,11 @@ impl LockGauges {
                 "rumord_lock_quorum",
                 usize::from(self.has_quorum),
                 "1 if this voter works and reaches a leader that has a majority.",
+            ),
+            (
+                "rumord_lock_group_missing",
+                usize::from(self.lacks_group),
+                "1 if this agent runs with --voter and no live member belongs to a lock group.",
             ),
             (
                 "rumord_locks_held",

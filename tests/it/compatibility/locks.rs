@@ -38,6 +38,13 @@ fn a_rolling_upgrade_and_a_rollback_lose_no_lock() {
             lock["token"].as_u64().expect("the lock must be granted"),
         ));
         agents[index] = start(index, program, &["--bind", &agents[index].gossip]);
+        // Whichever release leads, a waiter is refused and the holder keeps its first lock.
+        let (api, (path, token)) = (Api::new(&gateway.http), &held[0]);
+        let rival = json!({"holder": "another-holder-0002"});
+        let (status, body) = api.send("POST", &format!("{path}?wait=200ms"), &rival);
+        assert_eq!((status, &body["lock"]["token"]), (409, &json!(token)));
+        let (_, renewed) = api.send("POST", &format!("{path}?wait=1m"), &request);
+        assert_eq!(renewed["token"], *token);
     }
     assert!(held.is_sorted_by(|a, b| a.1 < b.1), "{held:?}");
     for agent in &agents {

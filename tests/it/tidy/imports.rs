@@ -30,7 +30,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crate::daemon::locks",
-        "lease table group error pin format message fuzz transport store voter gateway tcp service",
+        "lease timing single_flight table group error pin format message fuzz transport store \
+         voter gateway tcp monitor service",
     ),
     (
         "crate::daemon::http",

@@ -92,6 +92,13 @@ fn lock_name(path: Name) -> Result<String, Problem> {
     lease::parse_name(&path_text(path)?).map_err(invalid)
 }
 
+/// `parameter` is the one that makes the request block.
+fn blocking_permits(app: &App, parameter: &str) -> Result<impl Send + use<>, Problem> {
+    let permits = app.permits.take(Pool::Blocked);
+    let permits = permits.zip(app.permits.take(Pool::LockReads));
+    permits.ok_or_else(|| too_many_blocked(parameter))
+}
+
 fn operation(id: &'static str, summary: &str) -> Operation {
     Operation::new(id, summary)
         .path("name", string(), "The lock's name, ignoring case.")
@@ -122,11 +129,7 @@ async fn read(
         (None, None) => (0, Duration::ZERO, None),
         (None, Some(_)) => return Err(Problem::parameter("wait", "it requires token")),
         (Some(token), wait) => {
-            let permit = app
-                .permits
-                .take(Pool::Blocked)
-                .zip(app.permits.take(Pool::LockReads))
-                .ok_or_else(|| too_many_blocked("token"))?;
+            let permit = blocking_permits(&app, "token")?;
             (
                 token,
                 wait.unwrap_or(WAIT_DEFAULT).min(WAIT_MAX),
@@ -162,7 +165,8 @@ async fn acquire(
     query: Parameters,
     RequiredBody(body): RequiredBody<LockRequest>,
 ) -> Result<Response, Problem> {
-    query.allow(&[])?;
+    query.allow(&["wait"])?;
+    let wait = query.duration("wait")?.unwrap_or_default().min(WAIT_MAX);
     let ttl = body
         .ttl
         .as_deref()
@@ -175,18 +179,35 @@ async fn acquire(
         value: lease::parse_value(&body.value).map_err(invalid)?,
         member: app.node.snapshot().local.to_string(),
     };
-    write(&locks, Command::Acquire(claim)).await
+    let gateway = gateway(&locks)?;
+    if wait.is_zero() {
+        return respond(gateway.acquire(claim, wait).await?);
+    }
+    let _permits = blocking_permits(&app, "wait")?;
+    tokio::select! {
+        outcome = gateway.acquire(claim, wait) => respond(outcome?),
+        () = app.stopping() => Err(stopped(Stopped)),
+    }
 }
 
 fn acquire_doc() -> Operation {
     operation("acquireLock", "Acquire a lock")
         .description(
             "The lease lasts for 99% of `ttl_ms` from the time when the request was sent. If the \
-             holder has the lock already, it is renewed and keeps its token, TTL and value.",
+             holder has the lock already, it is renewed and keeps its token, TTL and value. \
+             That also applies after a wait, so renew a late grant before using it.",
+        )
+        .query(
+            "wait",
+            string(),
+            "How long to wait for the lock, in order of arrival: 0s by default, 10m at most.",
         )
         .body::<LockRequest>()
         .json::<Lock>(200, "The lock was granted.")
-        .error(409, "Somebody else holds the lock.")
+        .error(
+            409,
+            "Somebody else holds the lock, which is in the field `lock`.",
+        )
         .error(429, "Too many locks are held.")
 }
 
@@ -236,18 +257,23 @@ fn release_doc() -> Operation {
 }
 
 async fn write(locks: &Locks, command: Command) -> Result<Response, Problem> {
-    match gateway(locks)?.write(command).await? {
+    respond(gateway(locks)?.write(command).await?)
+}
+
+fn respond(outcome: Outcome) -> Result<Response, Problem> {
+    match outcome {
         Outcome::Granted(lock) => Ok(uncached(lock)),
         Outcome::Done => Ok(StatusCode::NO_CONTENT.into_response()),
-        Outcome::Held(Lock {
-            name,
-            member,
-            token,
-            ..
-        }) => Err(Problem::new(
-            StatusCode::CONFLICT,
-            format!("lock {name} is held through {member} with token {token}"),
-        )),
+        Outcome::Held(lock) => {
+            let Lock {
+                name,
+                member,
+                token,
+                ..
+            } = &lock;
+            let detail = format!("lock {name} is held through {member} with token {token}");
+            Err(Problem::new(StatusCode::CONFLICT, detail).with_lock(serde_json::to_value(lock)?))
+        }
         Outcome::Lost => Err(Problem::new(
             StatusCode::CONFLICT,
             "no lease has this holder and token; stop the protected work and acquire again",

@@ -26,6 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/v1/voters", show, show_doc),
         Route::post(Scope::Admin, "/v1/voters/init", init, init_doc).keys(None),
         Route::post(Scope::Admin, "/v1/voters/replace", replace, replace_doc).keys(None),
+        Route::post(Scope::Admin, "/v1/voters/set", set, set_doc).keys(None),
     ]
 }
 
@@ -47,6 +48,27 @@ struct VotersInit {
 struct VoterReplacement {
     old: String,
     new: String,
+}
+
+/// The members that are to be the voters.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct VoterSet {
+    /// The names of three or five running members with `--voter`.
+    voters: Vec<String>,
+}
+
+fn voter_names(texts: &[String]) -> Result<Vec<String>, Problem> {
+    let names: Vec<String> = texts
+        .iter()
+        .map(|name| member_name(name))
+        .collect::<Result<_, _>>()?;
+    if !matches!(names.len(), 3 | 5) || BTreeSet::from_iter(&names).len() != names.len() {
+        return Err(invalid(
+            "invalid voters: expected three or five different members",
+        ));
+    }
+    Ok(names)
 }
 
 fn member_name(text: &str) -> Result<String, Problem> {
@@ -72,16 +94,7 @@ async fn init(
     RequiredBody(body): RequiredBody<VotersInit>,
 ) -> Result<Response, Problem> {
     query.allow(&[])?;
-    let names: Vec<String> = body
-        .voters
-        .iter()
-        .map(|name| member_name(name))
-        .collect::<Result<_, _>>()?;
-    if !matches!(names.len(), 3 | 5) || BTreeSet::from_iter(&names).len() != names.len() {
-        return Err(invalid(
-            "invalid voters: expected three or five different members",
-        ));
-    }
+    let names = voter_names(&body.voters)?;
     let replaces = body
         .replaces
         .as_deref()
@@ -129,5 +142,26 @@ fn replace_doc() -> Operation {
             409,
             "The old member is not a voter, or the new one cannot become one.",
         )
+        .error(503, UNAVAILABLE)
+}
+
+async fn set(
+    State(locks): State<Locks>,
+    query: Parameters,
+    RequiredBody(body): RequiredBody<VoterSet>,
+) -> Result<Response, Problem> {
+    query.allow(&[])?;
+    let names = voter_names(&body.voters)?;
+    tracing::info!(voters = ?names, "change of the voters requested over HTTP");
+    gateway(&locks)?.set_voters(&names).await?;
+    show(State(locks), query).await
+}
+
+fn set_doc() -> Operation {
+    Operation::new("setVoters", "Grow or shrink the lock group")
+        .description("Repeating the request is harmless, and finishes an interrupted one.")
+        .body::<VoterSet>()
+        .json::<Overview>(200, "Exactly these members are the voters.")
+        .error(409, "A member cannot be a voter.")
         .error(503, UNAVAILABLE)
 }

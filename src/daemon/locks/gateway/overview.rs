@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::Gateway;
+use super::survey::Survey;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::MembershipData;
 use crate::daemon::locks::group::VoterId;
-use crate::daemon::locks::message::{Reply, Response, Status};
+use crate::daemon::locks::message::{Reply, status_of};
+use crate::daemon::locks::transport::duplicate_problem;
 
 /// The lock group as one agent sees it.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -20,7 +22,7 @@ pub(crate) struct Overview {
     pub(crate) state: GroupState,
     /// Why locks are unavailable, with the remedy.
     pub(crate) problem: Option<String>,
-    /// Whether a replacement has been started but not finished.
+    /// Whether a change of the voters has been started but not finished.
     pub(crate) changing: bool,
     /// The number of held locks. Null without a quorum.
     pub(crate) locks: Option<usize>,
@@ -49,9 +51,13 @@ pub(crate) struct VoterRow {
     pub(crate) role: Role,
     /// The index of the last log entry that it has applied.
     pub(crate) applied: Option<u64>,
+    /// A copied database, excessive latency or a storage error, with the remedy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<String>,
 }
 
-/// A `spare` runs with `--voter` outside the group. A `failed` voter has had a storage error.
+/// A `spare` runs with `--voter` outside the group. A `failed` voter has had a storage error, or its
+/// disk hangs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = VoterRole)]
@@ -67,17 +73,18 @@ pub(crate) enum Role {
 impl Gateway {
     pub(crate) async fn overview(&self) -> Overview {
         let group = self.group().await;
-        let mut replies = BTreeMap::new();
-        if let Ok(group) = group {
-            replies.extend(self.survey(group).join_all().await);
-        }
-        let best = replies
-            .values()
-            .filter_map(status)
-            .max_by_key(|status| (status.leads, status.applied));
-        let leader = best.filter(|status| status.leads);
+        let (leader_id, replies) = match group {
+            Ok(group) => Survey::start(&self.transport, group).finish().await,
+            Err(_) => Default::default(),
+        };
+        let leader = leader_id.and_then(|id| status_of(replies.get(&id)?));
+        let statuses = replies.values().filter_map(status_of);
+        let best = leader.or(statuses.max_by_key(|status| status.applied));
         let problem = match (&group, leader) {
             (Err(error), _) => Some(error.clone()),
+            (_, None) if best.is_none() && self.has_only_spares() => {
+                self.missing_group().await.or(Some(LockError::NotExecuted))
+            }
             (_, None) => Some(LockError::NotExecuted),
             (_, Some(leader)) => {
                 (!leader.is_open && leader.spec.replaces.is_some()).then_some(LockError::Recovering)
@@ -106,28 +113,36 @@ impl Gateway {
                 .iter()
                 .any(|set| set.len() != membership.names.len()),
             locks: leader.map(|status| status.locks),
-            voters: self.rows(&membership, &replies),
+            voters: self.rows(&membership, leader_id, &replies),
         }
+    }
+
+    fn has_only_spares(&self) -> bool {
+        let peers = self.transport.peers();
+        !peers.is_empty() && peers.iter().all(|peer| peer.advertisement.group.is_none())
     }
 
     fn rows(
         &self,
         membership: &MembershipData,
+        leader: Option<VoterId>,
         replies: &BTreeMap<VoterId, Reply>,
     ) -> Vec<VoterRow> {
+        let peers = self.transport.peers();
         let row = |id: VoterId, name: &str, role| VoterRow {
             name: name.into(),
             id: format!("{id:016x}"),
             role,
             applied: replies
                 .get(&id)
-                .and_then(status)
+                .and_then(status_of)
                 .and_then(|status| status.applied),
+            problem: duplicate_problem(&peers, id).or_else(|| problem(replies.get(&id)?)),
         };
         let mut rows = Vec::new();
         for (id, name) in &membership.names {
             let role = match replies.get(id) {
-                Some(Ok(Response::Status(status))) if status.leads => Role::Leader,
+                _ if leader == Some(*id) => Role::Leader,
                 Some(Ok(_)) if membership.voters.iter().any(|set| set.contains(id)) => {
                     Role::Follower
                 }
@@ -137,7 +152,7 @@ impl Gateway {
             };
             rows.push(row(*id, name, role));
         }
-        for peer in self.transport.peers().iter() {
+        for peer in peers.iter() {
             let id = peer.advertisement.voter;
             if membership.names.is_empty() && peer.advertisement.group.is_some() {
                 rows.push(row(id, &peer.name, Role::Unreachable));
@@ -150,9 +165,15 @@ impl Gateway {
     }
 }
 
-fn status(reply: &Reply) -> Option<&Status> {
-    match reply {
-        Ok(Response::Status(status)) => Some(status),
-        _ => None,
+fn problem(reply: &Reply) -> Option<String> {
+    if let Err(error @ LockError::Storage(_)) = reply {
+        return Some(error.to_string());
     }
+    let latency = status_of(reply)?.latency.filter(|it| it.is_excessive())?;
+    Some(format!(
+        "the latency to a majority of the voters is {} ms per round trip, and the limit is {} ms; \
+         use the wan profile on all agents, or choose voters that are closer together",
+        latency.round_trip.as_millis(),
+        latency.limit.as_millis()
+    ))
 }

@@ -1,6 +1,6 @@
-//! `voters init` and `voters replace`. Repeating either finishes an interrupted run.
+//! `voters init`, `replace` and `set`. Repeating one finishes an interrupted run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep};
 use super::{Gateway, RETRY_PAUSE};
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::{GroupId, GroupSpec, VoterId};
-use crate::daemon::locks::message::Request;
+use crate::daemon::locks::message::{Request, Response, Status};
 use crate::daemon::locks::pin::already_exists;
-use crate::daemon::locks::transport::call;
+use crate::daemon::locks::transport::{call, duplicate_problem};
 
 const SETUP_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -23,29 +23,14 @@ impl Gateway {
         replaces: Option<GroupId>,
         token_floor: u64,
     ) -> Result<(), LockError> {
-        let founders: BTreeMap<_, _> = names
-            .iter()
-            .map(|name| self.candidate(name))
-            .collect::<Result<_, _>>()?;
-        if founders.len() != names.len() {
-            let reason = "two of the members have the same voter id; delete the copied locks.db";
-            return Err(LockError::Refused(reason.into()));
-        }
-        let spec = GroupSpec {
-            founders,
+        let mut spec = GroupSpec {
+            founders: self.candidates(names)?,
             replaces,
             token_floor,
+            earlier: Vec::new(),
         };
+        spec.earlier = self.earlier_groups(&spec).await?;
         let group = spec.id();
-        self.pin.admit(group, replaces).await?;
-        for peer in self.transport.peers().iter() {
-            if let Some(other) = peer.advertisement.group
-                && other != group
-                && (peer.is_live || Some(other) != replaces)
-            {
-                return Err(already_exists(other));
-            }
-        }
         // Binding in the order of the ids lets one of two overlapping commands succeed.
         for (&voter, name) in &spec.founders {
             self.instruct(group, voter, name, Request::Bind(spec.clone()))
@@ -55,7 +40,7 @@ impl Gateway {
             self.instruct(group, voter, name, Request::Initialize)
                 .await?;
         }
-        self.pin.set(group, replaces).await?;
+        self.pin.set(group, &spec.predecessors()).await?;
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             match self.leader_status().await {
@@ -77,9 +62,69 @@ impl Gateway {
             new,
             name,
         };
+        self.change(request).await
+    }
+
+    /// Makes exactly the named members the voters.
+    pub(crate) async fn set_voters(&self, names: &[String]) -> Result<(), LockError> {
+        let voters = self.candidates(names)?;
+        let Status { spec, term, .. } = self.leader_status().await?;
+        if term.is_none() {
+            let reason = "the leader runs release 0.2.0; upgrade the voters first";
+            return Err(LockError::Refused(reason.into()));
+        }
+        for (&voter, name) in &voters {
+            self.instruct(spec.id(), voter, name, Request::Bind(spec.clone()))
+                .await?;
+        }
+        self.change(Request::SetVoters(voters)).await
+    }
+
+    async fn change(&self, request: Request) -> Result<(), LockError> {
         self.forward(request, SETUP_TIMEOUT).await?;
-        // If the leader has replaced itself, the others need an election.
+        // If the leader has removed itself, the others need an election.
         self.forward(Request::Status, SETUP_TIMEOUT).await.map(drop)
+    }
+
+    /// The other groups that this agent, the founders or stopped voters remember. After two
+    /// recoveries they can differ, so `replaces` need only name one of them.
+    async fn earlier_groups(&self, spec: &GroupSpec) -> Result<Vec<GroupId>, LockError> {
+        let (group, peers) = (spec.id(), self.transport.peers());
+        let mut known = BTreeSet::from_iter(self.pin.get().await?);
+        let mut ancestors = BTreeSet::new();
+        for peer in peers.iter() {
+            match peer.advertisement.group {
+                Some(other) if other != group && peer.is_live => return Err(already_exists(other)),
+                other => known.extend(other),
+            }
+            ancestors.extend(&peer.advertisement.replaces);
+        }
+        for &voter in spec.founders.keys() {
+            let transport = Arc::clone(&self.transport);
+            // A voter that does not answer this checks its own pin when it binds.
+            if let Ok(Response::Pinned(pinned)) =
+                call(transport, group, voter.into(), Request::Pinned).await
+            {
+                known.extend(pinned);
+            }
+        }
+        known.remove(&group);
+        let named = spec
+            .replaces
+            .filter(|id| known.contains(id) || ancestors.contains(id));
+        match (known.first(), named) {
+            (Some(&other), None) => Err(already_exists(other)),
+            (None, _) => Ok(Vec::new()),
+            (_, Some(named)) => Ok(known
+                .union(&ancestors)
+                .copied()
+                .filter(|id| *id != named)
+                .collect()),
+        }
+    }
+
+    fn candidates(&self, names: &[String]) -> Result<BTreeMap<VoterId, String>, LockError> {
+        names.iter().map(|name| self.candidate(name)).collect()
     }
 
     fn candidate(&self, name: &str) -> Result<(VoterId, String), LockError> {
@@ -87,6 +132,10 @@ impl Gateway {
         let peer = peers
             .iter()
             .find(|peer| peer.is_live && peer.name.eq_ignore_ascii_case(name));
+        if let Some(problem) = peer.and_then(|it| duplicate_problem(&peers, it.advertisement.voter))
+        {
+            return Err(LockError::Refused(problem));
+        }
         peer.map(|peer| (peer.advertisement.voter, peer.name.clone()))
             .ok_or_else(|| {
                 LockError::Refused(format!(
@@ -102,7 +151,7 @@ impl Gateway {
         name: &str,
         request: Request,
     ) -> Result<(), LockError> {
-        match call(Arc::clone(&self.transport), group, voter, request).await {
+        match call(Arc::clone(&self.transport), group, voter.into(), request).await {
             Ok(_) => Ok(()),
             Err(LockError::NotExecuted | LockError::OutcomeUnknown) => {
                 Err(LockError::Unreachable(name.into()))

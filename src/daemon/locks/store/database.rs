@@ -7,11 +7,12 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
 
 use openraft::{StorageError, StorageIOError};
-use rusqlite::{Connection, ErrorCode, OptionalExtension};
+use rusqlite::{Connection, ErrorCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
+use super::checksums::{self, STATE_ROWS};
 use super::watermark::Watermark;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::group::VoterId;
@@ -46,9 +47,12 @@ pub(crate) enum DatabaseError {
 impl DatabaseError {
     fn is_damage(&self) -> bool {
         match self {
+            // A damaged schema or value makes a statement or a conversion fail.
             DatabaseError::Sqlite(error) => matches!(
                 error.sqlite_error_code(),
-                Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase)
+                None | Some(
+                    ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown
+                )
             ),
             DatabaseError::Damaged | DatabaseError::Json(_) => true,
             DatabaseError::Io(_) | DatabaseError::Newer(_) => false,
@@ -68,7 +72,7 @@ impl From<LockError> for StorageError<VoterId> {
     }
 }
 
-type Job = Box<dyn FnOnce(&mut Connection) + Send>;
+pub(crate) type Job = Box<dyn FnOnce(&mut Connection) + Send>;
 
 #[derive(Clone)]
 pub(crate) struct Database {
@@ -179,7 +183,7 @@ fn connect(
     Ok((connection, voter))
 }
 
-/// Verifies or creates the schema, and returns the voter's id.
+/// Verifies or creates the contents, and returns the voter's id.
 pub(crate) fn prepare(
     connection: &mut Connection,
     fresh_id: VoterId,
@@ -193,10 +197,14 @@ pub(crate) fn prepare(
             0 => {
                 db.execute_batch(SCHEMA)?;
                 db.pragma_update(None, "user_version", SCHEMA_VERSION)?;
+                checksums::verify_all(db)?;
                 put(db, VOTER_KEY, &fresh_id)?;
                 Ok(fresh_id)
             }
-            SCHEMA_VERSION => get(db, VOTER_KEY)?.ok_or(DatabaseError::Damaged),
+            SCHEMA_VERSION => {
+                checksums::verify_all(db)?;
+                get(db, VOTER_KEY)?.ok_or(DatabaseError::Damaged)
+            }
             newer => Err(DatabaseError::Newer(newer)),
         }
     })
@@ -206,15 +214,14 @@ pub(crate) fn get<T: DeserializeOwned>(
     db: &Connection,
     key: &str,
 ) -> Result<Option<T>, DatabaseError> {
-    let json: Option<String> = db
-        .prepare_cached("SELECT json FROM state WHERE key = ?1")?
-        .query_row([key], |row| row.get(0))
-        .optional()?;
-    Ok(json.as_deref().map(serde_json::from_str).transpose()?)
+    let mut statement = db.prepare_cached(&format!("{STATE_ROWS} WHERE key = ?1"))?;
+    let mut rows = statement.query([key])?;
+    rows.next()?.map(checksums::decode).transpose()
 }
 
 pub(crate) fn put(db: &Connection, key: &str, value: &impl Serialize) -> Result<(), DatabaseError> {
+    let json = serde_json::to_string(value)?;
     db.prepare_cached("REPLACE INTO state VALUES (?1, ?2)")?
-        .execute((key, serde_json::to_string(value)?))?;
-    Ok(())
+        .execute((key, &json))?;
+    checksums::record(db, key, json.as_bytes())
 }

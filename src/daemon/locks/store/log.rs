@@ -8,6 +8,7 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader, StorageError};
 use rusqlite::{Connection, Params};
 
+use super::checksums::{self, LOG_ROWS};
 use super::database::{Database, DatabaseError, get, put};
 use super::machine::Machine;
 use crate::daemon::locks::error::LockError;
@@ -73,12 +74,13 @@ fn position(index: u64) -> i64 {
 
 fn select(
     db: &Connection,
-    sql: &str,
+    clauses: &str,
     parameters: impl Params,
 ) -> Result<Vec<Entry>, DatabaseError> {
-    db.prepare_cached(sql)?
-        .query_map(parameters, |row| row.get::<_, String>(0))?
-        .map(|json| Ok(serde_json::from_str::<EntryData>(&json?)?.into()))
+    db.prepare_cached(&format!("{LOG_ROWS} {clauses}"))?
+        .query_and_then(parameters, |row| {
+            checksums::decode::<EntryData>(row).map(Entry::from)
+        })?
         .collect()
 }
 
@@ -100,8 +102,8 @@ impl RaftLogReader<Types> for Log {
         if let Some(entries) = self.cached(start..end) {
             return Ok(entries);
         }
-        let sql = "SELECT json FROM log WHERE position >= ?1 AND position < ?2 ORDER BY position";
-        let read = move |db: &Connection| select(db, sql, [start, end].map(position));
+        let clauses = "WHERE position >= ?1 AND position < ?2 ORDER BY position";
+        let read = move |db: &Connection| select(db, clauses, [start, end].map(position));
         Ok(self.database.run(read).await?)
     }
 }
@@ -112,11 +114,7 @@ impl RaftLogStorage<Types> for Log {
     async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
         let read = |db: &Connection| {
             let purged = get::<LogIdData>(db, PURGED_KEY)?.map(LogId::from);
-            let last = select(
-                db,
-                "SELECT json FROM log ORDER BY position DESC LIMIT 1",
-                [],
-            )?;
+            let last = select(db, "ORDER BY position DESC LIMIT 1", [])?;
             Ok(LogState {
                 last_purged_log_id: purged,
                 last_log_id: last.first().map(|entry| entry.log_id).or(purged),
@@ -154,7 +152,8 @@ impl RaftLogStorage<Types> for Log {
             let mut insert = db.prepare_cached("REPLACE INTO log VALUES (?1, ?2)")?;
             for entry in &entries {
                 let json = serde_json::to_string(&EntryData::from(entry.clone()))?;
-                insert.execute((position(entry.log_id.index), json))?;
+                insert.execute((position(entry.log_id.index), &json))?;
+                checksums::record(db, position(entry.log_id.index), json.as_bytes())?;
             }
             Ok(entries)
         };

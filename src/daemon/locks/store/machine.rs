@@ -1,6 +1,7 @@
 //! The lock table in memory, and its snapshots. After a restart, Raft applies the log again from
 //! the stored snapshot.
 
+use std::collections::BTreeSet;
 use std::io::Cursor;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -29,6 +30,8 @@ pub(in crate::daemon::locks) struct State {
     pub(in crate::daemon::locks) applied: Option<LogId>,
     pub(in crate::daemon::locks) membership: StoredMembership,
     pub(in crate::daemon::locks) table: Table,
+    /// The member names of all voters since the snapshot that was loaded.
+    pub(in crate::daemon::locks) past_voters: BTreeSet<String>,
     /// The last index in the stored snapshot.
     stored: Option<u64>,
 }
@@ -68,6 +71,11 @@ impl Machine {
         }
     }
 
+    /// Makes [`Machine::wait_until`] check conditions that also depend on other data.
+    pub(in crate::daemon::locks) fn wake(&self) {
+        self.changed.notify_waiters();
+    }
+
     /// Waits until a stored snapshot includes `index`.
     pub(super) async fn await_snapshot(&self, index: u64) -> Result<(), LockError> {
         self.wait_until(|state| state.stored >= Some(index) || self.database.check().is_err())
@@ -80,6 +88,7 @@ impl Machine {
             applied: meta.last_log_id,
             membership: meta.last_membership.clone(),
             table,
+            past_voters: BTreeSet::new(),
             stored: meta.last_log_id.index(),
         };
         self.changed.notify_waiters();
@@ -161,6 +170,10 @@ impl RaftStateMachine<Types> for Machine {
                     .map(|command| state.table.apply(command))
                     .collect(),
                 EntryPayload::Membership(membership) => {
+                    let names = membership
+                        .voter_ids()
+                        .filter_map(|id| membership.get_node(&id));
+                    state.past_voters.extend(names.cloned());
                     state.membership = StoredMembership::new(Some(entry.log_id), membership);
                     Vec::new()
                 }

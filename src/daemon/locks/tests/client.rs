@@ -13,13 +13,17 @@ use crate::daemon::mutex::locked;
 const CLOCK_RATE: f64 = 0.9901;
 
 pub(super) fn claim(name: &str, holder: u64) -> Command {
-    Command::Acquire(Claim {
+    Command::Acquire(request(name, holder))
+}
+
+pub(super) fn request(name: &str, holder: u64) -> Claim {
+    Claim {
         name: name.into(),
         holder: holder.to_string(),
         ttl_ms: 5000,
         value: holder.to_string(),
         member: "n0".into(),
-    })
+    }
 }
 
 fn view(lock: Lock) -> View {

@@ -9,7 +9,9 @@ use super::client::Client;
 use super::world::{World, pause};
 use crate::daemon::mutex::locked;
 
-const LENGTH: Duration = Duration::from_secs(90);
+const LENGTH: Duration = Duration::from_secs(120);
+/// A prime, so that every stride visits all kinds of fault.
+const KINDS: u64 = 13;
 
 async fn inject(world: &Arc<World>, voters: usize, kind: u64) {
     let host = match world.random(2) {
@@ -38,8 +40,23 @@ async fn inject(world: &Arc<World>, voters: usize, kind: u64) {
             pause(length).await;
             return world.restart(host).await;
         }
+        7 => world.hang_disk(host),
+        8 => world.block_inbound(host),
+        9 | 10 => {
+            let links = if kind == 9 {
+                &world.blocked
+            } else {
+                &world.cut
+            };
+            let pick = || world.random(voters as u64 + 1) as usize;
+            let pairs = (0..voters).flat_map(|_| [(pick(), host), (pick(), pick())]);
+            locked(links).extend(pairs.filter(|(from, to)| from != to));
+        }
         _ => {
-            world.wipe(host).await;
+            match kind {
+                11 => world.corrupt(host).await,
+                _ => world.wipe(host).await,
+            }
             pause(length).await;
             let name = format!("n{host}");
             for _ in 0..10 {
@@ -52,9 +69,7 @@ async fn inject(world: &Arc<World>, voters: usize, kind: u64) {
     }
     pause(length).await;
     *locked(&world.loss) = 1;
-    for host in locked(&world.hosts).iter_mut() {
-        (host.side, host.is_paused) = (0, false);
-    }
+    world.heal();
 }
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -65,11 +80,10 @@ async fn run(seed: u64) -> Arc<World> {
     for (host, name) in (0..=voters).cycle().zip(["a", "a", "a", "b", "b"]) {
         clients.spawn(Client::new(&world, host, name).compete(LENGTH));
     }
-    // An odd stride visits every kind of fault.
-    let (mut kind, stride) = (world.random(8), 2 * world.random(4) + 1);
+    let (mut kind, stride) = (world.random(KINDS), 1 + world.random(KINDS - 1));
     while world.now() < LENGTH {
         pause(world.random(5000)).await;
-        kind = (kind + stride) % 8;
+        kind = (kind + stride) % KINDS;
         inject(&world, voters, kind).await;
     }
     clients.join_all().await;

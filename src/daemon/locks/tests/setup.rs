@@ -41,6 +41,7 @@ async fn two_groups_block_requests_and_agents_stay_with_their_own() {
         let envelope = Envelope {
             group: group.unwrap(),
             to,
+            via: None,
             request: Request::Status,
         };
         assert_eq!(
@@ -119,7 +120,13 @@ async fn replace_can_be_repeated_after_a_crash_at_any_step() {
 #[tokio::test(start_paused = true)]
 async fn invalid_replacements_change_nothing() {
     let gateway = World::with_group(0, 3).await.gateway(0);
-    for (old, new) in [("n0", "n1"), ("n9", "n3"), ("n0", "n9")] {
+    for (old, new) in [
+        ("n0", "n1"),
+        ("n9", "n3"),
+        ("n0", "n9"),
+        ("typo", "n1"),
+        ("n3", "n1"),
+    ] {
         assert!(matches!(
             gateway.replace(old, new).await,
             Err(LockError::Refused(_))
@@ -179,4 +186,45 @@ async fn a_lost_majority_grants_nothing_until_a_new_group_has_waited_out_its_lea
     );
     assert_eq!(gateway.list().await, Err(LockError::Recovering));
     assert!(client.acquire(2).await.token > token + 1000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_recovery_needs_only_the_id_of_the_latest_group() {
+    let world = World::with_group(0, 3).await;
+    world.gateway(3).list().await.unwrap();
+    // n3 stays idle during the first recovery, so it still remembers the first group.
+    for operator in [0, 3] {
+        let lost = world.voter(0).advertisement().group.unwrap();
+        for host in 0..3 {
+            world.wipe(host).await;
+        }
+        let problem = world.gateway(0).overview().await.problem;
+        assert_eq!(problem, Some(LockError::DataLost(lost).to_string()));
+        let (gateway, voters) = (world.gateway(operator), names(0..3));
+        let typo = "0123456789abcdef".parse().ok();
+        assert!(gateway.init(&voters, typo, 0).await.is_err());
+        for _ in 0..2 {
+            gateway.init(&voters, Some(lost), 0).await.unwrap();
+        }
+    }
+    for host in 0..4 {
+        assert_eq!(world.gateway(host).list().await, Err(LockError::Recovering));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_grows_to_five_and_shrinks_to_three_with_its_locks() {
+    let world = World::new(0, 6).await;
+    let (gateway, client) = (world.gateway(5), Client::new(&world, 5, "a"));
+    gateway.init(&names(0..3), None, 0).await.unwrap();
+    let token = client.acquire(1).await.token;
+    for _ in 0..2 {
+        gateway.set_voters(&names(0..5)).await.unwrap();
+    }
+    world.kill(0).await;
+    world.kill(1).await;
+    assert_eq!(client.acquire(1).await.token, token);
+    gateway.set_voters(&names(2..5)).await.unwrap();
+    world.kill(2).await;
+    assert_eq!(client.acquire(1).await.token, token);
 }

@@ -11,7 +11,7 @@ use super::client::Client;
 use super::world::World;
 use crate::daemon::locks::Role;
 use crate::daemon::locks::format::{Entry, EntryData, Types};
-use crate::daemon::locks::store::database::{Database, DatabaseError};
+use crate::daemon::locks::store::database::{Database, DatabaseError, get, put};
 use crate::daemon::locks::store::log::Log;
 use crate::daemon::locks::store::machine::Machine;
 
@@ -129,4 +129,50 @@ fn the_format_of_log_entries_is_stable() {
             json
         );
     }
+}
+
+/// Returns the id after `change` was applied to a closed database of voter 1.
+async fn id_after(change: &str) -> u64 {
+    let dir = tempdir().unwrap();
+    let database = Database::open(dir.path(), 1).unwrap();
+    database.run(|db| put(db, "table", &"job")).await.unwrap();
+    drop(database);
+    let sql = |statements| {
+        let file = rusqlite::Connection::open(dir.path().join("locks.db"));
+        file.unwrap().execute_batch(statements).unwrap();
+    };
+    // These rows have no checksum until the next start, like those of release 0.2.0.
+    sql("REPLACE INTO log VALUES (1, 'a'), (2, 'b'), (3, 'c')");
+    assert_eq!(Database::open(dir.path(), 2).unwrap().voter, 1);
+    sql(change);
+    Database::open(dir.path(), 2).unwrap().voter
+}
+
+#[tokio::test]
+async fn a_changed_or_lost_row_gives_a_new_id_but_a_rollback_does_not() {
+    for damage in [
+        r#"UPDATE state SET json = '"jnb"' WHERE key = 'table'"#,
+        "UPDATE state SET key = 'tabld' WHERE key = 'table'",
+        "UPDATE log SET json = 'f' WHERE position = 2",
+        "UPDATE log SET position = 0 WHERE position = 3",
+        "DELETE FROM log WHERE position = 2",
+        "UPDATE checksums SET crc = crc + 1 WHERE id = 3",
+        "ALTER TABLE log RENAME COLUMN json TO jsnn",
+    ] {
+        assert_eq!(id_after(damage).await, 2, "{damage}");
+    }
+    let rollback = "REPLACE INTO state VALUES ('table', '7'); REPLACE INTO log VALUES (3, 'd');
+                    DELETE FROM log WHERE position <= 1";
+    assert_eq!(id_after(rollback).await, 1);
+}
+
+#[tokio::test]
+async fn a_row_that_changes_while_the_voter_runs_stops_it() {
+    let dir = tempdir().unwrap();
+    let database = Database::open(dir.path(), 1).unwrap();
+    let read = database.run(|db| {
+        db.execute_batch("UPDATE state SET json = '3' WHERE key = 'voter'")?;
+        get::<u64>(db, "voter")
+    });
+    assert!(read.await.is_err() && database.check().is_err());
 }

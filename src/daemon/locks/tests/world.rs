@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rusqlite::Connection;
+use rusqlite::types::Value;
 use siphasher::sip::SipHasher13;
 use tokio::time::{Instant, sleep};
 
@@ -13,7 +14,8 @@ use crate::daemon::locks::format::Payload;
 use crate::daemon::locks::group::{Advertisement, VoterId};
 use crate::daemon::locks::message::{Envelope, RaftRequest, Reply, Request};
 use crate::daemon::locks::pin::GroupPin;
-use crate::daemon::locks::store::database::{Database, prepare};
+use crate::daemon::locks::store::database::{Database, DatabaseError, Job, prepare};
+use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::transport::{Peer, PendingReply, Transport};
 use crate::daemon::locks::voter::{Tuning, Voter};
 use crate::daemon::locks::{Command, Gateway, LockError, Role};
@@ -36,6 +38,10 @@ pub(super) struct Host {
     pub(super) side: u64,
     /// Messages from and to the host are held back.
     pub(super) is_paused: bool,
+    /// Extra milliseconds for each message between this host and another.
+    pub(super) delay: u64,
+    /// The jobs that wait while the disk hangs.
+    stalled: Arc<Mutex<Option<Vec<Job>>>>,
 }
 
 /// A period in which a client believed that it held a lock, in true time.
@@ -54,6 +60,11 @@ pub(super) struct World {
     pub(super) hosts: Mutex<Vec<Host>>,
     /// Percentage of messages that are lost, and of Raft requests that arrive again later.
     pub(super) loss: Mutex<u64>,
+    /// Pairs of hosts of which the first cannot send requests to the second.
+    pub(super) blocked: Mutex<BTreeSet<(usize, usize)>>,
+    /// Pairs of hosts of which the first can send neither requests nor replies to the second.
+    pub(super) cut: Mutex<BTreeSet<(usize, usize)>>,
+    pub(super) timing: Mutex<Timing>,
     pub(super) history: History,
     /// Revisions whose expiry is in the history.
     pub(super) expiries: Mutex<BTreeSet<u64>>,
@@ -74,6 +85,8 @@ impl World {
             pin: Arc::new(GroupPin::new(None)),
             side: 0,
             is_paused: false,
+            delay: 0,
+            stalled: Arc::default(),
         };
         let world = Arc::new(World {
             seed,
@@ -81,6 +94,9 @@ impl World {
             draws: Mutex::default(),
             hosts: Mutex::new((0..hosts).map(host).collect()),
             loss: Mutex::default(),
+            blocked: Mutex::default(),
+            cut: Mutex::default(),
+            timing: Mutex::new(Timing::LAN),
             history: History::default(),
             expiries: Mutex::default(),
             tenures: Mutex::default(),
@@ -132,8 +148,17 @@ impl World {
         let disk = Arc::clone(&locked(&self.hosts)[host].disk);
         let pin = Arc::clone(&locked(&self.hosts)[host].pin);
         self.sql(host, "PRAGMA query_only = OFF");
-        let id = prepare(&mut locked(&disk), self.random(u64::MAX)).unwrap();
-        let database = Database::new(id, move |job| job(&mut locked(&disk)));
+        let open = || prepare(&mut locked(&disk), self.random(u64::MAX));
+        let id = open().unwrap_or_else(|error| {
+            assert!(matches!(error, DatabaseError::Damaged), "{error}");
+            *locked(&disk) = Connection::open_in_memory().unwrap();
+            open().unwrap()
+        });
+        let stalled = Arc::clone(&locked(&self.hosts)[host].stalled);
+        let database = Database::new(id, move |job| match &mut *locked(&stalled) {
+            Some(jobs) => jobs.push(job),
+            None => job(&mut locked(&disk)),
+        });
         let tuning = Tuning {
             snapshot_entries: 30,
             chunk_bytes: 64,
@@ -150,6 +175,60 @@ impl World {
         locked(&locked(&self.hosts)[host].disk)
             .execute_batch(statements)
             .unwrap();
+    }
+
+    pub(super) fn hang_disk(&self, host: usize) {
+        *locked(&locked(&self.hosts)[host].stalled) = Some(Vec::new());
+    }
+
+    /// Keeps all other hosts from sending requests to `host`.
+    pub(super) fn block_inbound(&self, host: usize) {
+        let others = (0..locked(&self.hosts).len()).filter(|other| *other != host);
+        locked(&self.blocked).extend(others.map(|other| (other, host)));
+    }
+
+    /// Ends all faults of links and all hangs of disks.
+    pub(super) fn heal(&self) {
+        locked(&self.blocked).clear();
+        locked(&self.cut).clear();
+        for host in locked(&self.hosts).iter_mut() {
+            (host.side, host.is_paused, host.delay) = (0, false, 0);
+            let jobs = locked(&host.stalled).take().unwrap_or_default();
+            jobs.into_iter()
+                .for_each(|job| job(&mut locked(&host.disk)));
+        }
+    }
+
+    /// Restarts a host after changing the lock name `a` in its stored rows.
+    pub(super) async fn corrupt(self: &Arc<Self>, host: usize) {
+        self.kill(host).await;
+        self.sql(host, "PRAGMA query_only = OFF");
+        for table in ["log", "state"] {
+            self.sql(
+                host,
+                &format!(r#"UPDATE {table} SET json = replace(json, '"a"', '"c"')"#),
+            );
+        }
+        self.start(host).await;
+    }
+
+    /// Restarts the host `to` with a copy of the rows of `from`.
+    pub(super) async fn copy_disk(self: &Arc<Self>, from: usize, to: usize) {
+        self.kill(to).await;
+        self.sql(to, "PRAGMA query_only = OFF");
+        for table in ["log", "state"] {
+            let [source, copy] = [from, to].map(|host| Arc::clone(&locked(&self.hosts)[host].disk));
+            let source = locked(&source);
+            let mut select = source.prepare(&format!("SELECT * FROM {table}")).unwrap();
+            for row in select
+                .query_map([], |row| <(Value, Value)>::try_from(row))
+                .unwrap()
+            {
+                let insert = format!("REPLACE INTO {table} VALUES (?1, ?2)");
+                locked(&copy).execute(&insert, row.unwrap()).unwrap();
+            }
+        }
+        self.start(to).await;
     }
 
     /// Stops a host. Writes that are still in progress are lost.
@@ -236,7 +315,8 @@ impl World {
 
     /// Carries one message. A lost one ends in an error after every timeout has passed.
     async fn travel(&self, from: usize, to: usize) -> Result<(), LockError> {
-        pause(1 + self.random(10)).await;
+        let [out, back] = [from, to].map(|host| locked(&self.hosts)[host].delay);
+        pause(1 + self.random(10) + if from == to { 0 } else { out + back }).await;
         while [from, to]
             .iter()
             .any(|&host| locked(&self.hosts)[host].is_paused)
@@ -244,17 +324,22 @@ impl World {
             pause(200).await;
         }
         let [one, other] = [from, to].map(|host| locked(&self.hosts)[host].side);
-        if one != other || self.random(100) < *locked(&self.loss) {
+        let is_cut = one != other || locked(&self.cut).contains(&(from, to));
+        if is_cut || self.random(100) < *locked(&self.loss) {
             pause(20_000).await;
             return Err(LockError::OutcomeUnknown);
         }
         Ok(())
     }
 
-    fn host_of(&self, id: VoterId) -> Option<usize> {
-        locked(&self.hosts)
-            .iter()
-            .position(|host| host.voter.as_ref().is_some_and(|voter| voter.id() == id))
+    /// As in an agent, a duplicate id is reachable only from its own hosts.
+    fn host_of(&self, from: usize, id: VoterId) -> Option<usize> {
+        let hosts = locked(&self.hosts);
+        let has_id = |host: &usize| hosts[*host].voter.as_ref().is_some_and(|it| it.id() == id);
+        match (0..hosts.len()).filter(has_id).collect::<Vec<_>>()[..] {
+            [only] => Some(only),
+            _ => Some(from).filter(has_id),
+        }
     }
 }
 
@@ -267,15 +352,22 @@ impl Link {
     async fn deliver(self: Arc<Self>, envelope: Envelope, delay: u64) -> Reply {
         let to = self
             .world
-            .host_of(envelope.to)
+            .host_of(self.from, envelope.via.unwrap_or(envelope.to))
             .ok_or(LockError::NotExecuted)?;
         pause(delay).await;
+        if locked(&self.world.blocked).contains(&(self.from, to)) {
+            // Either a connection attempt or a request on an open connection times out.
+            pause([1000, 20_000][self.world.random(2) as usize]).await;
+            return Err(LockError::NotExecuted);
+        }
         self.world.travel(self.from, to).await?;
         let voter = locked(&self.world.hosts)[to].voter.clone();
-        let reply = voter
-            .ok_or(LockError::OutcomeUnknown)?
-            .handle(envelope)
-            .await;
+        let voter = voter.ok_or(LockError::OutcomeUnknown)?;
+        let reply = if to == self.from {
+            voter.handle(envelope).await
+        } else {
+            voter.handle_remote(envelope).await
+        };
         self.world.travel(to, self.from).await?;
         reply
     }
@@ -290,16 +382,20 @@ impl Transport for Link {
             let voter = host.voter.as_ref().filter(|_| host.side == own_side);
             let current = voter.map(|voter| voter.advertisement());
             if host.side == 0 {
-                host.advertisement = current.or(host.advertisement);
+                host.advertisement = current.clone().or(host.advertisement.take());
             }
             Some(Peer {
                 name: format!("n{number}"),
                 address: ([127, 0, 0, 1], 0).into(),
                 is_live: current.is_some(),
-                advertisement: current.or(host.advertisement)?,
+                advertisement: current.or(host.advertisement.clone())?,
             })
         };
         hosts.iter_mut().enumerate().filter_map(peer).collect()
+    }
+
+    fn timing(&self) -> Timing {
+        locked(&self.world.timing).clone()
     }
 
     fn send(self: Arc<Self>, envelope: Envelope) -> PendingReply {

@@ -1,4 +1,4 @@
-//! The leader's timers, which open a new group and expire leases.
+//! The leader's timers, which open a new group and expire leases and queue places.
 //!
 //! A timer starts when the leader first sees a revision applied. That is always after the holder
 //! sent its request, so the holder's own count ends first.
@@ -45,6 +45,9 @@ pub(super) async fn run(replica: Arc<Replica>, wall_clock: fn() -> SystemTime) {
     let (mut leadership, mut timers) = (None, Timers::default());
     loop {
         sleep(TICK).await;
+        if replica.queues.prune() {
+            replica.machine.wake();
+        }
         let current = replica.leadership();
         if current != leadership {
             // Holders could not renew without a leader, so every lease gets a full TTL again.

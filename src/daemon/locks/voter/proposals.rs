@@ -1,12 +1,13 @@
 //! Combines concurrent commands into one log entry, so that they share a disk sync.
 
+use std::time::Duration;
+
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::Raft;
-use crate::daemon::locks::message::REQUEST_TIMEOUT;
 use crate::daemon::locks::table::{Command, LOCKS_MAX, Outcome};
 
 const BATCH_MAX: usize = 32;
@@ -18,9 +19,9 @@ type Proposal = (Command, oneshot::Sender<Outcome>);
 pub(super) struct Proposals(mpsc::Sender<Proposal>);
 
 impl Proposals {
-    pub(super) fn start(raft: Raft, tasks: &mut JoinSet<()>) -> Self {
+    pub(super) fn start(raft: Raft, limit: Duration, tasks: &mut JoinSet<()>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
-        tasks.spawn(propose(raft, queue));
+        tasks.spawn(propose(raft, limit, queue));
         Proposals(sender)
     }
 
@@ -34,7 +35,7 @@ impl Proposals {
     }
 }
 
-async fn propose(raft: Raft, mut queue: mpsc::Receiver<Proposal>) {
+async fn propose(raft: Raft, limit: Duration, mut queue: mpsc::Receiver<Proposal>) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
         let (commands, replies): (Vec<_>, Vec<_>) = batch
@@ -45,7 +46,7 @@ async fn propose(raft: Raft, mut queue: mpsc::Receiver<Proposal>) {
             continue;
         }
         // No error proves that the entry is lost: a later leader may still commit a copy of it.
-        if let Ok(Ok(written)) = timeout(REQUEST_TIMEOUT, raft.client_write(commands)).await {
+        if let Ok(Ok(written)) = timeout(limit, raft.client_write(commands)).await {
             for (reply, outcome) in replies.into_iter().zip(written.data) {
                 let _ = reply.send(outcome);
             }

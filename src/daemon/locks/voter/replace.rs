@@ -1,6 +1,6 @@
-//! Replaces one voter by joint consensus. Every step can be repeated after an interruption.
+//! Changes the voters by joint consensus. Every step can be repeated after an interruption.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
 
@@ -14,7 +14,7 @@ use crate::daemon::locks::message::{Reply, Response};
 pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String) -> Reply {
     let _changing = replica.changing.lock().await;
     let membership = settle(replica).await?;
-    let mut voters: BTreeSet<VoterId> = membership.voter_ids().collect();
+    let voters: BTreeSet<VoterId> = membership.voter_ids().collect();
     let named = |wanted: &str| {
         let mut others = membership
             .nodes()
@@ -25,18 +25,49 @@ pub(super) async fn run(replica: &Replica, old: &str, new: VoterId, name: String
     };
     let refuse = |reason| Err(LockError::Refused(format!("{reason}; see `rumord voters`")));
     let outgoing = match (named(old), voters.contains(&new)) {
-        (None, true) => return Ok(Response::Done),
-        (None, false) => return refuse(format!("{old} is not a voter")),
+        (None, true) if old.eq_ignore_ascii_case(&name) || was_voter(replica, old) => {
+            return Ok(Response::Done);
+        }
+        (None, _) => return refuse(format!("{old} is not a voter")),
         (Some(id), false) if named(&name).is_none_or(|namesake| namesake == id) => id,
         (Some(_), _) => return refuse(format!("{name} is already a voter")),
     };
-    let abandoned: BTreeSet<VoterId> = membership.learner_ids().filter(|id| *id != new).collect();
+    let mut goal: BTreeMap<VoterId, String> = membership
+        .nodes()
+        .filter(|(id, _)| **id != outgoing && voters.contains(*id))
+        .map(|(id, name)| (*id, name.clone()))
+        .collect();
+    goal.insert(new, name);
+    reach(replica, &membership, goal).await
+}
+
+/// Makes exactly the members of `goal` the voters.
+pub(super) async fn set(replica: &Replica, goal: BTreeMap<VoterId, String>) -> Reply {
+    let _changing = replica.changing.lock().await;
+    reach(replica, &settle(replica).await?, goal).await
+}
+
+/// Distinguishes the repetition of a finished replacement from a mistyped name.
+fn was_voter(replica: &Replica, name: &str) -> bool {
+    let state = replica.machine.state();
+    let mut names = replica.spec.founders.values().chain(&state.past_voters);
+    names.any(|past| past.eq_ignore_ascii_case(name))
+}
+
+async fn reach(replica: &Replica, current: &Membership, goal: BTreeMap<VoterId, String>) -> Reply {
+    let voters: BTreeSet<VoterId> = goal.keys().copied().collect();
+    let abandoned: BTreeSet<VoterId> = current
+        .learner_ids()
+        .filter(|id| !voters.contains(id))
+        .collect();
     if !abandoned.is_empty() {
         change(replica, ChangeMembers::RemoveNodes(abandoned)).await?;
     }
-    catch_up(replica, new, name).await?;
-    voters.remove(&outgoing);
-    voters.insert(new);
+    for (id, name) in goal {
+        if current.voter_ids().all(|voter| voter != id) {
+            catch_up(replica, id, name).await?;
+        }
+    }
     change(replica, ChangeMembers::ReplaceAllVoters(voters)).await?;
     Ok(Response::Done)
 }

@@ -1,37 +1,49 @@
 //! A running member of the Raft group, with linearizable reads and writes.
 
-use std::sync::Arc;
+use std::sync::{self, Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use openraft::error::{InitializeError, RaftError};
 use openraft::{Config, LogIdOptionExt, SnapshotPolicy};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::contacts::Contacts;
 use super::proposals::Proposals;
-use super::rpc::Network;
+use super::queues::Queues;
+use super::rpc::{self, Network};
 use crate::daemon::locks::error::LockError;
-use crate::daemon::locks::format::{Raft, Vote};
-use crate::daemon::locks::group::GroupSpec;
-use crate::daemon::locks::message::{REQUEST_TIMEOUT, Reply, Response, Status, WAIT_MAX};
+use crate::daemon::locks::format::{MembershipData, Raft, Vote};
+use crate::daemon::locks::group::{GroupSpec, VoterId};
+use crate::daemon::locks::message::{
+    REQUEST_TIMEOUT, RaftRequest, RaftResponse, Reply, Response, Status, WAIT_MAX,
+};
+use crate::daemon::locks::single_flight::SingleFlight;
 use crate::daemon::locks::store::database::Database;
 use crate::daemon::locks::store::log::Log;
-use crate::daemon::locks::store::machine::Machine;
-use crate::daemon::locks::table::{Command, Outcome};
+use crate::daemon::locks::store::machine::{Machine, State};
+use crate::daemon::locks::table::{Claim, Command, Outcome};
+use crate::daemon::locks::timing::Timing;
 use crate::daemon::locks::transport::Transport;
+use crate::daemon::mutex::locked;
 
-const HEARTBEAT_MS: u64 = 250;
 /// A leader that has not heard from a majority for this long turns requests away. This only makes
 /// gateways look elsewhere; safety does not depend on it.
-const QUORUM_SILENCE_MS: u64 = 1500;
-/// Maximum blocking reads. Further ones return at once, and their gateways poll.
+const QUORUM_SILENCE: Duration = Duration::from_millis(1500);
+/// A voter whose Raft task makes no progress for this long reports a storage error.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a waiter keeps its place between two requests.
+const RETURN_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long the others wait for the claim of a waiter whose turn has come.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum blocked readers and waiters. Further ones return at once, and their gateways poll.
 const WAITERS_MAX: usize = 128;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Tuning {
-    /// A follower starts an election after twice this time without a leader.
-    pub(crate) election_ms: u64,
+    /// Selects the election timeout.
+    pub(crate) random: u64,
     /// Log entries between snapshots.
     pub(crate) snapshot_entries: u64,
     pub(crate) chunk_bytes: u64,
@@ -41,20 +53,23 @@ pub(crate) struct Tuning {
 impl Tuning {
     pub(crate) fn new(random: u64) -> Self {
         Tuning {
-            election_ms: 750 + random % 500,
+            random,
             snapshot_entries: 10_000,
             chunk_bytes: 32 * 1024,
             wall_clock: SystemTime::now,
         }
     }
 
-    fn config(self) -> Config {
+    fn config(self, timing: &Timing) -> Config {
+        let range = &timing.election_ms;
+        let election_ms = range.start + self.random % (range.end - range.start);
         Config {
-            heartbeat_interval: HEARTBEAT_MS,
+            heartbeat_interval: timing.heartbeat.as_millis() as u64,
+            enable_elect: false,
             // openraft draws its timeout only once. Drawing it here makes tests reproducible.
-            election_timeout_min: self.election_ms,
-            election_timeout_max: self.election_ms + 1,
-            install_snapshot_timeout: REQUEST_TIMEOUT.as_secs() * 1000,
+            election_timeout_min: election_ms,
+            election_timeout_max: election_ms + 1,
+            install_snapshot_timeout: (REQUEST_TIMEOUT * timing.scale).as_secs() * 1000,
             max_payload_entries: 16,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             snapshot_max_chunk_size: self.chunk_bytes,
@@ -65,12 +80,19 @@ impl Tuning {
 }
 
 pub(super) struct Replica {
+    pub(super) id: VoterId,
     pub(super) spec: GroupSpec,
+    pub(super) transport: Arc<dyn Transport>,
     pub(super) raft: Raft,
     pub(super) machine: Machine,
     pub(super) proposals: Proposals,
+    pub(super) queues: Queues,
     /// Held while the voters are being changed.
     pub(super) changing: Mutex<()>,
+    timing: Timing,
+    contacts: Arc<sync::Mutex<Contacts>>,
+    /// The commit index that a majority has confirmed.
+    confirmation: SingleFlight<Result<Option<u64>, LockError>>,
     waiters: Semaphore,
 }
 
@@ -86,21 +108,42 @@ impl Replica {
         let machine = Machine::load(database.clone()).await?;
         let log = Log::new(database).purging_after(machine.clone());
         log.resign().await?;
+        let timing = transport.timing();
+        let contacts = Arc::new(sync::Mutex::new(Contacts::new(id, timing.clone())));
         let network = Network {
             group: spec.id(),
-            transport,
+            transport: Arc::clone(&transport),
+            contacts: Arc::clone(&contacts),
         };
-        let raft = Raft::new(id, Arc::new(tuning.config()), network, log, machine.clone())
+        let config = Arc::new(tuning.config(&timing));
+        let raft = Raft::new(id, config, network, log, machine.clone())
             .await
             .map_err(|error| LockError::Storage(error.to_string()))?;
         Ok(Replica {
+            id,
             spec,
-            proposals: Proposals::start(raft.clone(), tasks),
+            transport,
+            proposals: Proposals::start(raft.clone(), REQUEST_TIMEOUT * timing.scale, tasks),
+            queues: Queues::default(),
+            timing,
+            contacts,
+            confirmation: SingleFlight::default(),
             raft,
             machine,
             changing: Mutex::default(),
             waiters: Semaphore::new(WAITERS_MAX),
         })
+    }
+
+    pub(super) fn contacts(&self) -> MutexGuard<'_, Contacts> {
+        locked(&self.contacts)
+    }
+
+    /// The latest membership in the log, which need not be committed.
+    pub(super) fn membership(&self) -> MembershipData {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics.membership_config.membership().into()
     }
 
     pub(super) fn check(&self) -> Result<(), LockError> {
@@ -109,29 +152,34 @@ impl Replica {
             return Err(LockError::Storage(error.to_string()));
         }
         // A panic closes the channel without reporting an error.
-        metrics
-            .has_changed()
-            .map(drop)
-            .map_err(|_| LockError::Storage("Raft has stopped".into()))
+        if metrics.has_changed().is_err() {
+            return Err(LockError::Storage("Raft has stopped".into()));
+        }
+        if self.contacts().reported.elapsed() > STALL_TIMEOUT {
+            return Err(LockError::Storage("a write to the disk hangs".into()));
+        }
+        Ok(())
     }
 
     /// The vote that made this voter the leader, if it is still in contact with a majority.
     pub(super) fn leadership(&self) -> Option<Vote> {
+        let age = {
+            let contacts = self.contacts();
+            (!contacts.is_yielding).then(|| contacts.reported.elapsed())?
+        };
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
-        let silence = metrics.millis_since_quorum_ack?;
-        (metrics.state.is_leader() && silence < QUORUM_SILENCE_MS).then_some(metrics.vote)
+        let silence = age + Duration::from_millis(metrics.millis_since_quorum_ack?);
+        let is_current = silence < QUORUM_SILENCE * self.timing.scale;
+        (metrics.state.is_leader() && is_current).then_some(metrics.vote)
     }
 
     pub(super) fn status(&self) -> Status {
-        let membership = self
-            .raft
-            .metrics()
-            .borrow()
-            .membership_config
-            .membership()
-            .into();
+        let membership = self.membership();
         let leads = self.leadership().is_some();
+        let term = self.raft.metrics().borrow().current_term;
+        let follows = self.contacts().follows();
+        let latency = self.contacts().latency(&membership);
         let state = self.machine.state();
         Status {
             spec: self.spec.clone(),
@@ -140,7 +188,29 @@ impl Replica {
             is_open: state.table.is_open(),
             applied: state.applied.index(),
             locks: state.table.locks().len(),
+            term: Some(term),
+            follows,
+            latency,
         }
+    }
+
+    pub(super) async fn replicate(&self, request: RaftRequest) -> Reply {
+        let sender = match &request {
+            RaftRequest::Append { vote, .. } | RaftRequest::Snapshot { vote, .. } => Some(*vote),
+            RaftRequest::Vote { .. } => None,
+        };
+        let response = rpc::serve(&self.raft, request).await?;
+        if let Some(vote) = sender {
+            let is_accepted = match response {
+                RaftResponse::HigherVote(_) => false,
+                RaftResponse::ChunkReceived(own) => own.candidate == vote.candidate,
+                _ => true,
+            };
+            if is_accepted {
+                self.contacts().leader = Some((vote.candidate, Instant::now()));
+            }
+        }
+        Ok(Response::Raft(response))
     }
 
     /// Writes the first log entry. That is the same on every founder, so repeating it is safe.
@@ -153,10 +223,64 @@ impl Replica {
 
     pub(super) async fn write(&self, command: Command) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
+        let outcome = match command {
+            Command::Acquire(claim) => self.acquire(claim).await?,
+            command => self.propose(command).await?,
+        };
+        Ok(Response::Written(outcome))
+    }
+
+    async fn propose(&self, command: Command) -> Result<Outcome, LockError> {
         match self.proposals.submit(command)?.await {
             Ok(Outcome::Closed) => Err(self.closed()),
-            Ok(outcome) => Ok(Response::Written(outcome)),
+            Ok(outcome) => Ok(outcome),
             Err(_) => Err(LockError::OutcomeUnknown),
+        }
+    }
+
+    /// Lets the first waiter claim a free lock before anybody else, if it does so in time.
+    async fn acquire(&self, claim: Claim) -> Result<Outcome, LockError> {
+        let (name, holder) = (claim.name.clone(), claim.holder.clone());
+        self.queues
+            .keep(&name, &holder, RETURN_TIMEOUT * self.timing.scale);
+        let is_settled =
+            |state: &State| state.table.get(&name).is_some() || self.queues.is_next(&name, &holder);
+        let _ = timeout(CLAIM_TIMEOUT, self.machine.wait_until(is_settled)).await;
+        let outcome = self.propose(Command::Acquire(claim)).await?;
+        if !matches!(outcome, Outcome::Held(_)) {
+            self.queues.leave(&name, &holder);
+        }
+        Ok(outcome)
+    }
+
+    /// Queues `holder`, and waits until it has the lock or is next for the free lock.
+    pub(super) async fn await_turn(&self, name: &str, holder: &str, wait: Duration) -> Reply {
+        self.leadership().ok_or(LockError::NotExecuted)?;
+        let pause = RETURN_TIMEOUT * self.timing.scale;
+        self.queues.join(name, holder, wait.min(WAIT_MAX) + pause)?;
+        let has_turn = |state: &State| match state.table.holder(name) {
+            Some(current) => current == holder,
+            None => self.queues.is_next(name, holder),
+        };
+        self.block(wait, has_turn).await;
+        if has_turn(&self.machine.state()) {
+            self.queues
+                .keep(name, holder, CLAIM_TIMEOUT * self.timing.scale);
+            return Ok(Response::Turn);
+        }
+        self.confirm_open().await?;
+        self.queues.keep(name, holder, pause);
+        Ok(Response::Queued(
+            self.machine.state().table.get(name).cloned(),
+        ))
+    }
+
+    /// Waits up to `wait` for `condition`, unless too many requests are blocked.
+    async fn block(&self, wait: Duration, condition: impl Fn(&State) -> bool) {
+        if !wait.is_zero()
+            && let Ok(_permit) = self.waiters.try_acquire()
+        {
+            let _ = timeout(wait.min(WAIT_MAX), self.machine.wait_until(condition)).await;
         }
     }
 
@@ -169,13 +293,14 @@ impl Replica {
 
     /// Has a majority confirm this leader, then waits until everything committed is applied.
     pub(super) async fn confirm(&self) -> Result<(), LockError> {
-        let (committed, _) = self
-            .raft
-            .get_read_log_id()
-            .await
-            .map_err(|_| LockError::NotExecuted)?;
+        let round = async {
+            let confirmed = self.raft.get_read_log_id().await;
+            let (committed, _) = confirmed.map_err(|_| LockError::NotExecuted)?;
+            Ok(committed.index())
+        };
+        let committed = self.confirmation.join_next(round).await?;
         self.machine
-            .wait_until(|state| state.applied.index() >= committed.index())
+            .wait_until(|state| state.applied.index() >= committed)
             .await;
         Ok(())
     }
@@ -196,14 +321,9 @@ impl Replica {
 
     pub(super) async fn read(&self, name: &str, token: u64, wait: Duration) -> Reply {
         self.leadership().ok_or(LockError::NotExecuted)?;
-        if !wait.is_zero()
-            && let Ok(_permit) = self.waiters.try_acquire()
-        {
-            let changed = self
-                .machine
-                .wait_until(|state| state.table.get(name).map_or(0, |lock| lock.token) != token);
-            let _ = timeout(wait.min(WAIT_MAX), changed).await;
-        }
+        let has_changed =
+            |state: &State| state.table.get(name).map_or(0, |lock| lock.token) != token;
+        self.block(wait, has_changed).await;
         self.confirm_open().await?;
         let lock = self.machine.state().table.get(name).cloned();
         Ok(Response::Locks(lock.into_iter().collect()))

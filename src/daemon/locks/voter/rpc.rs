@@ -1,7 +1,7 @@
 //! Translates between openraft's calls and our messages.
 
 use std::error::Error;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::error::{
@@ -14,11 +14,13 @@ use openraft::raft::{
 };
 use openraft::{RaftNetwork, RaftNetworkFactory};
 
+use super::contacts::Contacts;
 use crate::daemon::locks::error::LockError;
 use crate::daemon::locks::format::{Raft, Types};
 use crate::daemon::locks::group::{GroupId, VoterId};
 use crate::daemon::locks::message::{RaftRequest, RaftResponse, Request, Response};
 use crate::daemon::locks::transport::{Transport, call};
+use crate::daemon::mutex::locked;
 
 /// The pause after a failed call, which openraft repeats at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -29,6 +31,7 @@ type Called<T, E = RaftError<VoterId>> = Result<T, RPCError<VoterId, String, E>>
 pub(super) struct Network {
     pub(super) group: GroupId,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) contacts: Arc<Mutex<Contacts>>,
 }
 
 pub(super) struct Client {
@@ -49,9 +52,15 @@ impl RaftNetworkFactory<Types> for Network {
 
 impl Client {
     async fn call(&self, request: RaftRequest) -> Option<RaftResponse> {
-        let Network { group, transport } = self.network.clone();
-        if let Ok(Response::Raft(response)) =
-            call(transport, group, self.to, Request::Raft(request)).await
+        let Network {
+            group,
+            transport,
+            contacts,
+        } = self.network.clone();
+        let is_yielding = locked(&contacts).is_yielding;
+        if !is_yielding
+            && let Ok(Response::Raft(response)) =
+                call(transport, group, self.to.into(), Request::Raft(request)).await
         {
             return Some(response);
         }

@@ -33,6 +33,12 @@ impl Walk {
                 "",
                 r#"{"old": "n2", "new": "n2"}"#,
             )?;
+            attempt(
+                "POST",
+                "/v1/voters/set",
+                "",
+                r#"{"voters": ["n1", "n2", "n3"]}"#,
+            )?;
             let grant = attempt("POST", lock, "", &json!({"holder": holder}).to_string())?.json();
             let token = &grant["token"];
             attempt(

@@ -1,0 +1,126 @@
+//! Asks all voters for their status, and finds a route to the leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::daemon::locks::group::{GroupId, VoterId};
+use crate::daemon::locks::message::{Reply, Request, Status, status_of};
+use crate::daemon::locks::transport::{Route, Transport, call};
+
+pub(super) struct Survey {
+    transport: Arc<dyn Transport>,
+    group: GroupId,
+    pending: JoinSet<(Route, Reply)>,
+    /// The number of pending requests that are not relayed.
+    direct: usize,
+    replies: BTreeMap<VoterId, (Route, Reply)>,
+}
+
+impl Survey {
+    /// Also asks the voters that gossip considers dead.
+    pub(super) fn start(transport: &Arc<dyn Transport>, group: GroupId) -> Self {
+        let peers = transport.peers();
+        let mut survey = Survey {
+            transport: Arc::clone(transport),
+            group,
+            pending: JoinSet::new(),
+            direct: peers.len(),
+            replies: BTreeMap::new(),
+        };
+        for peer in peers.iter() {
+            survey.ask(peer.advertisement.voter.into(), None);
+        }
+        survey
+    }
+
+    /// Returns as soon as a majority has answered and none of it knows a later term.
+    pub(super) async fn find_leader(mut self) -> Option<Route> {
+        while !self.is_conclusive() && self.receive().await {}
+        self.leader().map(|(route, _)| route)
+    }
+
+    /// Waits for every voter, and returns the leader's id and the replies.
+    pub(super) async fn finish(mut self) -> (Option<VoterId>, BTreeMap<VoterId, Reply>) {
+        while (self.direct > 0 || !self.is_conclusive()) && self.receive().await {}
+        let leader = self.leader().map(|(route, _)| route.to);
+        let replies = self.replies.into_iter();
+        (
+            leader,
+            replies.map(|(id, (_, reply))| (id, reply)).collect(),
+        )
+    }
+
+    fn ask(&mut self, route: Route, delay: Option<Duration>) {
+        let reply = call(
+            Arc::clone(&self.transport),
+            self.group,
+            route,
+            Request::Status,
+        );
+        self.pending.spawn(async move {
+            if let Some(delay) = delay {
+                sleep(delay).await;
+            }
+            (route, reply.await)
+        });
+    }
+
+    /// Handles one reply. Returns false if none is pending.
+    async fn receive(&mut self) -> bool {
+        let Some(Ok((route, reply))) = self.pending.join_next().await else {
+            return false;
+        };
+        if route.via.is_none() {
+            self.direct -= 1;
+            if let Some(to) = status_of(&reply).and_then(|status| status.follows)
+                && self.status(to).is_none()
+            {
+                // The delay lets the direct route win if it works.
+                let (via, delay) = (Some(route.to), self.transport.timing().heartbeat);
+                self.ask(Route { to, via }, Some(delay));
+            }
+        }
+        if self.status(route.to).is_none() && (route.via.is_none() || reply.is_ok()) {
+            self.replies.insert(route.to, (route, reply));
+        }
+        true
+    }
+
+    fn status(&self, voter: VoterId) -> Option<&Status> {
+        status_of(&self.replies.get(&voter)?.1)
+    }
+
+    fn statuses(&self) -> impl Iterator<Item = (Route, &Status)> {
+        let replies = self.replies.values();
+        replies.filter_map(|(route, reply)| Some((*route, status_of(reply)?)))
+    }
+
+    /// The term of a leader. For one of release 0.2.0, only its followers report it.
+    fn term(&self, leader: VoterId) -> Option<u64> {
+        self.statuses()
+            .filter(|(route, status)| route.to == leader || status.follows == Some(leader))
+            .filter_map(|(_, status)| status.term)
+            .max()
+    }
+
+    /// Of the voters that claim to lead, the one with the highest term.
+    fn leader(&self) -> Option<(Route, &Status)> {
+        self.statuses()
+            .filter(|(_, status)| status.leads)
+            .max_by_key(|(route, status)| (self.term(route.to), status.applied))
+    }
+
+    fn is_conclusive(&self) -> bool {
+        self.leader().is_some_and(|(route, leader)| {
+            let term = self.term(route.to);
+            leader
+                .membership
+                .has_majority(|id| self.status(id).is_some())
+                && self.statuses().all(|(_, status)| status.term <= term)
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! A checksum for every row, because SQLite verifies only the structure of its file.
+//!
+//! The checksums have their own table, so that release 0.2.0 can still use the file. Triggers
+//! remove the checksum of a row that it writes, and the next start computes the missing ones.
+
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, Row, ToSql};
+use serde::de::DeserializeOwned;
+
+use super::database::DatabaseError;
+
+const SCHEMA: &str = "
+    CREATE TABLE IF NOT EXISTS checksums (id ANY PRIMARY KEY, crc INTEGER NOT NULL)
+        STRICT, WITHOUT ROWID;
+    CREATE TRIGGER IF NOT EXISTS state_written AFTER INSERT ON state
+        BEGIN DELETE FROM checksums WHERE id = NEW.key; END;
+    CREATE TRIGGER IF NOT EXISTS state_deleted AFTER DELETE ON state
+        BEGIN DELETE FROM checksums WHERE id = OLD.key; END;
+    CREATE TRIGGER IF NOT EXISTS log_written AFTER INSERT ON log
+        BEGIN DELETE FROM checksums WHERE id = +NEW.position; END;
+    CREATE TRIGGER IF NOT EXISTS log_deleted AFTER DELETE ON log
+        BEGIN DELETE FROM checksums WHERE id = +OLD.position; END;";
+/// Selects rows for [`decode`]. The `+` removes the integer affinity, which would bypass the index.
+pub(super) const LOG_ROWS: &str =
+    "SELECT json, crc, position FROM log LEFT JOIN checksums ON id = +position";
+pub(super) const STATE_ROWS: &str =
+    "SELECT json, crc, key FROM state LEFT JOIN checksums ON id = key";
+/// Every checksum has a row, and the log has no gap.
+const IS_COMPLETE: &str = "
+    SELECT (SELECT count(*) FROM checksums) = ?1
+       AND (SELECT count(*) = coalesce(max(position) - min(position) + 1, 0) FROM log)";
+
+/// Records the checksum of the row with the key or position `id`, after that was written.
+pub(super) fn record(db: &Connection, id: impl ToSql, json: &[u8]) -> Result<(), DatabaseError> {
+    db.prepare_cached("INSERT INTO checksums VALUES (?1, ?2)")?
+        .execute((id, crc32fast::hash(json)))?;
+    Ok(())
+}
+
+pub(super) fn decode<T: DeserializeOwned>(row: &Row<'_>) -> Result<T, DatabaseError> {
+    Ok(serde_json::from_slice(verified(row)?)?)
+}
+
+fn json<'a>(row: &'a Row<'_>) -> Result<&'a [u8], DatabaseError> {
+    let json = row.get_ref(0)?.as_bytes();
+    json.map_err(|_| DatabaseError::Damaged)
+}
+
+fn verified<'a>(row: &'a Row<'_>) -> Result<&'a [u8], DatabaseError> {
+    let json = json(row)?;
+    let is_intact = row.get_ref(1)? == ValueRef::Integer(crc32fast::hash(json).into());
+    is_intact.then_some(json).ok_or(DatabaseError::Damaged)
+}
+
+/// Verifies all rows, and adds checksums to those that release 0.2.0 has written.
+pub(super) fn verify_all(db: &Connection) -> Result<(), DatabaseError> {
+    db.execute_batch(SCHEMA)?;
+    let mut count = 0_i64;
+    for sql in [STATE_ROWS, LOG_ROWS] {
+        let mut statement = db.prepare(sql)?;
+        let mut rows = statement.query([])?;
+        while let Some(row) = rows.next()? {
+            if row.get_ref(1)? == ValueRef::Null {
+                record(db, ToSqlOutput::Borrowed(row.get_ref(2)?), json(row)?)?;
+            } else {
+                verified(row)?;
+            }
+            count += 1;
+        }
+    }
+    let is_complete: bool = db.query_row(IS_COMPLETE, [count], |row| row.get(0))?;
+    is_complete.then_some(()).ok_or(DatabaseError::Damaged)
+}

@@ -1,0 +1,119 @@
+//! The blocking acquire.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+
+use super::client::{Client, claim, request};
+use super::history::Call;
+use super::world::{World, pause};
+use crate::daemon::locks::{Claim, Command, Lock, Outcome};
+
+/// Waits in requests of `round` seconds, and releases the lock as soon as it is granted.
+fn waiter(world: &Arc<World>, holder: u64, round: u64) -> JoinHandle<Lock> {
+    let gateway = world.gateway(holder as usize % 4);
+    tokio::spawn(async move {
+        loop {
+            let outcome = gateway.acquire(request("a", holder), Duration::from_secs(round));
+            if let Outcome::Granted(lock) = outcome.await.unwrap() {
+                let (name, holder, token) = ("a".into(), holder.to_string(), lock.token);
+                gateway
+                    .write(Command::Release {
+                        name,
+                        holder,
+                        token,
+                    })
+                    .await
+                    .unwrap();
+                return lock;
+            }
+        }
+    })
+}
+
+/// Takes the lock for five minutes as holder 0, and returns the call that releases it.
+async fn occupy(world: &Arc<World>) -> Call {
+    let claim = Claim {
+        ttl_ms: 300_000,
+        ..request("a", 0)
+    };
+    match world
+        .gateway(3)
+        .acquire(claim, Duration::from_secs(1))
+        .await
+    {
+        Ok(Outcome::Granted(Lock { token, .. })) => Call::Release { holder: 0, token },
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_hundred_waiters_are_served_in_order_with_two_commands_each() {
+    let world = World::with_group(0, 3).await;
+    let release = occupy(&world).await;
+    let mut waiters = Vec::new();
+    for holder in 1..=200 {
+        waiters.push(waiter(
+            &world,
+            holder,
+            if holder % 10 == 0 { 1 } else { 600 },
+        ));
+        pause(70).await;
+    }
+    Client::new(&world, 3, "a").call(release).await;
+    let mut tokens = Vec::new();
+    for waiter in waiters {
+        tokens.push(waiter.await.unwrap().token);
+    }
+    // Every replicated command uses up one token.
+    assert!(
+        tokens.windows(2).all(|pair| pair[1] == pair[0] + 2),
+        "{tokens:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_with_the_current_lock_unless_the_caller_holds_it() {
+    let world = World::with_group(0, 3).await;
+    occupy(&world).await;
+    let (gateway, began, wait) = (world.gateway(3), world.now(), Duration::from_secs(7));
+    let outcome = gateway.acquire(request("a", 1), wait).await;
+    assert!(matches!(outcome, Ok(Outcome::Held(lock)) if lock.value == "0"));
+    let outcome = gateway.acquire(request("a", 0), wait).await;
+    assert!(matches!(outcome, Ok(Outcome::Granted(_))));
+    assert_eq!((world.now() - began).as_secs(), 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vanished_waiter_gets_no_grant_and_a_newcomer_does_not_overtake() {
+    let world = World::with_group(0, 3).await;
+    let (release, client) = (occupy(&world).await, Client::new(&world, 3, "a"));
+    let vanished = waiter(&world, 1, 600);
+    pause(200).await;
+    let gateway = world.gateway(3);
+    let next = async move {
+        gateway
+            .acquire(request("a", 2), Duration::from_secs(60))
+            .await
+    };
+    let next = tokio::spawn(next);
+    pause(200).await;
+    vanished.abort();
+    client.call(release).await;
+    pause(500).await;
+    let newcomer = world.gateway(3).write(claim("a", 3)).await;
+    assert!(matches!(newcomer, Ok(Outcome::Held(lock)) if lock.value == "2"));
+    assert!(matches!(next.await.unwrap(), Ok(Outcome::Granted(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_outlasts_an_election() {
+    let world = World::with_group(0, 3).await;
+    let (release, waiter) = (occupy(&world).await, waiter(&world, 3, 600));
+    pause(200).await;
+    world.kill(world.leader(3).await).await;
+    world.leader(3).await;
+    Client::new(&world, 3, "a").call(release).await;
+    assert_eq!(waiter.await.unwrap().value, "3");
+}

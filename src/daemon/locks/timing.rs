@@ -1,0 +1,42 @@
+//! Intervals and timeouts, which depend on the distance between the voters.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::daemon::settings::Profile;
+
+#[derive(Clone, Debug)]
+pub(super) struct Timing {
+    /// openraft also uses this as the timeout for replication, so it limits the round-trip time.
+    pub(super) heartbeat: Duration,
+    /// A follower starts an election after twice this time without a leader.
+    pub(super) election_ms: Range<u64>,
+    /// The factor for the timeouts of connections and requests.
+    pub(super) scale: u32,
+}
+
+impl Timing {
+    pub(super) const LAN: Timing = Timing {
+        heartbeat: Duration::from_millis(250),
+        election_ms: 750..1250,
+        scale: 1,
+    };
+    /// Elections are only slightly slower, so that the default TTL still outlasts one.
+    pub(super) const WAN: Timing = Timing {
+        heartbeat: Duration::from_millis(500),
+        election_ms: 1250..1500,
+        scale: 2,
+    };
+
+    pub(super) fn of(profile: Profile) -> Self {
+        match profile {
+            Profile::Local | Profile::Lan => Timing::LAN,
+            Profile::Wan => Timing::WAN,
+        }
+    }
+
+    /// How long a follower without heartbeats still counts on its leader.
+    pub(super) fn leader_silence(&self) -> Duration {
+        Duration::from_millis(self.election_ms.start)
+    }
+}
