@@ -227,3 +227,28 @@ fn fence_a_frozen_holder(setup: &Setup) {
     frozen.signal(Signal::CONT);
     assert_eq!(frozen.exit_code(), Some(69));
 }
+
+pub fn a_job_outlasts_a_leader_that_cannot_be_reached() {
+    let setup = Setup::new();
+    let (index, agent) = (setup.with_role("leader"), &setup.lab.hosts[3]);
+    let leader = &setup.lab.hosts[index];
+    let mut job = agent.inside(|| Wrapper::start(HTTP, &["job"], "echo started; read _"));
+    job.line();
+    let await_renewals = || {
+        agent.inside(|| {
+            let revision = || Api::new(HTTP).get(LOCK)["revision"].as_u64().unwrap();
+            for _ in 0..2 {
+                let last = revision();
+                poll("a renewal", || (revision() > last).then_some(()));
+            }
+        });
+    };
+    leader.filter(&format!("ip saddr {} meta l4proto tcp drop", v4(4)));
+    await_renewals();
+    let port = leader.ask(|it| it.gossip.rsplit(':').next().unwrap().to_owned());
+    leader.filter(&format!("tcp dport {port} drop"));
+    await_renewals();
+    assert_ne!(setup.with_role("leader"), index);
+    job.write_line("");
+    assert_eq!(job.exit_code(), Some(0));
+}

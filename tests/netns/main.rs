@@ -57,6 +57,7 @@ fn slow_cases() -> Vec<Case> {
     let mut all = cases![cuts::a_partition_of_120_s_heals];
     #[cfg(feature = "locks")]
     all.extend(cases![
+        locks::a_job_outlasts_a_leader_that_cannot_be_reached,
         locks::commands_never_overlap_and_a_frozen_holder_is_fenced
     ]);
     all.extend(cases![
