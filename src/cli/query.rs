@@ -143,7 +143,10 @@ fn summarize(mut by_status: BTreeMap<String, Vec<String>>) -> Result<String, Fai
     if by_status.keys().any(|status| status != "no-handler") {
         failed(summary)
     } else if responded == 0 {
-        failed(summary + "; start agents with --event-handler query:NAME=COMMAND")
+        failed(
+            summary
+                + "; start agents with --event-handler query:NAME=COMMAND, and have it print something",
+        )
     } else {
         Ok(summary)
     }

@@ -165,7 +165,7 @@ pub(crate) async fn run_configured(
     };
     let node = start_node(&settings, options, restored.window.as_ref()).await?;
     // Started at once, so that the first queries find their handlers.
-    let callers = Callers::start_on(&node, &settings.targets, &settings.signing, store.clone());
+    let callers = start_callers(&node, &settings, &store);
     node.sample_on_demand().await;
     let state = State {
         node: Arc::new(node.clone()),
@@ -514,4 +514,9 @@ fn announce(node: &Node, http: Option<SocketAddr>, dns: Option<SocketAddr>) {
         gossip = %ready.gossip, http = ready.http.map(tracing::field::display),
         dns = ready.dns.map(tracing::field::display), "agent started"
     );
+}
+
+fn start_callers(node: &Node, settings: &AgentConfig, store: &Arc<SqliteStore>) -> Callers {
+    let (targets, options) = (&settings.targets, &settings.target_options);
+    Callers::start_on(node, targets, options, store.clone())
 }

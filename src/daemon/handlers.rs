@@ -1,16 +1,21 @@
 //! Delivers events to handler programs and webhooks.
 //!
 //! A delivery (a [`Call`]) is added to the outbox in the transaction that logs its event. One task
-//! per target performs the deliveries sequentially. A delivery is deleted only after it succeeds,
-//! so a crash can repeat it but cannot lose it. Failed deliveries are retried with backoff while
-//! later ones proceed, and are parked for an operator after the last attempt. A slow target delays
-//! neither other targets nor the protocol.
+//! per target performs the deliveries sequentially, except that all Serf handlers share one. A
+//! delivery is deleted only after it succeeds, so a crash can repeat it but cannot lose it. Failed
+//! deliveries are retried with backoff, while later ones proceed unless the target is ordered, and
+//! are parked for an operator after the last attempt. A slow target delays neither other tasks nor
+//! the protocol.
 
 mod call;
+#[cfg(feature = "daemon")]
+mod delivery;
 #[cfg(feature = "daemon")]
 mod failure;
 #[cfg(feature = "daemon")]
 mod native;
+#[cfg(feature = "daemon")]
+mod outbox;
 mod payload;
 #[cfg(feature = "daemon")]
 mod program;
@@ -37,7 +42,9 @@ pub use target::{
 };
 #[cfg(feature = "daemon")]
 pub(crate) use {
-    runner::Enqueue,
+    outbox::{MemberCalls, Outbox},
+    runner::TargetOptions,
+    serf::NAME_PREFIX as SERF_NAME_PREFIX,
     signing::{SIGNATURE_HEADERS, Signing, SigningKey, SigningKeys},
     target::QUERY_KIND,
 };

@@ -39,7 +39,7 @@ use crate::node::{AddressSpec, DEFAULT_GOSSIP_PORT, GossipAddresses};
 use crate::protocol::Config;
 
 use super::dns::Zone;
-use super::handlers::{Signing, Target};
+use super::handlers::{Target, TargetOptions};
 use super::services::Definitions;
 
 pub(crate) use crate::member::tags::split_tag;
@@ -195,8 +195,7 @@ pub(crate) struct AgentConfig {
     pub(crate) warnings: Vec<String>,
     /// The invalid files that were left out, with their errors.
     skipped: BTreeMap<PathBuf, String>,
-    /// The keys that sign webhook requests.
-    pub(crate) signing: Signing,
+    pub(crate) target_options: TargetOptions,
 }
 
 /// Loads the configuration again from the sources used at startup.
@@ -222,7 +221,7 @@ impl From<Settings> for AgentConfig {
             event_retention_size: None,
             warnings: Vec::new(),
             skipped: BTreeMap::new(),
-            signing: Signing::new(),
+            target_options: TargetOptions::default(),
         }
     }
 }

@@ -28,6 +28,8 @@ mod key_rows;
 mod keyring_writer;
 mod keys;
 mod lock;
+#[cfg(feature = "daemon")]
+mod ordered_rows;
 #[cfg(feature = "status")]
 mod pages;
 mod parking;

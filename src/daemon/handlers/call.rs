@@ -105,6 +105,6 @@ pub trait Calls: Send + Sync + 'static {
     /// Deletes a delivery, or returns false if it does not exist. A running attempt is not
     /// interrupted.
     fn discard_call(&self, id: u64) -> oneshot::Receiver<bool>;
-    /// Returns a channel that changes when deliveries are added or redriven.
+    /// Returns a channel that changes when deliveries are added, redriven or discarded.
     fn calls_changed(&self) -> watch::Receiver<u64>;
 }

@@ -9,6 +9,7 @@ use tokio::net::unix::pipe;
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tracing::Level;
 
 use super::failure::{EXCERPT_BYTES_MAX, with_excerpt};
 use crate::daemon::subprocess::Child;
@@ -16,6 +17,8 @@ use crate::daemon::subprocess::Child;
 /// How long to wait for the rest of a handler's output after it has exited. Its background jobs can
 /// keep the pipe open indefinitely.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// The output that is kept for the log.
+const TAIL_BYTES: usize = 8 * 1024;
 /// Longer fields are passed on stdin only, because the kernel limits the environment's size.
 pub(super) const VARIABLE_BYTES_MAX: usize = 32 * 1024;
 
@@ -44,6 +47,8 @@ pub(super) enum Capture {
     Stdout(usize),
     /// Stdout and stderr, in the order in which they were written.
     Merged(usize),
+    /// The end of both, for the log.
+    Tail,
 }
 
 /// Runs `command` and returns the captured output. It must exit with status 0 within `timeout`.
@@ -64,9 +69,12 @@ pub(super) async fn run(
     let summary = match tokio::time::timeout(timeout, child.wait()).await {
         Ok(Ok(status)) if status.success() => {
             child.detach();
-            return match output {
-                Some(output) => output.whole().await,
-                None => Ok(Vec::new()),
+            return match (output, capture) {
+                (Some(output), Capture::Tail) if tracing::enabled!(Level::DEBUG) => {
+                    Ok(output.drain().await)
+                }
+                (None, _) | (_, Capture::Tail) => Ok(Vec::new()),
+                (Some(output), _) => output.whole().await,
             };
         }
         Ok(Ok(status)) => status.to_string(),
@@ -83,6 +91,7 @@ pub(super) async fn run(
 fn redirect(command: &mut Command, capture: Capture) -> io::Result<(Option<Tail>, Tail)> {
     let (errors, stderr) = Tail::open(match capture {
         Capture::Merged(limit) => limit,
+        Capture::Tail => TAIL_BYTES,
         Capture::Nothing | Capture::Stdout(_) => EXCERPT_BYTES_MAX,
     })?;
     let (output, stdout) = match capture {
@@ -90,7 +99,7 @@ fn redirect(command: &mut Command, capture: Capture) -> io::Result<(Option<Tail>
         Capture::Stdout(limit) => {
             Tail::open(limit).map(|(tail, pipe)| (Some(tail), pipe.into()))?
         }
-        Capture::Merged(_) => (Some(errors.clone()), stderr.try_clone()?.into()),
+        Capture::Merged(_) | Capture::Tail => (Some(errors.clone()), stderr.try_clone()?.into()),
     };
     command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr);
     Ok((output, errors))

@@ -89,13 +89,15 @@ async fn answer(query: IncomingQuery, handlers: Vec<Target>, node: Node) {
             }
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(name = handler.name, error, "a query handler failed");
+                tracing::warn!(name = handler.label(), error, "a query handler failed");
                 first_error.get_or_insert(error);
             }
         }
     }
     match (unanswered, first_error) {
         (Some(query), Some(error)) => query.fail(error),
+        // In Serf, a script that prints nothing sends no response.
+        (Some(query), None) if handlers.iter().all(Target::is_serf) => query.decline(),
         (Some(query), None) => query.respond(""),
         (None, _) => {}
     }

@@ -1,44 +1,47 @@
-//! One task per target, which performs that target's deliveries sequentially.
+//! The tasks that perform deliveries: one per target, and one for all Serf handlers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::failure::{Failure, Retry};
-use super::program::{self, Capture};
+use super::delivery::{await_due, deliver};
 use super::queries::QueryHandlers;
-use super::{
-    Action, Call, Calls, NextCall, Settled, Signing, SigningKeys, Target, native, serf, webhook,
-};
+use super::serf::queue::SerfQueue;
+use super::{Calls, Outbox, Signing, SigningKeys, Target};
 use crate::node::Node;
 
-/// Delay before retrying after a store error.
-const STORE_PAUSE: Duration = Duration::from_secs(1);
-
-/// An outbox that also takes deliveries that have no entry in the event log.
-pub(crate) trait Enqueue: Calls {
-    /// Queues `body` for `target`, and replies once it is durable. Its event id is 0.
-    fn enqueue(&self, target: &str, body: &str) -> oneshot::Receiver<()>;
+/// The settings of targets that [`Target`] has no fields for, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TargetOptions {
+    pub(crate) signing: Signing,
+    /// The targets whose later deliveries wait for a retry.
+    pub(crate) ordered: BTreeSet<String>,
 }
 
 /// The delivery tasks. Dropping this stops them and kills running handlers, whose deliveries stay
 /// in the outbox for the next run.
 pub struct Callers {
     calls: Arc<dyn Calls>,
-    /// The source of Serf's member events, and their outbox.
-    agent: Option<(Node, Arc<dyn Enqueue>)>,
-    queries: Option<QueryHandlers>,
-    running: BTreeMap<String, Worker>,
+    agent: Option<Agent>,
+    running: BTreeMap<String, (Worker, JoinSet<()>)>,
 }
 
-/// A running task and the configuration that it was started with.
+/// The parts that need a node.
+struct Agent {
+    node: Node,
+    outbox: Arc<dyn Outbox>,
+    queries: QueryHandlers,
+    serf: Option<SerfQueue>,
+}
+
+/// The configuration of one target's task.
+#[derive(Clone, PartialEq)]
 struct Worker {
     target: Target,
     keys: Option<SigningKeys>,
-    _task: JoinSet<()>,
+    is_ordered: bool,
 }
 
 impl Callers {
@@ -48,183 +51,95 @@ impl Callers {
         let mut callers = Callers {
             calls,
             agent: None,
-            queries: None,
             running: BTreeMap::new(),
         };
         callers.serve(targets);
         callers
     }
 
-    /// Like [`Self::start`], with webhook signatures, queries and Serf's member events.
+    /// Like [`Self::start`], with `options`, queries and Serf's queue.
     pub(crate) fn start_on(
         node: &Node,
         targets: &[Target],
-        signing: &Signing,
-        outbox: Arc<dyn Enqueue>,
+        options: &TargetOptions,
+        outbox: Arc<dyn Outbox>,
     ) -> Self {
         let mut callers = Callers {
             calls: outbox.clone(),
-            agent: Some((node.clone(), outbox)),
-            queries: Some(QueryHandlers::start(node, targets)),
+            agent: Some(Agent {
+                node: node.clone(),
+                outbox,
+                queries: QueryHandlers::start(node, targets),
+                serf: None,
+            }),
             running: BTreeMap::new(),
         };
-        callers.serve_signed(targets, signing);
+        callers.serve_with(targets, options);
         callers
     }
 
     /// Replaces the set of targets. Unchanged targets are not interrupted. A changed target's task
     /// is restarted and repeats any delivery that was in progress.
     pub fn serve(&mut self, targets: &[Target]) {
-        self.serve_signed(targets, &Signing::new());
+        self.serve_with(targets, &TargetOptions::default());
     }
 
-    /// Like [`Self::serve`], with webhook signatures.
-    pub(crate) fn serve_signed(&mut self, targets: &[Target], signing: &Signing) {
-        if let Some(queries) = &self.queries {
-            queries.replace(targets);
+    /// Like [`Self::serve`], with `options`.
+    pub(crate) fn serve_with(&mut self, targets: &[Target], options: &TargetOptions) {
+        let has_queue = self.agent.is_some();
+        let (serf, others): (Vec<_>, Vec<_>) =
+            (targets.iter().cloned()).partition(|target| has_queue && target.is_serf());
+        if let Some(agent) = &mut self.agent {
+            agent.queries.replace(targets);
+            agent.serve_serf(serf);
         }
-        self.running.retain(|name, worker| {
-            targets.contains(&worker.target) && signing.get(name) == worker.keys.as_ref()
-        });
-        for target in targets {
-            self.running.entry(target.name.clone()).or_insert_with(|| {
-                let keys = signing.get(&target.name).cloned();
+        let mut previous = std::mem::take(&mut self.running);
+        for target in others {
+            let name = target.name.clone();
+            let worker = Worker {
+                keys: options.signing.get(&name).cloned(),
+                is_ordered: options.ordered.contains(&name),
+                target,
+            };
+            let kept = previous.remove(&name).filter(|(old, _)| *old == worker);
+            let running = kept.unwrap_or_else(|| {
+                let outbox = self.agent.as_ref().map(|agent| Arc::clone(&agent.outbox));
                 let mut task = JoinSet::new();
-                let node = self.agent.as_ref().map(|(node, _)| node.clone());
-                task.spawn(serve(
-                    target.clone(),
-                    keys.clone(),
-                    node,
-                    Arc::clone(&self.calls),
-                ));
-                if let Some((node, outbox)) = self.agent.clone()
-                    && target.is_serf()
-                {
-                    task.spawn(serf::members::watch(target.clone(), node, outbox));
-                }
-                Worker {
-                    target: target.clone(),
-                    keys,
-                    _task: task,
-                }
+                task.spawn(worker.clone().serve(Arc::clone(&self.calls), outbox));
+                (worker, task)
             });
+            self.running.insert(name, running);
         }
     }
 }
 
-async fn serve(
-    target: Target,
-    keys: Option<SigningKeys>,
-    node: Option<Node>,
-    calls: Arc<dyn Calls>,
-) {
-    let mut changed = calls.calls_changed();
-    loop {
-        changed.mark_unchanged();
-        match calls.next_call(&target.name, SystemTime::now()).await {
-            Ok(NextCall::Now(call)) => {
-                let result = attempt(&target, keys.as_ref(), node.as_ref(), &call).await;
-                settle(&target, &call, result, calls.as_ref()).await;
-            }
-            Ok(NextCall::At(time)) => {
-                let left = time.duration_since(SystemTime::now());
-                wait(&mut changed, Some(left.unwrap_or_default())).await;
-            }
-            Ok(NextCall::Later) => wait(&mut changed, None).await,
-            Err(_) => tokio::time::sleep(STORE_PAUSE).await,
+impl Agent {
+    fn serve_serf(&mut self, targets: Vec<Target>) {
+        match &self.serf {
+            _ if targets.is_empty() => self.serf = None,
+            Some(queue) => queue.replace(targets),
+            None => self.serf = Some(SerfQueue::start(targets, &self.node, &self.outbox)),
         }
     }
 }
 
-/// Waits for a change in the outbox, for at most `limit`.
-async fn wait(changed: &mut watch::Receiver<u64>, limit: Option<Duration>) {
-    let woken = changed.changed();
-    match limit {
-        Some(limit) => drop(tokio::time::timeout(limit, woken).await),
-        None => {
-            if woken.await.is_err() {
-                tokio::time::sleep(STORE_PAUSE).await;
-            }
-        }
-    }
-}
-
-async fn settle(target: &Target, call: &Call, result: Result<(), Failure>, calls: &dyn Calls) {
-    let (settled, pause) = match result {
-        Ok(()) => {
-            tracing::debug!(name = target.name, event = call.event, "delivered an event");
-            (Settled::Done, None)
-        }
-        Err(failure) => (after_failure(target, call, &failure), failure.retry_after()),
-    };
-    // Until the result is stored, the same delivery would be due again immediately.
-    while calls.settle_call(call.id, settled.clone()).await.is_err() {
-        tokio::time::sleep(STORE_PAUSE).await;
-    }
-    // `Retry-After` applies to the receiver, so later deliveries wait as well.
-    if let Some(pause) = pause {
-        tokio::time::sleep(pause).await;
-    }
-}
-
-async fn attempt(
-    target: &Target,
-    keys: Option<&SigningKeys>,
-    node: Option<&Node>,
-    call: &Call,
-) -> Result<(), Failure> {
-    let timeout = target.timeout;
-    match &target.action {
-        Action::Program { command } => {
-            let input = if target.is_serf() {
-                serf::input(&call.body, node).ok_or_else(|| Failure {
-                    error: "the event was queued for a handler in another format".into(),
-                    retry: Retry::Never,
-                })?
-            } else {
-                native::input(&call.body)
+impl Worker {
+    async fn serve(self, calls: Arc<dyn Calls>, outbox: Option<Arc<dyn Outbox>>) {
+        let (name, mut changed) = (&self.target.name, calls.calls_changed());
+        loop {
+            changed.mark_unchanged();
+            let now = SystemTime::now();
+            let next = match outbox.as_ref().filter(|_| self.is_ordered) {
+                Some(outbox) => {
+                    let next = outbox.next_in_order(vec![name.clone()], now).await;
+                    next.map(|(_, next)| next)
+                }
+                None => calls.next_call(name, now).await,
             };
-            let result = program::run(command, input, Capture::Nothing, timeout).await;
-            result.map(drop).map_err(Failure::retryable)
-        }
-        Action::Webhook { url, headers } => {
-            let request = webhook::Request {
-                url: url.clone(),
-                headers: headers.clone(),
-                keys: keys.cloned(),
-                call: call.clone(),
-                timeout,
-            };
-            request.send().await
-        }
-    }
-}
-
-/// Decides whether to retry or park a failed delivery, and logs the decision.
-fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
-    // The log field is `name` because tracing already uses `target`.
-    let (name, event) = (target.name.as_str(), call.event);
-    let (attempts, error) = (call.attempts + 1, failure.error.clone());
-    match target.pause_after(attempts) {
-        Some(backoff) if failure.retry != Retry::Never => {
-            let retry_in = backoff.max(failure.retry_after().unwrap_or_default());
-            tracing::info!(name, event, attempts, ?retry_in, error, "delivery failed");
-            Settled::Retry {
-                at: SystemTime::now() + retry_in,
-                error,
+            if let Some(call) = await_due(next.ok(), &mut changed).await {
+                let keys = self.keys.as_ref();
+                deliver(&self.target, keys, None, &call, calls.as_ref()).await;
             }
-        }
-        _ => {
-            tracing::warn!(
-                name,
-                event,
-                attempts,
-                error,
-                call = call.id,
-                "delivery failed and was parked; retry it with `rumord outbox redrive {}`",
-                call.id
-            );
-            Settled::Parked { error }
         }
     }
 }
@@ -232,10 +147,13 @@ fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
 #[cfg(test)]
 mod tests {
     use std::sync::Mutex;
+    use std::time::Duration;
 
-    use tokio::sync::oneshot;
+    use tokio::sync::{oneshot, watch};
 
-    use super::super::{CallCursor, CallView, Filter, Redriven, TIMEOUT_DEFAULT};
+    use super::super::{
+        Action, Call, CallCursor, CallView, Filter, NextCall, Redriven, Settled, TIMEOUT_DEFAULT,
+    };
     use super::*;
 
     /// An in-memory outbox that records the result of each attempt.

@@ -3,7 +3,11 @@
 //! User events reach the outbox from the log, as they do for every target. Member events are derived
 //! from the table by [`members`].
 
-pub(super) mod members;
+mod members;
+pub(super) mod queue;
+mod reported;
+
+use std::path::Path;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
@@ -11,7 +15,11 @@ use serde::Deserialize;
 
 use self::members::{Batch, Member};
 use super::program::Input;
+use super::{Action, Target};
 use crate::node::Node;
+
+/// The start of the name of a handler that was given without one.
+pub(crate) const NAME_PREFIX: &str = "serf-";
 
 /// The events whose input is a payload.
 #[derive(Deserialize)]
@@ -75,6 +83,35 @@ pub(super) fn input(body: &str, node: Option<&Node>) -> Option<Input> {
         }
     }
     Some(input)
+}
+
+impl Target {
+    /// The name for logs and errors. For a generated name, that is the program and the files that
+    /// follow it. Other arguments may be secrets.
+    pub(super) fn label(&self) -> String {
+        let script = match &self.action {
+            Action::Program { command } if self.is_serf() && self.name.starts_with(NAME_PREFIX) => {
+                match &command[..] {
+                    [shell, _, script] if shell == "/bin/sh" => script,
+                    _ => return self.name.clone(),
+                }
+            }
+            _ => return self.name.clone(),
+        };
+        let words = script.split_whitespace();
+        let mut words = words
+            .map(|word| word.trim_matches(['\'', '"', ';']))
+            .peekable();
+        // The value of a variable may span several words.
+        let Some(mut label) = words.next_if(|word| !word.contains('=')).map(str::to_owned) else {
+            let file = words.find(|word| Path::new(word).is_file());
+            return file.map_or(self.name.clone(), |file| format!("... {file}"));
+        };
+        while let Some(file) = words.next_if(|word| Path::new(word).is_file()) {
+            label = format!("{label} {file}");
+        }
+        label + words.next().map_or("", |_| " ...")
+    }
 }
 
 fn local_member(node: &Node) -> Option<Member> {

@@ -79,7 +79,8 @@ impl Reloader {
         let (mut changed, restart): (Vec<&str>, Vec<&str>) = differing
             .into_iter()
             .partition(|key| RELOADABLE.contains(key));
-        let targets = settings.targets != read.targets || settings.signing != read.signing;
+        let targets =
+            settings.targets != read.targets || settings.target_options != read.target_options;
         tracing::info!(
             changed = changed.join(" "),
             handlers_and_webhooks_changed = targets,
@@ -91,8 +92,8 @@ impl Reloader {
         }
         if targets {
             self.store.tell(read.targets.clone());
-            self.callers.serve_signed(&read.targets, &read.signing);
-            settings.signing.clone_from(&read.signing);
+            self.callers.serve_with(&read.targets, &read.target_options);
+            settings.target_options.clone_from(&read.target_options);
             settings.targets.clone_from(&read.targets);
         }
         // Unchanged services are applied too, which restores those that were deregistered.

@@ -114,7 +114,10 @@ pub(super) fn set_advertise(config: &mut AgentConfig, text: &str) -> Result<(), 
 /// Reduces `config` to [`Settings`] with resolved addresses. A setting that does not fit is an error.
 pub(super) fn into_settings(config: AgentConfig) -> Result<Settings, SettingsError> {
     let agent_only = [
-        ("a webhook secret", !config.signing.is_empty()),
+        (
+            "a webhook secret",
+            !config.target_options.signing.is_empty(),
+        ),
         (
             "a service or check definition",
             config.definitions != Default::default(),

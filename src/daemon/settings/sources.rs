@@ -93,7 +93,7 @@ impl RawSettings {
     pub fn apply_except(&self, skipped: Option<&str>) -> Result<AgentConfig, SettingsError> {
         let mut settings = AgentConfig::preset(Profile::Lan);
         settings.targets.clone_from(&self.targets.list);
-        settings.signing.clone_from(&self.targets.signing);
+        settings.target_options.clone_from(&self.targets.options);
         for key in keys::all().filter(|key| Some(key.name) != skipped) {
             for Value { text, place } in self.all(key.name) {
                 (key.set)(&mut settings, text)

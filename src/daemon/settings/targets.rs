@@ -12,8 +12,9 @@ use super::{parse_member_name, split_tag, suggest};
 use crate::connector::url::Url;
 use crate::daemon::credentials::redact::header_name;
 use crate::daemon::handlers::{
-    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SIGNATURE_HEADERS, SerfFilter,
-    Signing, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
+    ATTEMPTS_DEFAULT, ATTEMPTS_MAX, Action, Filter, QUERY_KIND, SERF_NAME_PREFIX,
+    SIGNATURE_HEADERS, SerfFilter, SigningKey, SigningKeys, TIMEOUT_DEFAULT, TIMEOUT_MAX, Target,
+    TargetOptions,
 };
 use crate::member::tags::KEY_BYTES_MAX;
 use crate::member::{NodeName, keyed_hash};
@@ -30,7 +31,11 @@ const OWN_HEADERS: [&str; 4] = ["content-type", "content-length", "host", "idemp
 /// The table names.
 const HANDLER: &str = "handler";
 const WEBHOOK: &str = "webhook";
-const COMMON_KEYS: [&str; 6] = ["name", "kinds", "names", "tags", "timeout", "attempts"];
+const COMMON_KEYS: [&str; 7] = [
+    "name", "kinds", "names", "tags", "timeout", "attempts", "ordered",
+];
+/// Serf runs a script once, and its scripts are not written to be repeated.
+const SERF_ATTEMPTS: u32 = 1;
 
 /// The commented example in the default configuration file.
 pub(super) const EXAMPLE: &str = "
@@ -62,7 +67,14 @@ pub(super) const EXAMPLE: &str = "
 #[derive(Clone, Debug, Default)]
 pub(super) struct Targets {
     pub(super) list: Vec<Target>,
-    pub(super) signing: Signing,
+    pub(super) options: TargetOptions,
+}
+
+/// The keys of a table that have no field in its [`Target`].
+#[derive(Default)]
+struct Extras {
+    keys: Option<SigningKeys>,
+    is_ordered: bool,
 }
 
 /// Whether tables called `name` describe targets.
@@ -97,9 +109,10 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             let DeValue::Table(fields) = table.get_ref() else {
                 return Err(wrong(table.span()));
             };
-            let (target, keys) = self.target(table.span(), fields)?;
-            all.signing
-                .extend(keys.map(|keys| (target.name.clone(), keys)));
+            let (target, Extras { keys, is_ordered }) = self.target(table.span(), fields)?;
+            let TargetOptions { signing, ordered } = &mut all.options;
+            signing.extend(keys.map(|keys| (target.name.clone(), keys)));
+            ordered.extend(is_ordered.then(|| target.name.clone()));
             add(targets, target)
                 .map_err(|problem| SettingsError::at(&(self.place)(table.span()), problem))?;
         }
@@ -110,7 +123,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
         &self,
         span: std::ops::Range<usize>,
         fields: &DeTable<'_>,
-    ) -> Result<(Target, Option<SigningKeys>), SettingsError> {
+    ) -> Result<(Target, Extras), SettingsError> {
         let mut target = Target {
             name: String::new(),
             action: match self.kind {
@@ -126,12 +139,12 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
             timeout: TIMEOUT_DEFAULT,
             attempts: ATTEMPTS_DEFAULT,
         };
-        let mut keys = None;
+        let mut extras = Extras::default();
         // The format decides which kinds are valid, so it is read first.
         let mut fields: Vec<_> = fields.iter().collect();
         fields.sort_by_key(|(key, _)| key.get_ref() != "format");
         for (key, value) in fields {
-            set(&mut target, &mut keys, key.get_ref(), value.get_ref()).map_err(|problem| {
+            set(&mut target, &mut extras, key.get_ref(), value.get_ref()).map_err(|problem| {
                 let text = format!("{} of a {}: {problem}", key.get_ref(), self.kind);
                 SettingsError::at(&(self.place)(value.span()), text)
             })?;
@@ -149,7 +162,7 @@ impl<F: Fn(std::ops::Range<usize>) -> Place> Source<'_, F> {
                 let problem = format!("this {} needs {example}", self.kind);
                 Err(SettingsError::at(&(self.place)(span), problem))
             }
-            None => Ok((target, keys)),
+            None => Ok((target, extras)),
         }
     }
 }
@@ -181,7 +194,7 @@ pub(super) fn add_event_handler(targets: &mut Vec<Target>, text: &str) -> Result
     // The name identifies pending deliveries, so it must not depend on the handler's position.
     let hash = keyed_hash(NAME_HASH_DOMAIN, text.as_bytes()) >> 32;
     let target = Target {
-        name: format!("serf-{hash:08x}"),
+        name: format!("{SERF_NAME_PREFIX}{hash:08x}"),
         action: Action::Program {
             command: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),
         },
@@ -191,7 +204,7 @@ pub(super) fn add_event_handler(targets: &mut Vec<Target>, text: &str) -> Result
         },
         // Serf has no timeout.
         timeout: TIMEOUT_MAX,
-        attempts: ATTEMPTS_DEFAULT,
+        attempts: SERF_ATTEMPTS,
     };
     if targets.contains(&target) {
         return Ok(());
@@ -211,7 +224,7 @@ fn serf_kinds<'a>(filters: impl Iterator<Item = &'a str>) -> Result<Vec<String>,
 
 fn set(
     target: &mut Target,
-    keys: &mut Option<SigningKeys>,
+    Extras { keys, is_ordered }: &mut Extras,
     key: &str,
     value: &DeValue<'_>,
 ) -> Result<(), String> {
@@ -220,7 +233,10 @@ fn set(
         ("name", _) => target.name = NodeName::read(text(value)?)?.to_string(),
         ("format", Action::Program { .. }) => match normalize_word(text(value)?).as_str() {
             "json" => {}
-            "serf" => target.filter.kinds = vec![SerfFilter::ALL.to_kind()],
+            "serf" => {
+                target.filter.kinds = vec![SerfFilter::ALL.to_kind()];
+                target.attempts = SERF_ATTEMPTS;
+            }
             other => return Err(invalid("format", other, "json or serf")),
         },
         ("kinds", _) if is_serf => {
@@ -231,6 +247,18 @@ fn set(
         ("tags", _) => target.filter.tags = tags(value)?,
         ("timeout", _) => target.timeout = timeout(value)?,
         ("attempts", _) => target.attempts = attempts(value)?,
+        ("ordered", _) => match value {
+            DeValue::Boolean(false) if is_serf => {
+                return Err("Serf handlers are always ordered; remove this key".into());
+            }
+            DeValue::Boolean(flag) => *is_ordered = *flag,
+            other => {
+                return Err(format!(
+                    "expected true or false, found {}",
+                    other.type_str()
+                ));
+            }
+        },
         ("command", Action::Program { command }) => *command = program(value)?,
         ("url", Action::Webhook { url, .. }) => *url = http_url(text(value)?)?,
         ("headers", Action::Webhook { headers, .. }) => *headers = checked_headers(value)?,

@@ -96,6 +96,7 @@ pub(super) fn missing_files(raw: &RawSettings) -> Vec<String> {
     });
     let secrets = raw
         .targets
+        .options
         .signing
         .iter()
         .filter_map(|(name, keys)| Some(format!("webhook {name:?}: {}", keys.load().err()?)));

@@ -74,18 +74,11 @@ pub(super) fn next(
     now: SystemTime,
 ) -> rusqlite::Result<NextCall> {
     // The unary plus keeps SQLite from choosing `call_due` over `call_order`.
-    let mut due = connection.prepare_cached(
-        "select id, event_id, body, attempts from call
-         where target = ?1 and parked = 0 and +due_ms <= ?2 order by id limit 1",
-    )?;
-    let call = due.query_row(params![target, millis(now)], |row| {
-        Ok(Call {
-            id: row.get::<_, i64>(0)?.cast_unsigned(),
-            event: row.get::<_, i64>(1)?.max(0).cast_unsigned(),
-            body: row.get(2)?,
-            attempts: row.get(3)?,
-        })
-    });
+    let mut due = connection.prepare_cached(&format!(
+        "select {CALL_COLUMNS} from call
+         where target = ?1 and parked = 0 and +due_ms <= ?2 order by id limit 1"
+    ))?;
+    let call = due.query_row(params![target, millis(now)], call);
     if let Some(call) = call.optional()? {
         return Ok(NextCall::Now(call));
     }
@@ -93,6 +86,18 @@ pub(super) fn next(
         .prepare_cached("select min(due_ms) from call where target = ?1 and parked = 0")?;
     let at: Option<i64> = later.query_row([target], |row| row.get(0))?;
     Ok(at.map_or(NextCall::Later, |at| NextCall::At(time(at))))
+}
+
+/// The columns that [`call`] reads.
+pub(super) const CALL_COLUMNS: &str = "id, event_id, body, attempts";
+
+pub(super) fn call(row: &Row<'_>) -> rusqlite::Result<Call> {
+    Ok(Call {
+        id: row.get::<_, i64>(0)?.cast_unsigned(),
+        event: row.get::<_, i64>(1)?.max(0).cast_unsigned(),
+        body: row.get(2)?,
+        attempts: row.get(3)?,
+    })
 }
 
 /// Records the result of an attempt.

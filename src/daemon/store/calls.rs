@@ -69,7 +69,12 @@ impl Calls for SqliteStore {
     }
 
     fn discard_call(&self, id: u64) -> oneshot::Receiver<bool> {
-        self.job(move |transaction, _| call_rows::discard(transaction, id))
+        let shared = Arc::clone(&self.shared);
+        self.job(move |transaction, _| {
+            // An ordered queue may have been waiting for this delivery.
+            shared.wake_callers();
+            call_rows::discard(transaction, id)
+        })
     }
 
     fn calls_changed(&self) -> watch::Receiver<u64> {

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rusqlite::{Transaction, params};
 use tokio::sync::oneshot;
 
-use super::SqliteStore;
-use super::rows::millis;
-use crate::daemon::handlers::Enqueue;
+use super::{SqliteStore, ordered_rows};
+use crate::daemon::handlers::{MemberCalls, NextCall, Outbox};
 
 /// Routine entries that stay in memory for readers that are nearly up to date.
 const RECENT_ROUTINE_ENTRIES: usize = 512;
@@ -21,29 +19,24 @@ impl SqliteStore {
     }
 }
 
-impl Enqueue for SqliteStore {
-    fn enqueue(&self, target: &str, body: &str) -> oneshot::Receiver<()> {
-        let (target, body) = (target.to_owned(), body.to_owned());
+impl Outbox for SqliteStore {
+    fn next_in_order(
+        &self,
+        targets: Vec<String>,
+        now: SystemTime,
+    ) -> oneshot::Receiver<(usize, NextCall)> {
+        self.job(move |transaction, _| ordered_rows::next(transaction, &targets, now))
+    }
+
+    fn enqueue(&self, calls: MemberCalls) -> oneshot::Receiver<()> {
         let shared = Arc::clone(&self.shared);
         self.job(move |transaction, _| {
             shared.wake_callers();
-            write_unlogged(transaction, &target, &body, SystemTime::now())
+            ordered_rows::enqueue(transaction, &calls, SystemTime::now())
         })
     }
-}
 
-/// Queues a delivery that has no log entry. It gets a negative event id, because the column must be
-/// unique for each target, and that id is read as 0.
-fn write_unlogged(
-    transaction: &Transaction<'_>,
-    target: &str,
-    body: &str,
-    now: SystemTime,
-) -> rusqlite::Result<()> {
-    transaction.execute(
-        "insert into call (target, event_id, body, due_ms, created_ms)
-         values (?1, min(0, coalesce((select min(event_id) from call), 0)) - 1, ?2, ?3, ?3)",
-        params![target, body, millis(now)],
-    )?;
-    Ok(())
+    fn running_members(&self) -> oneshot::Receiver<Vec<String>> {
+        self.job(|transaction, _| ordered_rows::running_members(transaction))
+    }
 }

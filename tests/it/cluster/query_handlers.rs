@@ -24,6 +24,12 @@ kinds = "query"
 names = "echo"
 
 [[handler]]
+name = "native-quiet"
+command = ["true"]
+kinds = "query"
+names = "native-quiet"
+
+[[handler]]
 name = "stuck"
 command = ["sleep", "1000"]
 kinds = "query"
@@ -46,7 +52,8 @@ fn ask(agent: &Agent, name: &str, payload: &str) -> Value {
 fn the_first_handler_with_output_responds() {
     let agent = start();
     assert_eq!(ask(&agent, "load", "")["payload"], "load\n");
-    assert_eq!(ask(&agent, "quiet", "")["payload"], "");
+    assert_eq!(ask(&agent, "quiet", "")["status"], "no-handler");
+    assert_eq!(ask(&agent, "native-quiet", "")["payload"], "");
     assert_eq!(ask(&agent, "other", "")["status"], "no-handler");
     assert_eq!(ask(&agent, "bytes", "65536")["payload"], "x".repeat(65536));
 

@@ -1,5 +1,7 @@
 //! Serf handler scripts, under rumord and under Serf itself.
 
+mod server_list;
+
 use std::fs;
 use std::net::IpAddr;
 use std::process::{Command, Stdio};
@@ -230,14 +232,15 @@ fn a_script_gets_the_same_variables_and_input_as_under_serf() {
 }
 
 #[test]
-fn a_failed_script_is_retried_with_the_tags_of_a_large_member() {
+fn configured_retries_repeat_a_script_with_the_tags_of_a_large_member() {
     let recorder = Recorder::new();
     let gate = recorder.0.path("gate");
+    let script = format!("test -e '{gate}' && {}", recorder.command());
     let handler = format!(
-        "member-join,member-reap=test -e '{gate}' && {}",
-        recorder.command()
+        "[[handler]]\nname = 'gated'\nformat = 'serf'\nattempts = 8\n\
+         kinds = ['member-join', 'member-reap']\ncommand = ['sh', '-c', {script:?}]"
     );
-    let n1 = Agent::start("n1", &["--event-handler", &handler]);
+    let n1 = Agent::start("n1", &["--config", &recorder.0.write("n1.toml", &handler)]);
     let (ip, tag) = (own_address().ip(), format!("notes={}", "x".repeat(4000)));
     let mut n2 = Agent::launch("n2", ip, &["--join", &n1.gossip, "--tag", &tag]);
     poll("a failed attempt", || {
@@ -290,5 +293,34 @@ fn handlers_from_tables_and_from_several_files_are_added_by_a_reload() {
     for recorder in &recorders {
         assert_eq!(recorder.wait("SERF_USER_EVENT=deploy", "").input, "v1\n");
         assert_eq!(recorder.calls().len(), 2);
+    }
+}
+
+#[test]
+fn later_deliveries_of_an_ordered_handler_wait_for_a_retry() {
+    let dir = Dir::new();
+    // Each handler fails once, on the first event that it gets after both are queued.
+    let handler = |name: &str, keys: &str| {
+        let script = format!(
+            "cd {}; until test -e queued; do sleep 0.1; done; \
+             mkdir {name}.failed && exit 1; echo $RUMORD_EVENT_NAME$SERF_USER_EVENT >> {name}",
+            dir.path("")
+        );
+        format!(
+            "[[handler]]\nname = '{name}'\nkinds = 'user'\ncommand = ['sh', '-c', {script:?}]\n{keys}\n"
+        )
+    };
+    let config =
+        handler("native", "ordered = true") + &handler("serf", "format = 'serf'\nattempts = 2");
+    let agent = Agent::start("n1", &["--config", &dir.write("n1.toml", &config)]);
+    agent.cli(&["event", "first"]);
+    agent.cli(&["event", "second"]);
+    dir.write("queued", "");
+    for name in ["native", "serf"] {
+        let lines = poll("both events", || {
+            let text = fs::read_to_string(dir.path(name)).ok()?;
+            (text.lines().count() == 2).then_some(text)
+        });
+        assert_eq!(lines, "first\nsecond\n", "{name}");
     }
 }

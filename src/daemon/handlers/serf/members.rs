@@ -1,24 +1,24 @@
-//! Derives Serf's member events by comparing successive member tables.
-//!
-//! The event log does not map onto them. It has no entry for this node's own join or for an expired
-//! member, it can report a join before the member's tags have arrived, and it reports updates that
-//! are invisible to Serf, such as a refuted suspicion.
+//! Queues Serf's member events.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::sleep;
 
-use crate::daemon::handlers::{Enqueue, Subject, Target};
+use super::reported::{Event, Reported};
+use crate::daemon::handlers::{MemberCalls, Outbox, Subject, Target};
 use crate::daemon::json::full_name;
-use crate::member::{Generation, NameHash, Status, Tags};
+use crate::member::Tags;
 use crate::node::{MemberView, Node, Readiness};
 
-/// Minimum time between comparisons, and between attempts to queue a batch.
+/// Minimum time between comparisons, and between attempts to use the outbox.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The time that a restarted node's table takes to fill once the node has stopped looking for peers.
+const FILLING: Duration = Duration::from_secs(5);
 
 /// A member as a Serf handler sees it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -47,179 +47,95 @@ pub(super) struct Batch {
     pub(super) members: Vec<Member>,
 }
 
-/// The events, in the order in which those of one comparison are delivered.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Event {
-    Leave,
-    Failed,
-    Reap,
-    Join,
-    Update,
-}
-
-impl Event {
-    fn as_str(self) -> &'static str {
-        match self {
-            Event::Leave => "member-leave",
-            Event::Failed => "member-failed",
-            Event::Reap => "member-reap",
-            Event::Join => "member-join",
-            Event::Update => "member-update",
-        }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum State {
-    /// Alive or suspect.
-    Running(Generation),
-    Failed,
-    Left,
-}
-
-/// The members as they were last reported to a handler.
-#[derive(Default)]
-struct Reported(BTreeMap<NameHash, (State, Member)>);
-
-impl Reported {
-    /// Returns the events that lead to `table`.
-    fn advance(&mut self, table: &[MemberView]) -> BTreeMap<Event, Vec<Member>> {
-        let mut events: BTreeMap<Event, Vec<Member>> = BTreeMap::new();
-        let mut emit =
-            |event, member: &Member| events.entry(event).or_default().push(member.clone());
-        let mut previous = std::mem::take(&mut self.0);
-        for view in table {
-            let state = match view.status {
-                Status::Alive | Status::Suspect => State::Running(view.generation),
-                Status::Dead => State::Failed,
-                Status::Left => State::Left,
-            };
-            let before = previous.remove(&view.name.hash());
-            let after = match (state, &before) {
-                (State::Running(_), _) => Member::of(view).map(|member| (state, member)),
-                (_, Some((_, member))) => Some((state, member.clone())),
-                (_, None) => None,
-            };
-            if let Some((_, member)) = &after
-                && after != before
-            {
-                let event = match state {
-                    _ if before.as_ref().is_some_and(|(was, _)| *was == state) => Event::Update,
-                    State::Running(_) => Event::Join,
-                    State::Failed => Event::Failed,
-                    State::Left => Event::Leave,
-                };
-                emit(event, member);
-            }
-            if let Some(entry) = after.or(before) {
-                self.0.insert(view.name.hash(), entry);
-            }
-        }
-        for (state, member) in previous.values() {
-            if matches!(state, State::Running(_)) {
-                emit(Event::Leave, member);
-            }
-            emit(Event::Reap, member);
-        }
-        events
-    }
-}
-
-/// Queues the member events for `target`, starting with a join of all running members.
-pub(in crate::daemon::handlers) async fn watch(
-    target: Target,
+/// Queues the member events of the `current` handlers. As in Serf, each starts with a join of all
+/// running members.
+pub(super) async fn watch(
+    mut current: watch::Receiver<Vec<Target>>,
     node: Node,
-    outbox: Arc<dyn Enqueue>,
+    outbox: Arc<dyn Outbox>,
 ) {
-    let mut reported = Reported::default();
-    let mut changes = node.changes();
-    changes.mark_changed();
-    while changes.changed().await.is_ok() {
+    let mut reported = resume(outbox.as_ref()).await;
+    let mut targets = current.borrow_and_update().clone();
+    let (mut changes, mut returned) = (node.changes(), Instant::now());
+    loop {
+        changes.mark_unchanged();
         let snapshot = node.snapshot();
         // This node's own leave would stay in the outbox and be delivered after the next start.
         if snapshot.node.readiness == Readiness::Leaving {
             return;
         }
-        let events = reported.advance(&snapshot.members);
-        drop(snapshot);
-        for (event, mut members) in events {
-            let kind = event.as_str();
-            members.retain(|Member { name, tags, .. }| {
-                target.filter.takes(&Subject {
-                    kind,
-                    name,
-                    tags: Some(tags),
-                })
-            });
-            if members.is_empty() {
-                continue;
-            }
-            let batch = Batch {
-                kind: kind.into(),
-                members,
-            };
-            let body = json!(batch).to_string();
-            while outbox.enqueue(&target.name, &body).await.is_err() {
-                tokio::time::sleep(INTERVAL).await;
+        if snapshot.node.returning {
+            returned = Instant::now();
+        }
+        let mut batch = MemberCalls::default();
+        let known = std::mem::replace(&mut targets, current.borrow_and_update().clone());
+        for target in targets.iter().filter(|target| !is_among(target, &known)) {
+            batch.add(target, Event::Join, &reported.running());
+        }
+        for (event, members) in reported.advance(&snapshot.members, returned.elapsed() >= FILLING) {
+            batch.record(event, &members);
+            for target in &targets {
+                batch.add(target, event, &members);
             }
         }
-        tokio::time::sleep(INTERVAL).await;
+        drop(snapshot);
+        while !batch.is_empty() && outbox.enqueue(batch.clone()).await.is_err() {
+            sleep(INTERVAL).await;
+        }
+        sleep(INTERVAL).await;
+        tokio::select! {
+            Ok(()) = changes.changed() => {}
+            Ok(()) = current.changed() => {}
+            () = sleep(INTERVAL), if reported.is_waiting() => {}
+            else => return,
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::daemon::http::tests::snapshot;
-
-    fn events(reported: &mut Reported, view: Option<&MemberView>) -> Vec<Event> {
-        reported
-            .advance(view.cloned().as_slice())
-            .into_keys()
-            .collect()
-    }
-
-    fn alive() -> MemberView {
-        let mut members = snapshot().members.into_iter();
-        members
-            .find(|member| member.local)
-            .expect("the local member")
-    }
-
-    #[test]
-    fn suspicions_and_members_that_never_joined_are_not_reported() {
-        let mut reported = Reported::default();
-        for (status, expected) in [
-            (Status::Dead, None),
-            (Status::Alive, Some(Event::Join)),
-            (Status::Suspect, None),
-            (Status::Alive, None),
-            (Status::Dead, Some(Event::Failed)),
-            (Status::Suspect, Some(Event::Join)),
-            (Status::Left, Some(Event::Leave)),
-        ] {
-            let view = MemberView { status, ..alive() };
-            assert_eq!(
-                events(&mut reported, Some(&view)),
-                expected.as_slice(),
-                "{status}"
-            );
+async fn resume(outbox: &dyn Outbox) -> Reported {
+    loop {
+        if let Ok(bodies) = outbox.running_members().await {
+            let members = bodies.iter().map(|body| serde_json::from_str(body));
+            return Reported::resume(members.flatten());
         }
-        assert_eq!(events(&mut reported, None), [Event::Reap]);
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Whether the same program has been getting the same events. Timeout and attempts do not matter.
+fn is_among(target: &Target, known: &[Target]) -> bool {
+    known.iter().any(|it| {
+        (&it.name, &it.action, &it.filter) == (&target.name, &target.action, &target.filter)
+    })
+}
+
+impl MemberCalls {
+    fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.running.is_empty()
     }
 
-    #[test]
-    fn a_join_waits_for_the_metadata() {
-        let (mut reported, mut view) = (Reported::default(), alive());
-        for generation in [1, 2] {
-            view.generation = Generation(generation);
-            let pending = MemberView {
-                metadata: None,
-                ..view.clone()
-            };
-            assert!(events(&mut reported, Some(&pending)).is_empty());
-            assert_eq!(events(&mut reported, Some(&view)), [Event::Join]);
+    /// Adds a delivery for those of `members` that `target` selects.
+    fn add(&mut self, target: &Target, event: Event, members: &[Member]) {
+        let kind = event.as_str();
+        let selected = members.iter().filter(|Member { name, tags, .. }| {
+            let tags = Some(tags);
+            target.filter.takes(&Subject { kind, name, tags })
+        });
+        let batch = Batch {
+            kind: kind.into(),
+            members: selected.cloned().collect(),
+        };
+        if !batch.members.is_empty() {
+            let body = json!(batch).to_string();
+            self.calls.push((target.name.clone(), body));
         }
-        assert_eq!(events(&mut reported, None), [Event::Leave, Event::Reap]);
+    }
+
+    fn record(&mut self, event: Event, members: &[Member]) {
+        let is_running = matches!(event, Event::Join | Event::Update);
+        self.running.extend(members.iter().map(|member| {
+            let body = is_running.then(|| json!(member).to_string());
+            (member.name.to_ascii_lowercase(), body)
+        }));
     }
 }

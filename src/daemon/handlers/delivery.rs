@@ -1,0 +1,151 @@
+//! Performs one delivery and records its result.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::watch;
+
+use super::failure::{Failure, Retry};
+use super::program::{self, Capture};
+use super::{Action, Call, Calls, NextCall, Settled, SigningKeys, Target, native, serf, webhook};
+use crate::node::Node;
+
+/// Delay before retrying after a store error.
+const STORE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Returns the `next` delivery if it is due, and otherwise waits until it is worth asking again.
+/// `next` is `None` after a store error.
+pub(super) async fn await_due(
+    next: Option<NextCall>,
+    changed: &mut watch::Receiver<u64>,
+) -> Option<Call> {
+    match next {
+        Some(NextCall::Now(call)) => return Some(call),
+        Some(NextCall::At(time)) => {
+            let left = time.duration_since(SystemTime::now());
+            wait(changed, Some(left.unwrap_or_default())).await;
+        }
+        Some(NextCall::Later) => wait(changed, None).await,
+        None => tokio::time::sleep(STORE_PAUSE).await,
+    }
+    None
+}
+
+pub(super) async fn deliver(
+    target: &Target,
+    keys: Option<&SigningKeys>,
+    node: Option<&Node>,
+    call: &Call,
+    calls: &dyn Calls,
+) {
+    let result = attempt(target, keys, node, call).await;
+    settle(target, call, result, calls).await;
+}
+
+/// Waits for a change in the outbox, for at most `limit`.
+async fn wait(changed: &mut watch::Receiver<u64>, limit: Option<Duration>) {
+    let woken = changed.changed();
+    match limit {
+        Some(limit) => drop(tokio::time::timeout(limit, woken).await),
+        None => {
+            if woken.await.is_err() {
+                tokio::time::sleep(STORE_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn settle(target: &Target, call: &Call, result: Result<(), Failure>, calls: &dyn Calls) {
+    let (settled, pause) = match result {
+        Ok(()) => {
+            tracing::debug!(
+                name = target.label(),
+                event = call.event,
+                "delivered an event"
+            );
+            (Settled::Done, None)
+        }
+        Err(failure) => (after_failure(target, call, &failure), failure.retry_after()),
+    };
+    // Until the result is stored, the same delivery would be due again immediately.
+    while calls.settle_call(call.id, settled.clone()).await.is_err() {
+        tokio::time::sleep(STORE_PAUSE).await;
+    }
+    // `Retry-After` applies to the receiver, so later deliveries wait as well.
+    if let Some(pause) = pause {
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn attempt(
+    target: &Target,
+    keys: Option<&SigningKeys>,
+    node: Option<&Node>,
+    call: &Call,
+) -> Result<(), Failure> {
+    let timeout = target.timeout;
+    match &target.action {
+        Action::Program { command } => {
+            let input = if target.is_serf() {
+                serf::input(&call.body, node).ok_or_else(|| Failure {
+                    error: "the event was queued for a handler in another format".into(),
+                    retry: Retry::Never,
+                })?
+            } else {
+                native::input(&call.body)
+            };
+            if !target.is_serf() {
+                let result = program::run(command, input, Capture::Nothing, timeout).await;
+                return result.map(drop).map_err(Failure::retryable);
+            }
+            let name = target.label();
+            match program::run(command, input, Capture::Tail, timeout).await {
+                Ok(output) if output.is_empty() => {}
+                Ok(output) => {
+                    let output = String::from_utf8_lossy(&output);
+                    tracing::debug!(name, ?output, "a script printed output");
+                }
+                Err(error) => return Err(Failure::retryable(format!("{name}: {error}"))),
+            }
+            Ok(())
+        }
+        Action::Webhook { url, headers } => {
+            let request = webhook::Request {
+                url: url.clone(),
+                headers: headers.clone(),
+                keys: keys.cloned(),
+                call: call.clone(),
+                timeout,
+            };
+            request.send().await
+        }
+    }
+}
+
+/// Decides whether to retry or park a failed delivery, and logs the decision.
+fn after_failure(target: &Target, call: &Call, failure: &Failure) -> Settled {
+    // The log field is `name` because tracing already uses `target`.
+    let (name, event) = (target.label(), call.event);
+    let (attempts, error) = (call.attempts + 1, failure.error.clone());
+    match target.pause_after(attempts) {
+        Some(backoff) if failure.retry != Retry::Never => {
+            let retry_in = backoff.max(failure.retry_after().unwrap_or_default());
+            tracing::info!(name, event, attempts, ?retry_in, error, "delivery failed");
+            Settled::Retry {
+                at: SystemTime::now() + retry_in,
+                error,
+            }
+        }
+        _ => {
+            tracing::warn!(
+                name,
+                event,
+                attempts,
+                error,
+                call = call.id,
+                "delivery failed and was parked; retry it with `rumord outbox redrive {}`",
+                call.id
+            );
+            Settled::Parked { error }
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The operations of the agent's outbox beyond those of [`Calls`].
+
+use std::time::SystemTime;
+
+use tokio::sync::oneshot;
+
+use super::{Calls, NextCall};
+
+/// Serf's member events, and the change that they make to the list of running members.
+#[derive(Clone, Default)]
+pub(crate) struct MemberCalls {
+    /// The target and body of each delivery, in order. Their event id is 0.
+    pub(crate) calls: Vec<(String, String)>,
+    /// The name of each changed member, and its description if it is running.
+    pub(crate) running: Vec<(String, Option<String>)>,
+}
+
+pub(crate) trait Outbox: Calls {
+    /// The oldest pending delivery of all `targets`, even if it is not due yet, and the position of
+    /// its target.
+    fn next_in_order(
+        &self,
+        targets: Vec<String>,
+        now: SystemTime,
+    ) -> oneshot::Receiver<(usize, NextCall)>;
+
+    /// Stores `calls` in one transaction, and replies once it is durable.
+    fn enqueue(&self, calls: MemberCalls) -> oneshot::Receiver<()>;
+
+    /// The descriptions of the running members, as [`Self::enqueue`] last left them.
+    fn running_members(&self) -> oneshot::Receiver<Vec<String>>;
+}
